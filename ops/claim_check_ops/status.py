@@ -22,12 +22,12 @@ from botocore.exceptions import BotoCoreError, ClientError
 from claim_check.aws import wiring
 from claim_check.aws.webhooks import DynamoDbEndpoints
 from claim_check.dead_letters.archive_job import idle_since
-from claim_check.errors import ClaimCheckError
+from claim_check.errors import ClaimCheckError, ReadRefused
 from claim_check.limits import DEFAULT_STUCK_SECONDS
 from claim_check.settings import ConsumerSettings, DeadLetterSettings, IngestSettings, RelaySettings, WebhookSettings
 from claim_check.webhooks.endpoints import FAILURES
 from claim_check_ops import aws, terminal
-from claim_check_ops.deployments import SHOWN, Function, Shown, deployed
+from claim_check_ops.deployments import SHOWN, Function, Shown, deployed, settings_of
 from claim_check_ops.terminal import AsJson, iso, span, wrapped
 
 if TYPE_CHECKING:
@@ -133,11 +133,11 @@ def status(
 
 @dataclass(frozen=True, slots=True)
 class Finding:
-    """What is wrong, or could not be found out, and the command to run next."""
+    """What is wrong, could not be found out, or is worth knowing; and the command to run next."""
 
     what: str
     command: str | None = None
-    severity: Literal["problem", "unknown"] = "problem"
+    severity: Literal["problem", "unknown", "note"] = "problem"
 
     def locally(self) -> Finding:
         """The same with a command for the embedded AWS."""
@@ -174,13 +174,14 @@ class Component:
     def state(self) -> Literal["unhealthy", "unknown", "healthy"]:
         """Whether something is wrong with it, as far as that is known."""
         severities = {one.severity for one in self.findings}
-        return "unhealthy" if "problem" in severities else "unknown" if severities else "healthy"
+        return "unhealthy" if "problem" in severities else "unknown" if "unknown" in severities else "healthy"
 
     @property
     def rank(self) -> tuple[object, ...]:
         """Sorts the worst first: what has the most problems, then what has the most messages."""
         problems = sum(one.severity == "problem" for one in self.findings)
-        return -problems, -len(self.findings), -(self.dead or 0) - (self.waiting or 0), self.name
+        messages = (self.dead or 0) + (self.waiting or 0)
+        return -problems, self.state == "healthy", -len(self.findings), -messages, self.name
 
     def document(self) -> dict[str, Any]:
         """The component as JSON."""
@@ -254,6 +255,8 @@ def look(*, consumer: str | None, function: str | None, stuck_after: float) -> t
     if everything:
         used = {value.rpartition("/")[2] for value in values}
         calls["queues of removed pipelines"] = partial(unread_queues, sqs, cloudwatch, used)
+        consumers = settings_of(ConsumerSettings, (functions[0] for _, functions in found))
+        calls["renamed consumers"] = partial(former_consumers, consumers)
     checked, more = side_by_side(calls)
     every: list[Component] = list(chain.from_iterable(checked.values()))
     for one in every:
@@ -411,6 +414,23 @@ def unread_queues(sqs: SQSClient, cloudwatch: CloudWatchClient, used: Collection
         if waiting and not any(metrics(cloudwatch, [], name)[_DELETED]):
             finding = Finding("messages wait, and no deployed consumer reads this queue", _RECEIVE.format(url))
             found.append(Component(kind="queue", name=name, waiting=waiting, findings=[finding]))
+    return found
+
+
+def former_consumers(consumers: Sequence[ConsumerSettings]) -> list[Component]:
+    """Names in the inboxes that none of their consumers has. It is only a note: a worker can have such a name."""
+    found = []
+    for table in {one.inbox_table for one in consumers}:
+        present = {one.consumer for one in consumers if one.inbox_table == table}
+        text = (
+            f"has rows in the inbox of {', '.join(sorted(present))}, but no function. If it was renamed, duplicates "
+            "and redriven messages of its completed events are processed again"
+        )
+        with suppress(ReadRefused):  # `grant_operator` allows no scan
+            found += [
+                Component(kind="consumer", name=name, findings=[Finding(text, severity="note")])
+                for name in wiring.inbox_table(table).consumers(rows=100) - present
+            ]
     return found
 
 

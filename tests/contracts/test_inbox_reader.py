@@ -160,6 +160,14 @@ def test_the_whole_table_is_read_for_completed_rows(case: Case, consumer: str) -
     assert {row.key for row in found} == {row.key for row in rows}
 
 
+@pytest.mark.integration
+def test_postgres_names_the_consumers_of_a_sample(postgres: Case, database: Database, consumer: str) -> None:
+    postgres.seed(consumer, ["COMPLETED"])
+    postgres.seed(f"{consumer}-2", ["FAILED"])
+    assert PostgresInbox(database).consumers(rows=10_000) >= {consumer, f"{consumer}-2"}
+    assert len(PostgresInbox(database).consumers(rows=1)) == 1
+
+
 # --- The adapter's own ----------------------------------------------------------------------------------------------
 
 

@@ -19,6 +19,7 @@ import pytest
 
 from claim_check import Event
 from claim_check.aws.dynamodb import to_dynamodb
+from claim_check.aws.inbox_table import DynamoDbInbox
 from claim_check.aws.wiring import producer
 from claim_check.outbox.items import outbox_item
 from claim_check.outbox.rows import OutboxRow
@@ -30,6 +31,8 @@ from claim_check_ops.local import EmbeddedAws
 from claim_check_ops.terminal import iso
 from demo.deployment import Deployment, outputs_with, variables_of
 from demo.waiting import wait_until
+from tests.contracts.conftest import create_table
+from tests.contracts.test_inbox_table import row_of
 from tests.deployed import run_command
 
 pytestmark = pytest.mark.integration
@@ -121,18 +124,26 @@ def test_one_of_several_consumers_must_be_named(documents: Deployment) -> None:
 
 
 @contextmanager
-def misspelt_handler(documents: Deployment) -> Iterator[None]:
-    """A message for a function whose handler cannot be imported."""
+def configured(documents: Deployment, **settings: str) -> Iterator[None]:
+    """The consumer with other settings."""
     function, variables = documents.consumer_function, variables_of(documents.aws, documents.consumer_function)
     configure = documents.aws.lambda_.update_function_configuration
-    handler = ConsumerSettings.variable("handler")
-    configure(FunctionName=function, Environment={"Variables": {**variables, handler: f"{variables[handler]}_"}})
+    configure(FunctionName=function, Environment={"Variables": variables | ConsumerSettings.to_environment(**settings)})
     try:
-        publish(documents, b"a,b\n4,5\n")
         yield
     finally:
         configure(FunctionName=function, Environment={"Variables": variables})
-        documents.aws.sqs.purge_queue(QueueUrl=documents.consumer.queue_url)
+
+
+@contextmanager
+def misspelt_handler(documents: Deployment) -> Iterator[None]:
+    """A message for a function whose handler cannot be imported."""
+    with configured(documents, handler=f"{documents.consumer.handler}_"):
+        try:
+            publish(documents, b"a,b\n4,5\n")
+            yield
+        finally:
+            documents.aws.sqs.purge_queue(QueueUrl=documents.consumer.queue_url)
 
 
 @contextmanager
@@ -202,3 +213,14 @@ def test_what_fails_in_silence_is_named(documents: Deployment, outputs: list[Map
     } <= found
     assert [line for line in out if len(line) > COLUMNS and len(line.split()) > 1] == [], "only a name can be longer"
     assert any(documents.consumer_function in line.split() for line in out), "a name is whole, so that it can be copied"
+
+
+def test_the_former_name_of_a_consumer_is_listed(documents: Deployment) -> None:
+    inbox = DynamoDbInbox(documents.aws.dynamodb, table := create_table(documents.clients))
+    for name in ("before", documents.consumer.consumer):
+        inbox.replace(row_of("COMPLETED", key=f"{name}#t-1#1", consumer=name), guard=None)
+    with configured(documents, inbox_table=table):
+        found = json.loads(run(documents, "status", "--json")[1])
+    notes = {one["about"] for one in found["findings"] if "renamed" in one["what"]}
+    assert notes == {"before"}
+    assert [one["state"] for one in found["components"] if one["name"] == "before"] == ["healthy"]

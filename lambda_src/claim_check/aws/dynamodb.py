@@ -137,6 +137,11 @@ def scan(
     return _pages(client.scan, request, values)
 
 
+def sample(client: DynamoDBClient, table: str, items: int) -> Iterator[dict[str, Any]]:
+    """Up to so many items, with one request. They are random, since a table is ordered by hashes of its keys."""
+    return map(from_dynamodb, _read(partial(client.scan, TableName=table, Limit=items))["Items"])
+
+
 def _pages(call: Callable[..., Any], request: dict[str, Any], values: Mapping[str, Any]) -> Iterator[dict[str, Any]]:
     request["ExpressionAttributeValues"] = to_dynamodb(values)
     while True:

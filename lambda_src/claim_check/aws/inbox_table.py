@@ -9,7 +9,7 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, Any, Final
 
 from claim_check import tables
-from claim_check.aws.dynamodb import ConditionFailed, get_items, query, scan, transact, write
+from claim_check.aws.dynamodb import ConditionFailed, get_items, query, sample, scan, transact, write
 from claim_check.consume.inbox import Guard, InboxRow, Refused, Taken, WriteRefused, taken
 from claim_check.consume.transaction import TableWrite, Transaction
 from claim_check.errors import InvalidEnvelope
@@ -159,6 +159,9 @@ class DynamoDbInbox:
     def tenant_rows(self, tenant_id: str) -> Iterator[InboxRow]:
         found = scan(self._client, self._table, "#id = :id", {":id": tenant_id}, names={"#id": "tenantId"})
         return map(inbox_row, found)
+
+    def consumers(self, *, rows: int) -> set[str]:
+        return {item["consumer"] for item in sample(self._client, self._table, rows) if "sqsMessageId" in item}
 
 
 def _refused(failed: ConditionFailed) -> Refused:

@@ -188,6 +188,9 @@ class InboxStore(InboxTable, InboxReader, Protocol):
     def tenant_rows(self, tenant_id: str) -> Iterator[InboxRow]:
         """All rows of a tenant, in no order; lazily. DynamoDB reads the whole table."""
 
+    def consumers(self, *, rows: int) -> set[str]:
+        """Names of the consumers in a sample of so many rows."""
+
 
 UNLIMITED_ATTEMPTS: Final = 1_000_000_000
 

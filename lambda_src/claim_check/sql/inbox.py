@@ -143,6 +143,10 @@ class PostgresInbox:
         found = self._database.pages(InboxRow, "inbox", "tenant_id = %(id)s", by="updated_at", id=tenant_id)
         return (from_values(InboxRow, one) for one in found)
 
+    def consumers(self, *, rows: int) -> set[str]:
+        names = b"SELECT consumer FROM claim_check.inbox LIMIT %s"
+        return {name for (name,) in self._database.execute(names, [rows], refused=ReadRefused)}
+
     def _pages(self, condition: str, **values: object) -> Iterator[InboxRow]:
         condition = f"consumer = %(consumer)s AND {condition}"
         found = self._database.pages(InboxRow, "inbox", condition, by="updated_at", **values)
