@@ -20,7 +20,7 @@ from typing import Any, BinaryIO, Final, Self
 from claim_check import object_keys
 from claim_check.errors import InvalidEvent
 from claim_check.limits import KIB, SQS_MAX_ATTRIBUTES, USER_ATTRIBUTES_MAX
-from claim_check.wire_format import FOREIGN_ATTRIBUTES, RESERVED_ATTRIBUTES, TEST_PREFIX
+from claim_check.wire_format import ENDPOINT, FOREIGN_ATTRIBUTES, RESERVED_ATTRIBUTES, TEST_PREFIX
 
 MESSAGE_ID_MAX_LENGTH: Final = 128
 KEY_MAX_LENGTH: Final = 1024
@@ -28,6 +28,9 @@ KEY_MAX_LENGTH: Final = 1024
 
 CONTENT_TYPE_MAX_LENGTH: Final = 255
 DOMAIN_REF_MAX_BYTES: Final = 4 * KIB
+_WEBHOOK_REF_BYTES: Final = 200
+"""Room for the references that webhooks add to those of an event."""
+
 """The domain reference is for a few ids, as JSON."""
 
 EVENT_VERSION_MAX: Final = 2**31 - 1
@@ -240,7 +243,7 @@ def _checked_domain_ref(value: object) -> Mapping[str, str | int]:
         if not _is_reference(item):
             raise _invalid_domain_ref(f"the value {shown(item)} of {shown(name)}")
     size = len(json.dumps(copy, ensure_ascii=False, separators=(",", ":")).encode())
-    if size > DOMAIN_REF_MAX_BYTES:
+    if size > DOMAIN_REF_MAX_BYTES + (_WEBHOOK_REF_BYTES if ENDPOINT in copy else 0):
         raise _invalid_domain_ref(f"{size} bytes as JSON")
     return MappingProxyType(copy)
 

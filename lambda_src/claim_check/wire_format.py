@@ -50,3 +50,9 @@ ATTRIBUTE_LEGACY_PAYLOAD_SIZE: Final = "SQSLargePayloadSize"
 
 FOREIGN_ATTRIBUTES: Final = frozenset({ATTRIBUTE_PAYLOAD_SIZE, ATTRIBUTE_LEGACY_PAYLOAD_SIZE})
 """Amazon's Extended Client Libraries read them as the mark of a pointer; the value is the payload's size, bytes."""
+
+ENDPOINT: Final = "webhook.endpoint"
+"""Domain reference of a message that is for one endpoint of webhooks: its id."""
+
+STORED: Final = "webhook.stored"
+"""Domain reference of such a message if its payload is the claim of a payload in S3."""

@@ -20,13 +20,15 @@ import pytest
 from claim_check.consume.batch import Consumer
 from claim_check.envelope import Claim
 from claim_check.errors import ErrorCode, InvalidSetting
+from claim_check.event import DOMAIN_REF_MAX_BYTES
 from claim_check.limits import WEBHOOK_DELAYS
 from claim_check.payloads.writer import PayloadWriter
 from claim_check.publish.producer import Producer
 from claim_check.testing.faults import Crash, When
-from claim_check.webhooks import ENDPOINT, STORED, Webhooks, https, signature, signing_secrets
+from claim_check.webhooks import Webhooks, https, signature, signing_secrets
 from claim_check.webhooks.endpoints import OPEN_SECONDS, Endpoint
 from claim_check.webhooks.https import Answer
+from claim_check.wire_format import ENDPOINT, STORED
 from demo.https_server import HttpsServer
 from tests.fakes.webhooks import InMemoryEndpoints
 from tests.harness import BUCKET, TENANT, World
@@ -141,6 +143,15 @@ def test_endpoints_receive_a_link_if_their_message_has_no_room_for_the_payload(m
     deliveries.settle()
     assert len({url for _, url, *_ in deliveries.requests}) == len(deliveries.requests) == 12
     assert all("url" in body["payload"] for _, _, body, _ in deliveries.requests)
+
+
+def test_an_event_with_the_largest_domain_references_is_delivered(monkeypatch: pytest.MonkeyPatch) -> None:
+    deliveries = Deliveries(monkeypatch, InMemoryEndpoints())
+    deliveries.endpoints.add(Endpoint(key=TENANT, endpoint_id="e" * 128, url="https://a"))
+    largest = {"a": "x" * (DOMAIN_REF_MAX_BYTES - len('{"a":""}'))}
+    deliveries.world.send(replace(deliveries.world.envelope(), domain_ref=largest))
+    deliveries.settle()
+    assert [body["domainRef"] for _, _, body, _ in deliveries.requests] == [largest]
 
 
 def test_an_endpoint_that_was_removed_receives_nothing_that_waits(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -19,18 +19,13 @@ from claim_check.errors import EndpointFailed, EndpointPaused, EndpointRefused, 
 from claim_check.event import Event
 from claim_check.limits import SQS_MAX_BATCH_ENTRIES, WEBHOOK_DELAYS, WEBHOOK_RETRY_AFTER_SECONDS
 from claim_check.webhooks.https import post
+from claim_check.wire_format import ENDPOINT, STORED
 
 if TYPE_CHECKING:
     from claim_check.consume.message import Message
     from claim_check.publish.producer import Producer
     from claim_check.runtime import Runtime
     from claim_check.webhooks.endpoints import Endpoint, EndpointTable
-
-ENDPOINT: Final = "webhook.endpoint"
-"""Domain reference of a message that is for one endpoint: its id."""
-
-STORED: Final = "webhook.stored"
-"""Domain reference of such a message if its payload is the claim of a payload in S3."""
 
 LINK_SECONDS: Final = 3600
 """How long an endpoint can fetch a payload from S3."""
