@@ -32,7 +32,9 @@ from claim_check.webhooks import delivery_id
 from claim_check_ops import terminal
 from claim_check_ops.deployments import Function, NoDeployment, every_function, settings_of
 from claim_check_ops.dlq.commands import Go
+from claim_check_ops.dlq.messages import DeadLetteredMessage
 from claim_check_ops.dlq.queue import WINDOW, DeadLetterQueue
+from claim_check_ops.dlq.views import WHY_UNSEEN
 from claim_check_ops.inbox import idempotency_keys
 
 ERASED: Final = "Erased"
@@ -117,10 +119,10 @@ class Erasure:
         self.event_hashes += map(id_hash, ids)
         for table in {one.table for one in settings_of(WebhookSettings, found)}:
             endpoints = DynamoDbEndpoints(shared().dynamodb, table)
-            names = [one.endpoint_id for one in endpoints.of(self.tenant_id)]
+            names = sorted(endpoints.ids(self.tenant_id))
             self.event_hashes += [id_hash(delivery_id(one, name)) for one in ids for name in names]
             if not ids:
-                yield f"endpoints in {table}", self._each(names, partial(endpoints.remove, self.tenant_id))
+                yield f"endpoints in {table}", self._each(names, partial(endpoints.erase, self.tenant_id))
         outboxes, inboxes = {one.table for one in relays}, {one.inbox_table for one in consumers}
         if not ids:
             tables = [shared().dynamodb.describe_table(TableName=one) for one in outboxes | inboxes if "://" not in one]
@@ -146,7 +148,7 @@ class Erasure:
         archives = {one.dlq_url: one.archive_bucket for one in jobs if one.archive_bucket}
         for url, consumer in {one.dlq_url: one for one in consumers if one.dlq_url}.items():
             dlq = DeadLetterQueue.of(consumer, archive_bucket=archives.get(url))
-            yield f"dead-lettered messages of {consumer.consumer}", self._dead_letters(dlq)
+            yield f"dead-lettered messages of {consumer.consumer}", self._dead_letters(dlq, ids)
         buckets = {one.producer.bucket for relay in relays for one in relay.destinations.values()}
         buckets |= {one.bucket for one in consumers} | {one.bucket for one in settings_of(ProducerSettings, found)}
         for bucket in buckets:  # last: until now, messages could need them
@@ -162,16 +164,32 @@ class Erasure:
                     pool.start(delete, batch, wait=True)()
                 yield len(batch)
 
-    def _dead_letters(self, dlq: DeadLetterQueue) -> Iterator[int]:
+    def _dead_letters(self, dlq: DeadLetterQueue, ids: Sequence[str]) -> Iterator[int]:
+        """Delete the selected messages, and report those of which it is not known whether they are selected."""
+        consumer = dlq.settings.consumer
         with dlq.sources(set()) as sources:
             for source in sources:
-                while taken := source.take(WINDOW):
-                    ours = [one for one in dlq.inspector.read(taken, source="") if one.tenant_id == self.tenant_id]
-                    found = [one.delivery for one in ours if self._has(one.inbox_key or "")]
+                unseen = dlq.count(source)
+                while messages := dlq.inspector.read(source.take(WINDOW), source=source.name):
+                    found = [one.delivery for one in messages if self._is_selected(one)]
                     refused = () if self.dry_run else source.remove(found)
                     self.not_deleted += [f"dead-lettered message {one}" for one in refused]
+                    self.not_deleted += [
+                        f"dead-lettered message {one.id} of {consumer} is not a valid event, but mentions what you "
+                        "erase. Fix: check it with `claim-check dlq show --reveal`, and use `claim-check dlq delete`"
+                        for one in messages
+                        if one.envelope is None and not self._is_selected(one)
+                        if any(name in one.delivery.body for name in ids or [self.tenant_id])
+                    ]
+                    unseen -= len(messages)
                     yield len(found) - len(refused)
                     source.keep()
+                if unseen > 0:
+                    text = f"about {unseen} dead-lettered messages of {consumer} were not searched: {WHY_UNSEEN}"
+                    (self.not_reached if self.dry_run else self.not_deleted).append(text)
+
+    def _is_selected(self, message: DeadLetteredMessage) -> bool:
+        return message.tenant_id == self.tenant_id and self._has(message.inbox_key or "")
 
     def _payloads(self, bucket: str) -> Iterator[int]:
         """Delete all versions, and the delete markers."""

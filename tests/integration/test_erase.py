@@ -29,6 +29,7 @@ from claim_check.settings import (
     RelaySettings,
     WebhookSettings,
 )
+from claim_check.webhooks import delivery_id
 from claim_check.webhooks.endpoints import Endpoint
 from claim_check_ops.aws import get_queue
 from claim_check_ops.local import EmbeddedAws
@@ -232,6 +233,31 @@ def test_nothing_of_a_tenant_is_left(shop: Shop, monkeypatch: pytest.MonkeyPatch
 
     permissions = {ACTIONS.get(one, f"dynamodb:{one}") for one in operations | more}
     assert permissions <= set(re.findall(r"`(\w+:\w+)`", PAGE.read_text()))
+
+
+def test_a_delivery_to_a_removed_endpoint_is_erased_with_its_event(shop: Shop) -> None:
+    endpoints = DynamoDbEndpoints(shop.clients.dynamodb, shop.webhooks)
+    endpoints.add(Endpoint(key="acme", endpoint_id="gone", url="https://example.com"))
+    endpoints.remove("acme", "gone")
+    delivery = Event.json(secret("acme"), event_type="Placed", tenant_id="acme", message_id=delivery_id("1", "gone"))
+    wiring.producer(shop.publishing, clients=shop.clients, runtime=Runtime()).publish(delivery)
+    wait_until(lambda: shop.states() == ["COMPLETED"], what="the delivery")
+    assert shop.stored("acme")[shop.tables[0]]
+    shop.erase("--tenant", "acme", "--id", "1", "--go")
+    assert not shop.stored("acme")[shop.tables[0]]
+    assert (endpoints.ids("acme"), list(endpoints.every())) == ({"gone"}, [])
+    shop.erase("--tenant", "acme", "--go")
+    assert endpoints.ids("acme") == set()
+
+
+def test_messages_that_may_have_data_of_the_tenant_are_reported(embedded_aws: EmbeddedAws) -> None:
+    shop, sqs = Shop(embedded_aws), embedded_aws.sqs
+    sqs.send_message(QueueUrl=shop.queues[1], MessageBody="held by another operator")
+    sqs.receive_message(QueueUrl=shop.queues[1], VisibilityTimeout=600)
+    ours, _ = (sqs.send_message(QueueUrl=shop.queues[1], MessageBody=secret(one)) for one in ("acme", "other"))
+    invalid, unseen = shop.erase("--tenant", "acme", "--go", code=1)["notDeleted"]
+    assert ours["MessageId"] in invalid
+    assert unseen.startswith("about 1 dead-lettered messages of orders were not searched")
 
 
 @contextmanager

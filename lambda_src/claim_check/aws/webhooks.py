@@ -30,6 +30,9 @@ if TYPE_CHECKING:
 _RECORD_EVERY_SECONDS: Final = 60.0
 """Successes of a healthy endpoint are recorded so often."""
 
+_REMOVED: Final = "removed#"
+"""Begins the partition key of a tombstone; no tenant does."""
+
 
 def deliver(message: Message, _: object) -> None:
     """The handler of the construct `WebhookDelivery`."""
@@ -54,10 +57,24 @@ class DynamoDbEndpoints:
         self._client.put_item(TableName=self._table, Item=to_dynamodb(item))
 
     def remove(self, tenant_id: str, endpoint_id: str) -> bool:
-        """Remove an endpoint; events that wait for it are not delivered. Returns whether there was one."""
-        key = to_dynamodb({PARTITION_KEY: tenant_id, SORT_KEY: endpoint_id})
-        answer = self._client.delete_item(TableName=self._table, Key=key, ReturnValues="ALL_OLD")
-        return "Attributes" in answer
+        """Remove an endpoint; events that wait for it are not delivered. Returns whether there was one.
+
+        A tombstone keeps its id, which is needed to find the deliveries of an event and erase them.
+        """
+        if self.find(tenant_id, endpoint_id) is None:
+            return False
+        self._client.put_item(TableName=self._table, Item=_key(_REMOVED + tenant_id, endpoint_id))
+        self._client.delete_item(TableName=self._table, Key=_key(tenant_id, endpoint_id))
+        return True
+
+    def erase(self, tenant_id: str, endpoint_id: str) -> None:
+        """Delete an endpoint, and its tombstone."""
+        for partition in (tenant_id, _REMOVED + tenant_id):
+            self._client.delete_item(TableName=self._table, Key=_key(partition, endpoint_id))
+
+    def ids(self, tenant_id: str) -> set[str]:
+        """The ids of the endpoints that a tenant has, or had."""
+        return {item[SORT_KEY] for partition in (tenant_id, _REMOVED + tenant_id) for item in self._items(partition)}
 
     def every(self, *, failures: int = 0) -> Iterator[Endpoint]:
         """The endpoints of all tenants with at least so many failures in a row. Reads the whole table."""
@@ -65,8 +82,7 @@ class DynamoDbEndpoints:
         return map(_endpoint, scan(self._client, self._table, "#failures >= :least", {":least": failures}, names=names))
 
     def of(self, tenant_id: str) -> Sequence[Endpoint]:
-        found = query(self._client, self._table, "pk = :tenant", {":tenant": tenant_id})
-        return [_endpoint(item) for item in found]
+        return [_endpoint(item) for item in self._items(tenant_id)]
 
     def find(self, tenant_id: str, endpoint_id: str) -> Endpoint | None:
         item = get_item(self._client, self._table, {PARTITION_KEY: tenant_id, SORT_KEY: endpoint_id})
@@ -93,12 +109,19 @@ class DynamoDbEndpoints:
         elif endpoint.failures or endpoint.one_at_a_time or now - endpoint.answered_at > _RECORD_EVERY_SECONDS:
             self._update(endpoint, f"{change}, failures = :none", {**values, ":none": 0})
 
+    def _items(self, partition: str) -> Iterator[dict[str, Any]]:
+        return query(self._client, self._table, "pk = :partition", {":partition": partition})
+
     def _update(
         self, endpoint: Endpoint, change: str, values: Mapping[str, Any], *, condition: str = "attribute_exists(pk)"
     ) -> bool:
         """Change an endpoint; returns False if it was removed, or the condition does not hold."""
         key = {PARTITION_KEY: endpoint.key, SORT_KEY: endpoint.endpoint_id}
         return update(self._client, self._table, key, change, condition=condition, values=values) is not None
+
+
+def _key(partition: str, endpoint_id: str) -> dict[str, Any]:
+    return to_dynamodb({PARTITION_KEY: partition, SORT_KEY: endpoint_id})
 
 
 def _endpoint(item: Mapping[str, Any]) -> Endpoint:
