@@ -11,8 +11,6 @@ from claim_check.dead_letters.messages import dead_letter_reason
 from claim_check.delivery import Delivery, from_api
 from claim_check.settings import ConsumerSettings, ProducerSettings
 from claim_check_ops.local import EmbeddedAws
-from demo import direct_uploads
-from demo.direct_uploads import DirectUploads
 
 DOCUMENTS_TABLE: Final = "DocumentsTableName"
 WALLET_TABLE: Final = "WalletTableName"
@@ -32,8 +30,6 @@ class Deployment:
         producer: Settings of a producer.
         consumer: Settings of the consumer.
         table: Table of the handler's rows.
-        uploads: Client of its upload API, if it has one.
-        uploads_function: Function behind that API.
     """
 
     aws: EmbeddedAws
@@ -43,8 +39,6 @@ class Deployment:
     producer: ProducerSettings
     consumer: ConsumerSettings
     table: str
-    uploads: DirectUploads | None = None
-    uploads_function: str | None = None
 
     def is_idle(self) -> bool:
         """Whether its queue is empty, hidden messages included."""
@@ -84,8 +78,6 @@ def find_deployment(aws: EmbeddedAws, outputs: Iterable[Mapping[str, str]], *, t
         producer=ProducerSettings.from_environment(variables_of(aws, producer_function)),
         consumer=ConsumerSettings.from_environment(variables_of(aws, consumer_function)),
         table=found[table],
-        uploads=DirectUploads(aws, found[direct_uploads.OUTPUT]) if direct_uploads.OUTPUT in found else None,
-        uploads_function=found.get(direct_uploads.FUNCTION_OUTPUT),
     )
 
 

@@ -12,7 +12,6 @@ from botocore.httpsession import URLLib3Session
 from claim_check_ops.local.embedded_aws import REGION, EmbeddedAws
 
 OUTPUT: Final = "UploadApiUrl"
-FUNCTION_OUTPUT: Final = "UploadFunctionName"
 
 
 class DirectUploads:

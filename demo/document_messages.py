@@ -7,7 +7,6 @@ from collections.abc import Callable
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from functools import cached_property, partial
-from http import HTTPStatus
 from pathlib import Path
 from typing import Final
 
@@ -22,7 +21,6 @@ from claim_check.wire_format import ATTRIBUTE_TENANT_ID
 from claim_check_examples.file_facts import FileFacts
 from demo import extended_client, sample_files
 from demo.deployment import Deployment
-from demo.direct_uploads import declaration
 from demo.scenario import TENANT
 from demo.timeline import LocalLog
 
@@ -59,7 +57,7 @@ class Sent:
         way: How it was sent.
         shape: How its payload travelled: ``inline``, as a ``claim``, or ``-``.
         size: Bytes of the payload.
-        sqs_message_id: SQS's id; None if the sender does not learn it.
+        sqs_message_id: SQS's id.
         sent_at: When sending began, in epoch seconds.
         sent_until: When it ended.
         message_id: The event's identity; None if it has none.
@@ -117,7 +115,6 @@ class Messages:
             self._file("PDF", self._invoke, self._pdf),
             self._file("PNG", self._invoke, self._png),
             *([self._file("Extended Client", self._send_with_extended_client, self._json)] if with_old_client else []),
-            self._file("direct upload", self._upload_directly, self._png),
             self._wrong("object tampered with", ErrorCode.CHECKSUM_MISMATCH, self._tampered),
             self._wrong("malformed message", ErrorCode.INVALID_ENVELOPE, self._malformed),
             self._wrong("foreign bucket", ErrorCode.UNTRUSTED_REFERENCE, self._untrusted),
@@ -208,30 +205,6 @@ class Messages:
             sqs_message_id=answer["MessageId"],
             message_id=identity,
             idempotency_key=identity,
-        )
-
-    def _upload_directly(self, name: str, file: File) -> Sent:
-        """Straight to S3, twice, as a client does that lost an answer; then confirmed."""
-        uploads, content, message_id = self._deployment.uploads, file.path.read_bytes(), self._message_id(name)
-        if uploads is None:
-            raise PublishError(f"{name}: the stack has no upload API")
-        declared = declaration(
-            content, tenant_id=TENANT, event_type=EVENT_TYPE, message_id=message_id, content_type=file.content_type
-        )
-        for wanted in (HTTPStatus.OK, HTTPStatus.PRECONDITION_FAILED):
-            status, granted = uploads.call("/uploads", declared)
-            if status != HTTPStatus.CREATED or (put := uploads.put(granted["upload"], content)) != wanted:
-                raise PublishError(f"{name}: not uploaded: {granted.get('detail') or put}")
-        status, confirmed = uploads.call("/events", declared)
-        if status != HTTPStatus.OK:
-            raise PublishError(f"{name}: not confirmed: {confirmed.get('detail')}")
-        return Sent(
-            way="upload API",
-            shape=confirmed["delivery"],
-            size=len(content),
-            sqs_message_id=None,
-            message_id=message_id,
-            idempotency_key=confirmed["idempotencyKey"],
         )
 
     # --- Everything that can be wrong -------------------------------------------------------------------------------

@@ -74,8 +74,7 @@ def logged(deployment: Deployment) -> list[Line]:
 
 
 def _functions(deployment: Deployment) -> list[str]:
-    names = (deployment.producer_function, deployment.consumer_function, deployment.uploads_function)
-    return [name for name in names if name is not None]
+    return [deployment.producer_function, deployment.consumer_function]
 
 
 def parse(output: Iterable[str]) -> Iterator[Line]:

@@ -205,8 +205,12 @@ def alarms() -> str:
     claim_check_cdk.PipelineAlarms(
         blocking, "A", service="-", function=function, dead_letter_queue=None, blocking_retention=Duration.days(4)
     ).add_undelivered(queue, "")
+    first = documents.DocumentsStack(app, "Documents", settings=chosen)
+    claim_check_cdk.UploadApi(first, "UploadApi", pipeline=first.pipeline)
+    sampled = {"queue": first.pipeline.queue, "inbox": first.pipeline.inbox, "consumer_name": documents.CONSUMER}
+    claim_check_cdk.DlqMonitor(first, "Monitor", archive=claim_check_cdk.ArchiveOptions(), **sampled)
     stacks = (
-        documents.DocumentsStack(app, "Documents", settings=chosen),
+        first,
         blocking,
         orders.OrdersStack(app, "Orders", settings=chosen),
         ingest.IngestStack(app, "Ingest", settings=chosen),

@@ -10,16 +10,13 @@ from constructs import Construct
 from claim_check.metrics import Metric
 from claim_check_cdk import (
     AccessLogBucket,
-    ArchiveOptions,
     ClaimCheckPipeline,
-    DlqMonitor,
     DomainTable,
     ExtendedClientBucket,
     ForeignMessages,
     PipelineDashboard,
     ProducerFunction,
     Reconciler,
-    UploadApi,
 )
 from stacks.app_stack import AppStack, pipeline_outputs
 from stacks.settings import Settings
@@ -44,7 +41,7 @@ RECONCILIATION: Final = {
 
 
 class DocumentsStack(AppStack):
-    """Producer function, upload API, documents pipeline, the table its handler writes, and a reconciler.
+    """Producer function, documents pipeline, the table its handler writes, and a reconciler.
 
     The pipeline also takes what Amazon's Extended Clients offload.
 
@@ -53,8 +50,6 @@ class DocumentsStack(AppStack):
         old_clients: The bucket that Extended Clients write their payloads to.
         pipeline: The pipeline.
         producer: The function that an application invokes with an event.
-        dead_letters: Samples the DLQ, and archives it so that messages can be redriven after 30 days.
-        uploads: The API by which clients upload large files straight to S3.
         reconciler: Compares the payloads with the rows that refer to them.
         dashboard: The dashboard of the stack.
     """
@@ -84,7 +79,6 @@ class DocumentsStack(AppStack):
         )
         self.pipeline.grant_handler_table(self.documents.table, ["put"])
         self.producer = ProducerFunction(self, "Producer", pipeline=self.pipeline, **self.common)
-        self.uploads = UploadApi(self, "UploadApi", pipeline=self.pipeline, **self.common)
         self.reconciler = Reconciler(
             self,
             "Reconciler",
@@ -93,25 +87,13 @@ class DocumentsStack(AppStack):
             consumers=[self.pipeline],
             **self.common,
         )
-        self.dead_letters = DlqMonitor(
-            self,
-            "DlqArchive",
-            queue=self.pipeline.queue,
-            inbox=self.pipeline.inbox,
-            consumer_name=CONSUMER,
-            archive=ArchiveOptions(access_logs_bucket=logs),
-            **self.common,
-        )
         self.dashboard = PipelineDashboard(
             self,
             "Dashboard",
             pipeline=self.pipeline,
-            publishers=[self.producer.service, self.uploads.service],
             tables={"documents": self.documents.table},
         )
-        others = (self.producer.alarms, self.uploads.alarms, self.reconciler.alarms)
-        self.dashboard.add_alarms([alarm for alarms in others for alarm in alarms.values()])
-        self.dashboard.add_dead_letters(self.dead_letters)
+        self.dashboard.add_alarms([*self.producer.alarms.values(), *self.reconciler.alarms.values()])
         self.dashboard.add_measured(
             "Reconciliation",
             RECONCILIATION,
@@ -119,16 +101,11 @@ class DocumentsStack(AppStack):
             statistic="Maximum",
             period=Duration.hours(1),
         )
-        archive = self.dead_letters.archive_bucket
         self.output(
             **pipeline_outputs(self.pipeline),
             ProducerFunctionName=self.producer.function.function_name,
-            ArchiveBucketName=archive.bucket_name if archive else None,
-            ArchiveFunctionName=self.dead_letters.function.function_name,
             DashboardName=self.dashboard.dashboard.ref,
             DocumentsTableName=self.documents.table.table_name,
             ReconcilerFunctionName=self.reconciler.function.function_name,
             OldClientsBucketName=self.old_clients.bucket.bucket_name,
-            UploadApiUrl=self.uploads.url,
-            UploadFunctionName=self.uploads.function.function_name,
         )

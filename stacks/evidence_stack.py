@@ -29,7 +29,7 @@ PDF_LIBRARY: Final = package_folder("claim_check_examples") / "requirements.lock
 class EvidenceStack(AppStack):
     """A topic, the pipelines that subscribe to it, and the API by which clients upload files.
 
-    A pipeline can read only payloads of the event type that it accepts.
+    A pipeline can read only payloads of the event type that it accepts, and only those of the message's tenant.
 
     Attributes:
         topic: Delivers each event to the pipelines that accept its type.
@@ -55,15 +55,17 @@ class EvidenceStack(AppStack):
             **self.common,
         }
         self._archive = ArchiveOptions(access_logs_bucket=logs)
+        self._monitors: dict[str, DlqMonitor] = {}
 
         self.register = self._pipeline("register", EVIDENCE_FILED, payload_access="none")
-        self.scan = self._pipeline("scan", EVIDENCE_FILED)
-        self.index = self._pipeline("index", TEXT_EXTRACTED, payload_access="memory")
+        self.scan = self._pipeline("scan", EVIDENCE_FILED, isolate_tenants=True)
+        self.index = self._pipeline("index", TEXT_EXTRACTED, payload_access="memory", isolate_tenants=True)
         publisher = self.to_json_string(self.index.producer_environment(topic=self.topic))
         self.extract_text = self._pipeline(
             "extract_text",
             EVIDENCE_FILED,
             payload_access="file",
+            isolate_tenants=True,
             requirements_lock=PDF_LIBRARY,
             handler_environment={TEXT_PUBLISHER: publisher},
         )
@@ -75,11 +77,14 @@ class EvidenceStack(AppStack):
         others = (self.register, self.index, self.extract_text, self.webhooks.pipeline)
         self.dashboard.add_alarms([alarm for one in others for alarm in one.alarms.alarms.values()])
         self.dashboard.add_alarms(self.uploads.alarms.values())
+        self.dashboard.add_dead_letters(self._monitors["scan"])
         self.output(
             DashboardName=self.dashboard.dashboard.ref,
             EvidenceTableName=self.evidence.table.table_name,
             EvidencePublisher=publisher,
             UploadApiUrl=self.uploads.url,
+            UploadFunctionName=self.uploads.function.function_name,
+            RegisterFunctionName=self.register.function.function_name,
             WebhookFunctionName=self.webhooks.pipeline.function.function_name,
         )
 
@@ -99,7 +104,7 @@ class EvidenceStack(AppStack):
         )
         pipeline.grant_handler_table(self.evidence.table, ["put"])
         pipeline.subscribe(self.topic)
-        DlqMonitor(
+        self._monitors[name] = DlqMonitor(
             pipeline,
             "DlqArchive",
             queue=pipeline.queue,

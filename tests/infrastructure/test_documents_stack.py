@@ -28,6 +28,7 @@ from claim_check_cdk import (
     UploadApi,
 )
 from stacks.documents_stack import DocumentsStack
+from stacks.evidence_stack import EvidenceStack
 from stacks.ingest_stack import IngestStack
 from stacks.orders_stack import OrdersStack
 from stacks.sales_stack import SalesStack
@@ -68,7 +69,7 @@ class Sample:
         self.stack = documents_stack()
         app, settings = self.stack.node.root, Settings.from_context(self.stack.node)
         assert isinstance(app, cdk.App)
-        others = {"Ingest": IngestStack, "Orders": OrdersStack, "Wallet": WalletStack}
+        others = {"Evidence": EvidenceStack, "Ingest": IngestStack, "Orders": OrdersStack, "Wallet": WalletStack}
         stacks = [self.stack, *(kind(app, name, settings=settings) for name, kind in others.items())]
         stacks.append(SalesStack(app, "Sales", settings=settings, database_secret="sales"))
         self.findings = findings(self.stack)
@@ -121,7 +122,7 @@ def test_what_holds_data_stays_in_production(sample: Sample) -> None:
 def test_nothing_needs_a_custom_resource(sample: Sample) -> None:
     types = {resource["Type"] for resource in sample.template.to_json()["Resources"].values()}
     assert not [name for name in types if name.startswith(("Custom::", "AWS::CloudFormation::"))]
-    sample.template.resource_count_is("AWS::Lambda::Function", 5)
+    sample.template.resource_count_is("AWS::Lambda::Function", 3)
 
 
 def test_a_local_run_finds_what_it_needs(sample: Sample) -> None:
@@ -135,11 +136,7 @@ def test_a_local_run_finds_what_it_needs(sample: Sample) -> None:
         "OldClientsBucketName",
         "ConsumerFunctionName",
         "ProducerFunctionName",
-        "UploadApiUrl",
-        "UploadFunctionName",
         "AlarmTopicArn",
-        "ArchiveBucketName",
-        "ArchiveFunctionName",
         "DashboardName",
         "ReconcilerFunctionName",
     }
@@ -180,20 +177,12 @@ def test_the_acknowledged_findings_are_exactly_these(sample: Sample) -> None:
         ],
         "Documents/Pipeline/Consumer/Function/Resource": ["Serverless-LambdaDLQ"],
         "Documents/Pipeline/EventSource": ["Serverless-LambdaEventSourceMappingDestination"],
-        "Documents/DlqArchive/Sampler/Function/Role/Resource": x_ray,
-        "Documents/DlqArchive/Sampler/Function/Role/DefaultPolicy": [
-            "AwsSolutions-IAM5[Resource::<DlqArchiveBucket1AD26701.Arn>/messages/*]"
-        ],
-        "Documents/DlqArchive/Sampler/Undelivered": ["AwsSolutions-SQS3", "Serverless-SQSRedrivePolicy"],
         "Documents/Producer/Role/Resource": x_ray,
         "Documents/Producer/Role/DefaultPolicy": [objects],
         "Documents/Producer/Function/Resource": ["Serverless-LambdaDLQ"],
         "Documents/Reconciler/Function/Role/Resource": x_ray,
         "Documents/Reconciler/Function/Role/DefaultPolicy": [objects],
         "Documents/Reconciler/Undelivered": ["AwsSolutions-SQS3", "Serverless-SQSRedrivePolicy"],
-        "Documents/UploadApi/Uploads/Role/Resource": x_ray,
-        "Documents/UploadApi/Uploads/Role/DefaultPolicy": [objects],
-        "Documents/UploadApi/Uploads/Function/Resource": ["Serverless-LambdaDLQ"],
     }
 
 
@@ -204,7 +193,6 @@ def test_every_acknowledgement_is_needed(sample: Sample, monkeypatch: pytest.Mon
     # cdk-nag sees by itself that a log bucket is one, if the bucket that logs there is in the same stack.
     found.add(("AwsSolutions-S1", "Documents/AccessLogs/Bucket"))
     # It sees, too, that a queue ends the chain, if a function of the same stack names it as its own.
-    found.add(("AwsSolutions-SQS3", "Documents/DlqArchive/Sampler/Undelivered"))
     found.add(("AwsSolutions-SQS3", "Documents/Reconciler/Undelivered"))
     assert found == {
         (rule, path.removesuffix("/Resource")) for path, rules in sample.acknowledged.items() for rule in rules

@@ -28,9 +28,10 @@ from claim_check.errors import ClaimCheckError
 from claim_check.extended_client import POINTER_CLASS
 from claim_check.runtime import Runtime
 from claim_check.wire_format import ATTRIBUTE_PAYLOAD_SIZE
+from claim_check_examples.evidence import EVIDENCE_FILED
 from claim_check_ops.local import EmbeddedAws
 from demo.deployment import Deployment
-from demo.direct_uploads import declaration
+from demo.direct_uploads import DirectUploads, declaration
 from demo.waiting import wait_until
 from tests.canary import Canary, told
 from tests.deployed import run_command
@@ -129,11 +130,12 @@ class CanaryRun:
         places: Where to look for them.
     """
 
-    def __init__(self, documents: Deployment, folder: Path) -> None:
+    def __init__(self, documents: Deployment, uploads: DirectUploads, folder: Path) -> None:
         """Prepare."""
         self.content, self.names = Canary(), Canary()
         self.places = Places(documents.aws)
         self._documents = documents
+        self._uploads = uploads
         self._folder = folder
         self._log = io.StringIO()
         logger = Logger(service=f"canary-{uuid.uuid4()}", stream=self._log, location=None)
@@ -288,18 +290,18 @@ class CanaryRun:
 
     def _upload(self) -> None:
         """Through the upload API: granted, uploaded, confirmed; and confirmed without an upload."""
-        uploads, content = self._documents.uploads, self.content.payload()
-        assert uploads is not None
+        uploads, content = self._uploads, self.content.payload()
         for there in (True, False):
             declared = declaration(
                 content,
                 tenant_id=TENANT,
-                event_type=EVENT_TYPE,
+                event_type=EVIDENCE_FILED,
                 message_id=f"canary-{uuid.uuid4().hex}",
                 content_type=PDF,
             )
             _, granted = uploads.call("/uploads", declared)
             self.content.keep(granted["upload"]["url"])
+            self.content.keep(granted["upload"]["url"].partition("?")[0].partition("/payloads/")[2])
             if there:
                 uploads.put(granted["upload"], content)
             uploads.call("/events", declared)

@@ -6,8 +6,9 @@ from pathlib import Path
 import pytest
 
 from claim_check_ops.local import CdkCli, EmbeddedAws
-from demo.deployment import DOCUMENTS_TABLE, WALLET_TABLE, Deployment, find_deployment
+from demo.deployment import DOCUMENTS_TABLE, WALLET_TABLE, Deployment, find_deployment, outputs_with
 from demo.documents import Documents
+from demo.evidence import EVIDENCE_TABLE
 from tests.conftest import OnceForAll
 from tests.deployed import deploy
 
@@ -31,6 +32,12 @@ def outputs(embedded_aws: EmbeddedAws, assembly: Path) -> list[Mapping[str, str]
 def documents(embedded_aws: EmbeddedAws, outputs: list[Mapping[str, str]]) -> Deployment:
     """The documents pipeline, deployed."""
     return find_deployment(embedded_aws, outputs, table=DOCUMENTS_TABLE)
+
+
+@pytest.fixture(scope="session")
+def evidence(outputs: list[Mapping[str, str]]) -> Mapping[str, str]:
+    """The outputs of the evidence stack."""
+    return outputs_with(outputs, EVIDENCE_TABLE)
 
 
 @pytest.fixture(scope="session")

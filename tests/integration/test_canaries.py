@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import uuid
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from contextlib import suppress
 from typing import Any
 
@@ -12,6 +12,7 @@ import pytest
 from claim_check.aws.dynamodb import to_dynamodb
 from claim_check.aws.inbox_table import inbox_item
 from demo.deployment import Deployment
+from demo.direct_uploads import OUTPUT, DirectUploads
 from demo.waiting import wait_until
 from tests.canary import Canary, told
 from tests.contracts.test_inbox_table import row_of
@@ -41,9 +42,9 @@ def unreported(run: CanaryRun) -> list[tuple[str, str]]:
 
 
 @pytest.fixture(scope="module")
-def canaries(documents: Deployment, tmp_path_factory: pytest.TempPathFactory) -> CanaryRun:
+def canaries(documents: Deployment, evidence: Mapping[str, str], tmp_path_factory: pytest.TempPathFactory) -> CanaryRun:
     """One run, searched once all of it was told: logs and metrics of a function come after its message is settled."""
-    made = CanaryRun(documents, tmp_path_factory.mktemp("canaries"))
+    made = CanaryRun(documents, DirectUploads(documents.aws, evidence[OUTPUT]), tmp_path_factory.mktemp("canaries"))
     made.execute()
     with suppress(TimeoutError):  # the test says what is missing
         wait_until(lambda: not unreported(made), what="every failure to be reported", interval=1)

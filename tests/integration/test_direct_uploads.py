@@ -8,7 +8,7 @@ import subprocess
 import sys
 import time
 import uuid
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
@@ -18,9 +18,12 @@ import pytest
 from claim_check import object_keys
 from claim_check.aws.s3 import S3ObjectStore
 from claim_check.limits import GIB
+from claim_check.settings import ConsumerSettings
 from claim_check.tables import PARTITION_KEY, inbox_key
-from demo.deployment import Deployment
-from demo.direct_uploads import DirectUploads, declaration
+from claim_check_examples.evidence import EVIDENCE_FILED
+from claim_check_ops.local import EmbeddedAws
+from demo.deployment import variables_of
+from demo.direct_uploads import OUTPUT, DirectUploads, declaration
 from demo.waiting import wait_until
 
 pytestmark = pytest.mark.integration
@@ -34,13 +37,15 @@ class Client:
     """A client with one file.
 
     Attributes:
-        documents: The pipeline.
+        aws: Where it uploads to.
+        consumer: Settings of a pipeline that receives its events.
         uploads: Its upload API.
         content: The file.
         declared: What it declares.
     """
 
-    documents: Deployment
+    aws: EmbeddedAws
+    consumer: ConsumerSettings
     uploads: DirectUploads
     content: bytes = field(default_factory=lambda: uuid.uuid4().bytes * 100)
     declared: dict[str, Any] = field(default_factory=dict)
@@ -50,7 +55,7 @@ class Client:
         self.declared = declaration(
             self.content,
             tenant_id=TENANT,
-            event_type="Scan",
+            event_type=EVIDENCE_FILED,
             message_id=f"upload-{uuid.uuid4()}",
             content_type="application/octet-stream",
         )
@@ -65,7 +70,7 @@ class Client:
         """Its object."""
         return object_keys.object_key(
             tenant_id=TENANT,
-            event_type="Scan",
+            event_type=EVIDENCE_FILED,
             idempotency_key=self.identity,
             sha256=self.declared["sha256"],
         )
@@ -73,7 +78,7 @@ class Client:
     @property
     def place(self) -> dict[str, str]:
         """Its object, for S3."""
-        return {"Bucket": self.documents.producer.bucket, "Key": self.key}
+        return {"Bucket": self.consumer.bucket, "Key": self.key}
 
     def grant(self) -> dict[str, Any]:
         """Ask for a grant, and get one."""
@@ -92,13 +97,13 @@ class Client:
 
     def tags(self) -> list[Any]:
         """Tags of its object."""
-        return list(self.documents.aws.s3.get_object_tagging(**self.place)["TagSet"])  # type: ignore[arg-type]  # a dict
+        return list(self.aws.s3.get_object_tagging(**self.place)["TagSet"])  # type: ignore[arg-type]  # a dict
 
     def row(self) -> dict[str, Any] | None:
         """The inbox row of its event."""
-        key = inbox_key(consumer=self.documents.consumer.consumer, tenant_id=TENANT, idempotency_key=self.identity)
-        answer = self.documents.aws.dynamodb.get_item(
-            TableName=self.documents.consumer.inbox_table, Key={PARTITION_KEY: {"S": key}}, ConsistentRead=True
+        key = inbox_key(consumer=self.consumer.consumer, tenant_id=TENANT, idempotency_key=self.identity)
+        answer = self.aws.dynamodb.get_item(
+            TableName=self.consumer.inbox_table, Key={PARTITION_KEY: {"S": key}}, ConsistentRead=True
         )
         return answer.get("Item")
 
@@ -118,15 +123,15 @@ class Client:
 
 
 @pytest.fixture
-def client(documents: Deployment) -> Client:
-    assert documents.uploads is not None
-    return Client(documents, documents.uploads)
+def client(embedded_aws: EmbeddedAws, evidence: Mapping[str, str]) -> Client:
+    consumer = ConsumerSettings.from_environment(variables_of(embedded_aws, evidence["RegisterFunctionName"]))
+    return Client(embedded_aws, consumer, DirectUploads(embedded_aws, evidence[OUTPUT]))
 
 
 def test_declared_uploaded_confirmed_processed(client: Client) -> None:
     assert client.put() == 200
     assert client.tags() == [{"Key": "state", "Value": "unconfirmed"}]
-    head = client.documents.aws.s3.head_object(**client.place)  # type: ignore[arg-type]  # a dict
+    head = client.aws.s3.head_object(**client.place)  # type: ignore[arg-type]  # a dict
     assert head["Metadata"]["tenant-id"] == TENANT
     status, answer = client.confirm()
     assert (status, answer["sha256"]) == (200, client.declared["sha256"])
@@ -174,7 +179,7 @@ def test_an_upload_that_is_not_what_was_granted_is_refused(
 
 
 def test_a_grant_that_has_expired(client: Client) -> None:
-    granted = S3ObjectStore(client.documents.clients.s3).sign_put(
+    granted = S3ObjectStore(client.aws.s3).sign_put(
         bucket=client.place["Bucket"],
         key=client.key,
         content_length=len(client.content),
@@ -198,7 +203,7 @@ def test_a_grant_is_for_one_key(client: Client) -> None:
 
 
 def _overwrite(client: Client) -> None:
-    client.documents.aws.s3.put_object(
+    client.aws.s3.put_object(
         **client.place,  # type: ignore[arg-type]  # a dict
         Body=client.content[::-1],
         ChecksumAlgorithm="SHA256",
@@ -208,7 +213,7 @@ def _overwrite(client: Client) -> None:
 
 
 def _tag(client: Client) -> None:
-    client.documents.aws.s3.put_object_tagging(
+    client.aws.s3.put_object_tagging(
         **client.place,  # type: ignore[arg-type]  # a dict
         Tagging={"TagSet": [{"Key": "state", "Value": "confirmed"}]},
     )
@@ -249,16 +254,16 @@ def test_what_is_no_declaration(client: Client) -> None:
         assert (status, problem["status"]) == (400, 400)
 
 
-def test_nothing_secret_is_logged(client: Client) -> None:  # R11.4
+def test_nothing_secret_is_logged(client: Client, evidence: Mapping[str, str]) -> None:  # R11.4
     upload = client.grant()
     client.uploads.put(upload, client.content)
     client.confirm()
     client.confirm(contentLength=1)
     client.await_processed()
-    function = client.documents.uploads_function or ""
+    function = evidence["UploadFunctionName"]
 
     def logged() -> list[str]:
-        lines = client.documents.aws.lambda_logs(function)
+        lines = client.aws.lambda_logs(function)
         return lines if sum(client.declared["messageId"] in line for line in lines) > 1 else []
 
     lines = "\n".join(wait_until(logged, what="the log lines"))
@@ -276,7 +281,7 @@ def _run(client: Client, tmp_path: Path, *command: str) -> dict[str, Any]:
     arguments = {"FILE": str(file), "API": client.uploads.url, "ID": client.declared["messageId"]}
     done = subprocess.run(  # noqa: S603 - our own examples
         [arguments.get(word, word) for word in command],
-        env=client.documents.aws.process_environment(os.environ),
+        env=client.aws.process_environment(os.environ),
         capture_output=True,
         text=True,
         check=False,

@@ -22,11 +22,18 @@ def resources(assembly: Path, kind: str, name: str) -> list[Any]:
 
 
 def test_the_indexer_can_read_texts_only(assembly: Path) -> None:
-    (policy,) = resources(assembly, "AWS::IAM::Policy", "indexConsumer")
+    (policy,) = resources(assembly, "AWS::IAM::Policy", "indexPayloadRole")
     statements = policy["PolicyDocument"]["Statement"]
     (read,) = (one for one in statements if "s3:GetObject" in one["Action"])
     assert "/payloads/tenants/*/TextExtracted/*" in json.dumps(read["Resource"])
     assert "EvidenceFiled" not in json.dumps(statements)
+
+
+@pytest.mark.parametrize("name", ["register", "scan", "index", "extracttext"])
+def test_no_handler_can_read_a_file_with_the_role_of_its_function(assembly: Path, name: str) -> None:
+    (policy,) = resources(assembly, "AWS::IAM::Policy", f"{name}Consumer")
+    readable = [one["Resource"] for one in policy["PolicyDocument"]["Statement"] if "s3:GetObject" in one["Action"]]
+    assert set(re.findall(r'/payloads/[^"]*', json.dumps(readable))) <= {"/payloads/tenants/*/TextExtracted/*"}
 
 
 def test_the_page_states_how_long_files_are_kept(assembly: Path) -> None:

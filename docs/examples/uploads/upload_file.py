@@ -49,7 +49,7 @@ def upload_file(api: str, path: Path, tenant: str, message_id: str) -> dict[str,
         sha256 = hashlib.file_digest(content, "sha256").hexdigest()
     declaration = {
         "tenantId": tenant,
-        "eventType": "DocumentUploaded",
+        "eventType": "EvidenceFiled",
         "messageId": message_id,  # no file name in it: it is logged
         "sha256": sha256,
         "contentLength": path.stat().st_size,

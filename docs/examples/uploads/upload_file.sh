@@ -4,7 +4,7 @@
 set -euo pipefail
 api=$1 file=$2 content_type=$3 tenant=$4 message_id=$5
 
-declaration=$(jq -n --arg tenantId "$tenant" --arg eventType DocumentUploaded --arg messageId "$message_id" \
+declaration=$(jq -n --arg tenantId "$tenant" --arg eventType EvidenceFiled --arg messageId "$message_id" \
   --arg sha256 "$(sha256sum "$file" | cut -d' ' -f1)" --argjson contentLength "$(wc -c <"$file")" \
   --arg contentType "$content_type" '$ARGS.named')
 

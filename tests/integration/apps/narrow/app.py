@@ -12,7 +12,9 @@ from aws_cdk import aws_iam as iam
 from aws_cdk import aws_kms as kms
 
 from claim_check_cdk import (
+    ArchiveOptions,
     ClaimCheckPipeline,
+    DlqMonitor,
     DomainTable,
     ExtendedClientBucket,
     FifoOptions,
@@ -76,6 +78,15 @@ isolated = ClaimCheckPipeline(
 )
 assert isolated.payload_role is not None
 payloads.grant_put(isolated.payload_role)
+DlqMonitor(
+    stack,
+    "DlqArchive",
+    queue=isolated.queue,
+    inbox=isolated.inbox,
+    consumer_name="Isolated",
+    archive=ArchiveOptions(),
+    handler_package=PACKAGE,
+)
 ProducerFunction(stack, "Scanner", pipeline=Narrowed(scans), handler_package=PACKAGE)
 UploadApi(stack, "UploadApi", pipeline=scans, handler_package=PACKAGE)
 cdk.RemovalPolicies.of(stack).destroy()
