@@ -20,6 +20,7 @@ from claim_check_cdk.pipeline.payload_bucket import payload_prefixes
 from claim_check_cdk.pipeline.retained_for_queues import RetentionTerms
 from claim_check_cdk.pipeline.retention_plan import DAY, EVENTBRIDGE_DELIVERY_SECONDS, RetentionPlan
 from claim_check_cdk.shared.event_rule import EventRule, undelivered_queue
+from claim_check_cdk.shared.registry import Registry
 from claim_check_cdk.shared.service_access import (
     key_of,
     let_service_encrypt,
@@ -36,9 +37,6 @@ _SNS: Final = "sns.amazonaws.com"
 _SNS_DELIVERY_SECONDS: Final = 23 * DAY
 _MESSAGE_BYTES: Final = 256 * 1024
 """Largest message of a topic for which no size is set, and of an event bus in every Region."""
-
-_STAGED: Final = "claim-check:staged"
-"""Metadata of the app: how long events wait in an outbox before they are published to which topic."""
 
 
 class Subscription(Construct):
@@ -106,14 +104,9 @@ class Subscription(Construct):
         """
         plan = self.queue.retention_plan(terms)
         retries = EVENTBRIDGE_DELIVERY_SECONDS if _kind_of(self._topic)[0] is None else _SNS_DELIVERY_SECONDS
-        staged = [
-            entry.data["seconds"]
-            for entry in self.node.root.node.metadata
-            if entry.type == _STAGED and entry.data["topic"] == destination_of(self._topic)
-        ]
         return replace(
             plan,
-            before_send=plan.before_send + max(staged, default=0),
+            before_send=plan.before_send + Registry.of(self).staged[destination_of(self._topic)],
             delivery=plan.delivery + retries + SQS_MAX_RETENTION_SECONDS,
         )
 
@@ -152,7 +145,8 @@ def destination_of(topic: Topic) -> str:
 
 def add_staging(topic: Topic, seconds: int) -> None:
     """Let all subscribers keep payloads and inbox records longer: events wait in an outbox for up to this time."""
-    topic.node.root.node.add_metadata(_STAGED, {"topic": destination_of(topic), "seconds": seconds})
+    staged, destination = Registry.of(topic).staged, destination_of(topic)
+    staged[destination] = max(staged[destination], seconds)
 
 
 def message_bytes_of(topic: Topic) -> int:

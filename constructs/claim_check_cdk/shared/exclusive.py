@@ -4,17 +4,15 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from itertools import starmap
-from typing import Any, Final
+from typing import Any
 
 from aws_cdk import IResource, Token
 from aws_cdk import aws_sqs as sqs
 from constructs import Construct
 
 from claim_check_cdk.shared.postgres_store import PostgresStore
+from claim_check_cdk.shared.registry import Registry
 from claim_check_cdk.shared.validation import Mistakes, describe, known
-
-_USED: Final = "claim-check:used"
-"""Metadata of the app: which construct uses which resources for what."""
 
 
 def use_alone(
@@ -35,16 +33,13 @@ def use_alone(
     Raises:
         InvalidSettingsError: Another construct has reserved them; ``limit`` goes on after its path.
     """
-    app, mine = user.node.root.node, [_described(one) for one in resources]
+    used, mine = Registry.of(user).used[purpose], [_described(one) for one in resources]
     mistakes = Mistakes(describe(user))
-    for entry in app.metadata:
-        if entry.type == _USED and entry.data["purpose"] == purpose:
-            same = all(starmap(_same, zip(entry.data["resources"], mine, strict=True)))
-            mistakes.require(
-                not (same and overlaps(entry.data.get("part"))), argument, value, f"'{entry.data['user']}' {limit}", fix
-            )
+    for other, theirs, their_part in used:
+        same = all(starmap(_same, zip(theirs, mine, strict=True)))
+        mistakes.require(not (same and overlaps(their_part)), argument, value, f"'{other}' {limit}", fix)
     mistakes.raise_all()
-    app.add_metadata(_USED, {"purpose": purpose, "resources": mine, "part": part, "user": user.node.path})
+    used.append((user.node.path, mine, part))
 
 
 def consume_alone(consumer: Construct, queue: sqs.IQueue, *, fix: str) -> None:

@@ -10,6 +10,7 @@ from aws_cdk import aws_iam as iam
 from aws_cdk import aws_lambda as lambda_
 from constructs import Construct
 
+from claim_check_cdk.shared.registry import Registry
 from claim_check_cdk.shared.service_access import refuse_foreign, with_key
 from claim_check_cdk.shared.validation import Mistakes, describe
 
@@ -24,9 +25,6 @@ DATABASE_CONTEXT: Final = "claim-check:database-secret"
 _PORT: Final = 5432
 _MAX_CONNECTIONS: Final = 100
 """What PostgreSQL allows by default, and the smallest instances of RDS."""
-
-_RESERVED: Final = "claim-check:connections"
-"""Metadata of the app: which construct opens how many connections to which database."""
 
 
 class PostgresStore:
@@ -142,11 +140,8 @@ class PostgresStore:
         Raises:
             InvalidSettingsError: All constructs together could open more than the database allows.
         """
-        app = user.node.root.node
-        app.add_metadata(_RESERVED, [self._place, user.node.path, connections])
-        reserved = [
-            entry.data[1:] for entry in app.metadata if entry.type == _RESERVED and entry.data[0] == self._place
-        ]
+        reserved = Registry.of(user).connections[self._place]
+        reserved.append((user.node.path, connections))
         total, most = sum(int(count) for _, count in reserved), self._max_connections
         mistakes = Mistakes(describe(user))
         mistakes.require(
