@@ -139,8 +139,8 @@ def _publish_assets(aws: EmbeddedAws, assembly: Path, artifact: Mapping[str, Any
         for destination in asset["destinations"].values():
             bucket, key = _resolve(destination["bucketName"]), _resolve(destination["objectKey"])
             _ensure_bucket(aws, bucket)
-            body = _zipped(source) if asset["source"]["packaging"] == "zip" else source.read_bytes()
-            aws.s3.put_object(Bucket=bucket, Key=key, Body=body)
+            if not aws.s3.list_objects_v2(Bucket=bucket, Prefix=key)["KeyCount"]:  # the key is a hash of the content
+                aws.s3.put_object(Bucket=bucket, Key=key, Body=_zipped(source))
             if asset["source"]["path"] == template_file:
                 template_url = f"{aws.endpoint_url}/{bucket}/{key}"
     return template_url
@@ -162,7 +162,7 @@ def _resolve(text: str) -> str:
 
 
 def _zipped(folder: Path) -> bytes:
-    """Zip a folder (or pass a file on that is a zip already); the same content gives the same bytes."""
+    """Zip a folder or read a file; the same content gives the same bytes."""
     if folder.is_file():
         return folder.read_bytes()
     buffer = io.BytesIO()
@@ -171,7 +171,7 @@ def _zipped(folder: Path) -> bytes:
             entry = zipfile.ZipInfo(path.relative_to(folder).as_posix(), date_time=_ZIP_EPOCH)
             entry.external_attr = 0o644 << 16
             entry.compress_type = zipfile.ZIP_DEFLATED
-            archive.writestr(entry, path.read_bytes())
+            archive.writestr(entry, path.read_bytes(), compresslevel=1)
     return buffer.getvalue()
 
 

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING
 
 import botocore.session
 import pytest
+import typer.testing
 from hypothesis import HealthCheck, settings
 
 from claim_check_ops.local import EmbeddedAws
@@ -33,6 +34,8 @@ if "PYTEST_XDIST_WORKER" not in os.environ:
 
 # Every boto3 session reads its service descriptions anew, for 0.1 s; tests make hundreds of sessions.
 botocore.session.create_loader = functools.cache(botocore.session.create_loader)
+# Likewise, typer reads the signatures of all commands for each one that a test runs.
+typer.testing._get_command = functools.cache(typer.main.get_command)  # type: ignore[attr-defined]
 
 # The same examples in every run, however slow the machine is; `make test-all` looks for new ones.
 settings.register_profile(
@@ -62,6 +65,7 @@ def pytest_collection() -> Iterator[None]:
         return (yield)
     finally:
         gc.freeze()
+        gc.set_threshold(20_000)
         gc.enable()
 
 

@@ -36,7 +36,8 @@ def test_the_stack_of_a_company_processes_a_file(
     assert findings(names["stack"]) == []
     (template,) = tmp_path.glob("*.template.json")
     # W3005: the CDK lets a function wait for its role and the role's policy; the first is implied by the reference.
-    lint = ["-c", "from cfnlint.runner import main; main()", "--template", str(template), "--ignore-checks", "W3005"]
+    program = "import gc; gc.disable(); from cfnlint.runner import main; main()"
+    lint = ["-c", program, "--template", str(template), "--ignore-checks", "W3005"]
     linted = subprocess.run([sys.executable, *lint], capture_output=True, check=False, text=True)  # noqa: S603 - our own
     assert linted.stdout == ""
 

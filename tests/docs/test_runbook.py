@@ -16,6 +16,7 @@ from claim_check.wire_format import ATTRIBUTE_DEAD_LETTERED
 from claim_check_ops.cli import app
 
 RUNBOOK = (Path(__file__).parents[2] / "docs" / "runbook.md").read_text(encoding="utf-8")
+COMMAND = get_command(app)
 STEPS = 9
 USAGE_ERROR: Any = typer.BadParameter.__base__
 """The mistake of whoever typed; its module is typer's own."""
@@ -37,7 +38,7 @@ def parse(line: str) -> None:
         UsageError: There is no such command or option, or a value is of the wrong kind.
     """
     words = shlex.split(line, comments=True)[1:]
-    command: Any = get_command(app)
+    command: Any = COMMAND
     context = None
     while True:
         context = command.make_context(command.name, words, parent=context)

@@ -6,7 +6,8 @@ import shutil
 import subprocess
 import sys
 import tomllib
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
+from functools import cache
 from pathlib import Path
 
 import pytest
@@ -21,14 +22,17 @@ LOCKS = (
 )
 
 
-def imports_of(path: Path) -> Iterator[str]:
-    """Yield the dotted name of everything that a file imports, inside functions and type-checking blocks too."""
+@cache
+def imports_of(path: Path) -> list[str]:
+    """Return the dotted name of everything that a file imports, inside functions and type-checking blocks too."""
+    found: list[str] = []
     for node in ast.walk(ast.parse(path.read_text(encoding="utf-8"), str(path))):
         if isinstance(node, ast.Import):
-            yield from (alias.name for alias in node.names)
+            found += (alias.name for alias in node.names)
         elif isinstance(node, ast.ImportFrom):
             assert node.level == 0, f"{path}:{node.lineno}: imports are absolute, so that a file can be forked alone"
-            yield from (f"{node.module}.{alias.name}" for alias in node.names)
+            found += (f"{node.module}.{alias.name}" for alias in node.names)
+    return found
 
 
 def sources(folder: str) -> list[Path]:
@@ -131,9 +135,10 @@ def test_the_operators_command_needs_no_cdk() -> None:
 
 
 def test_mypy_reads_every_module_of_the_cdk_that_is_used() -> None:
-    (skipped,) = tomllib.loads((ROOT / "pyproject.toml").read_text(encoding="utf-8"))["tool"]["mypy"]["overrides"]
+    _, read = tomllib.loads((ROOT / "pyproject.toml").read_text(encoding="utf-8"))["tool"]["mypy"]["overrides"]
     files = [path for folder in ("constructs", "stacks", "tests/infrastructure", "docs") for path in sources(folder)]
-    assert offences(files, lambda name: within(name, *skipped["module"])) == []
+    modules = [name.replace("*.", "") for name in read["module"] if name != "aws_cdk"]
+    assert offences(files, lambda name: name.startswith("aws_cdk.aws_") and not within(name, *modules)) == []
 
 
 @pytest.mark.parametrize("folder", ["constructs/claim_check_cdk", "ops/claim_check_ops"])

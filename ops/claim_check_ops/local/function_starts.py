@@ -37,13 +37,14 @@ subprocess.Popen, zipfile.ZipFile.extractall = Popen, unpack
 """Runs in MiniStack's own process, before MiniStack. Its arguments are `TEMPLATE` and `CALLER`."""
 
 TEMPLATE: Final = """
-import functools, json, os, runpy, select, signal, socket, sys, threading
+import functools, gc, json, os, runpy, select, signal, socket, sys, threading
 server = socket.socket(fileno=int(sys.argv[1]))
 select.select([server], [], [])  # there may never be a function
 import boto3, botocore.session
 botocore.session.create_loader = functools.cache(botocore.session.create_loader)
 for service in ("dynamodb", "s3", "sqs"):  # not with boto3's own session: functions would get its credentials
     boto3.Session(region_name="us-east-1").client(service)
+gc.freeze()  # a collection in a function would copy all memory that it shares with this process
 signal.signal(signal.SIGCHLD, signal.SIG_IGN)
 while True:
     caller, _ = server.accept()
@@ -58,6 +59,8 @@ for number, stream in enumerate(streams):
     os.dup2(stream, number)
     os.close(stream)
 script, folder, variables = json.loads(message)
+if "AWS_CA_BUNDLE" in variables:  # MiniStack adds all public certificates, which each connection would read
+    variables["AWS_CA_BUNDLE"] = os.path.abspath("tmp/ministack-tls/server.crt")
 os.chdir(folder)
 os.environ.clear()
 os.environ.update(variables)
