@@ -139,7 +139,7 @@ def _publish_assets(aws: EmbeddedAws, assembly: Path, artifact: Mapping[str, Any
         for destination in asset["destinations"].values():
             bucket, key = _resolve(destination["bucketName"]), _resolve(destination["objectKey"])
             _ensure_bucket(aws, bucket)
-            if not aws.s3.list_objects_v2(Bucket=bucket, Prefix=key)["KeyCount"]:  # the key is a hash of the content
+            if source.is_file() or not aws.s3.list_objects_v2(Bucket=bucket, Prefix=key)["KeyCount"]:
                 aws.s3.put_object(Bucket=bucket, Key=key, Body=_zipped(source))
             if asset["source"]["path"] == template_file:
                 template_url = f"{aws.endpoint_url}/{bucket}/{key}"
