@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import json
+import os
 import re
 import shutil
 import signal
+import socket
 import sys
 import textwrap
 import time
@@ -30,9 +32,6 @@ FAILED: Final = 1
 WRONG_USE: Final = 2
 INTERRUPTED: Final = 130
 
-TABLE_WIDTH: Final = 200
-"""Columns of a table that is written to a file or a pipe: ids are not wrapped."""
-
 PROGRESS_SECONDS: Final = 5.0
 """Between two lines of progress where there is no terminal."""
 
@@ -41,6 +40,7 @@ NOTHING: Final = "-"
 
 AsJson = Annotated[bool, typer.Option("--json", help="Print JSON.")]
 
+_UNLIMITED: Final = 1_000_000
 _UNITS: Final = ((86_400, "d"), (3600, "h"), (60, "min"))
 _SECONDS: Final = {"s": 1, "m": 60, "h": 3600, "d": 86_400}
 _AGE: Final = re.compile(r"(?P<number>\d+(\.\d+)?)(?P<unit>[smhd])", re.ASCII)
@@ -100,8 +100,20 @@ def printable(text: str) -> str:
 
 
 def echo(line: str, *, err: bool = False) -> None:
-    """Print one line; whatever it holds, it stays one line of text."""
-    typer.echo(printable(line), err=err)
+    """Print one line; whatever it holds, it stays one line of text. An error is wrapped for a terminal."""
+    for part in wrapped(line) if err and sys.stderr.isatty() and "\t" not in line else [line]:
+        typer.echo(printable(part), err=err)
+
+
+def operator() -> str:
+    """Who runs the command, in characters that AWS accepts in a tag."""
+    name = f"{os.environ.get('USER') or os.environ.get('USERNAME') or 'operator'}@{socket.gethostname()}"
+    return re.sub(r"[^\w.@-]", "_", name, flags=re.ASCII)[:100]
+
+
+def columns() -> int:
+    """Width of the terminal. A pipe has no limit, unless its reader sets ``COLUMNS``, as ``watch`` does."""
+    return shutil.get_terminal_size().columns if sys.stdout.isatty() or "COLUMNS" in os.environ else _UNLIMITED
 
 
 def wrapped(text: str, *, indent: int = 0, end: str = "") -> list[str]:
@@ -112,11 +124,9 @@ def wrapped(text: str, *, indent: int = 0, end: str = "") -> list[str]:
         indent: Number of spaces before it.
         end: Ends each line but the last: a backslash continues a command.
     """
-    if not sys.stdout.isatty():
-        return [" " * indent + text]
     made = textwrap.wrap(
-        text,
-        shutil.get_terminal_size().columns - len(end),
+        printable(text),
+        columns() - len(end),
         initial_indent=" " * indent,
         subsequent_indent=" " * (indent + 4),
         break_long_words=False,
@@ -126,19 +136,27 @@ def wrapped(text: str, *, indent: int = 0, end: str = "") -> list[str]:
 
 
 def show(document: Mapping[str, Any], *tables: Table | str, as_json: bool, in_place: bool = False) -> None:
-    """Print a result: the document as JSON, or tables and lines of text; ``in_place``, as much as the screen holds."""
+    """Print a result: the document as JSON, or tables and lines of text; ``in_place``, as much as the screen holds.
+
+    Lines are wrapped, unless they are indented. A table that is too wide is printed row by row.
+    """
     if in_place and sys.stdout.isatty():
         Console().clear()
         tables = tables[: shutil.get_terminal_size().lines - 1]
     if as_json:
         typer.echo(json.dumps(document, indent=2))
         return
-    console = Console(width=None if sys.stdout.isatty() else TABLE_WIDTH)
+    console = Console(width=_UNLIMITED)
     for one in tables:
         if isinstance(one, str):
-            echo(one)
+            lines = wrapped(one) if one[:1].strip() else [one]
+        elif console.measure(one).maximum > columns():
+            lines = list(_row_by_row(one))
         else:
             console.print(one)
+            continue
+        for line in lines:
+            echo(line)
 
 
 def table(title: str | None, headings: Iterable[str], rows: Iterable[Iterable[object]]) -> Table:
@@ -211,6 +229,18 @@ def size(text: str) -> float:
     if bytes_ <= 0:
         raise typer.BadParameter(f"{text!r} is not a size above zero; use a number and a unit: 500kB, 20MB, 16MiB")
     return bytes_
+
+
+def _row_by_row(wide: Table) -> Iterator[str]:
+    """A line for each value: in narrower columns, ids would be folded."""
+    yield from wrapped(str(wide.title or ""))
+    for row in zip(*(map(str, column.cells) for column in wide.columns), strict=True):
+        values = zip((column.header for column in wide.columns), row, strict=True) if wide.show_header else [row]
+        for name, value in values:
+            if value != NOTHING:
+                yield from wrapped(f"{name}: {value}")
+        if wide.show_header:
+            yield ""
 
 
 def _cell(value: object) -> Text:

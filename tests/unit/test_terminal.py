@@ -45,6 +45,23 @@ def test_text_from_outside_is_shown_and_not_obeyed(text: str, shown: str, capsys
     assert all(one.isprintable() or one == "\n" for one in printed.out)
 
 
+@pytest.mark.parametrize("columns", [40, 80, 300])
+def test_no_word_of_a_table_is_folded(
+    columns: int, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("COLUMNS", str(columns))
+    row = ["0123-" * 7, "k#" * 45, "several words that explain " * 4]
+    for one in (
+        terminal.table("Title", ("id", "key", "text"), [row]),
+        terminal.fields(dict(zip("abc", row, strict=True))),
+    ):
+        terminal.show({}, one, row[2], as_json=False)
+        printed = capsys.readouterr().out
+        assert set(row[:2]) <= set(printed.split())
+        assert printed.split().count("explain") == 8
+        assert [line for line in printed.splitlines() if len(line) > columns and len(line.split()) > 1] == []
+
+
 def test_the_text_of_help_fills_the_lines_of_the_terminal() -> None:
     printed = CliRunner().invoke(app, ["status", "--help"], env={"COLUMNS": "80", "TERMINAL_WIDTH": "80"}).output
     text = printed.partition("Exits with 0")[2].partition("╭")[0].strip().splitlines()

@@ -62,7 +62,8 @@ def up(
                     "It runs until Ctrl-C. In another shell of this folder `claim-check --local …` finds it.",
                     "For other programs there:",
                     *(f"  export {name}={shlex.quote(value)}" for name, value in variables.items()),
-                    f"Then, to deploy a change: npx aws-cdk@2 deploy --all {options}",
+                    "Then, to deploy a change:",
+                    f"  npx aws-cdk@2 deploy --all {options}",
                     as_json=False,
                 )
                 interrupted.wait()
