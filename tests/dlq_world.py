@@ -26,6 +26,7 @@ from claim_check_ops.dlq.queue import DeadLetterQueue
 from claim_check_ops.dlq.redrive import OnProgress, Redrive, RedriveOptions
 from claim_check_ops.dlq.report import Report
 from tests.fakes.archive import FakeArchive
+from tests.fakes.aws_clients import QueueTags
 from tests.fakes.inbox_reader import FakeInboxReader
 from tests.harness import BUCKET, CONSUMER, TTL_SECONDS, Sent, World, documents
 
@@ -53,7 +54,7 @@ class BusyClock(ManualClock):
         self.meanwhile()
 
 
-class DescribedQueues:
+class DescribedQueues(QueueTags):
     """A client of SQS that describes the queues of a world."""
 
     def __init__(self, world: World) -> None:

@@ -66,6 +66,8 @@ class Function:
 
     name: str | None
     variables: Mapping[str, str]
+    role: str | None = None
+    log_group: str | None = None
 
 
 class _Kind:
@@ -132,8 +134,12 @@ def consumer_settings(
     consumer: str | None = None,
 ) -> ConsumerSettings:
     """Settings of one consumer."""
-    found = _find_one(_CONSUMER, environment, function=function, name=consumer)
-    return ConsumerSettings.from_environment(found)
+    return ConsumerSettings.from_environment(consumer_function(environment, function, consumer).variables)
+
+
+def consumer_function(environment: Mapping[str, str], function: str | None, consumer: str | None = None) -> Function:
+    """The function of one consumer."""
+    return _only(_CONSUMER, _find(_CONSUMER, environment, function=function, name=consumer))
 
 
 def deployed(
@@ -294,23 +300,31 @@ def functions(name: str | None = None) -> list[Function]:
         what = "The Lambda functions of this account cannot be listed" if name is None else f"Function {name}"
         fix = "check Region and credentials" if name is None else "check its name, the Region and your credentials"
         raise DeploymentNotFound(f"{what}: {str(error).rstrip('.')}. Fix: {fix}") from error
-    return [Function(one["FunctionName"], one.get("Environment", {}).get("Variables", {})) for one in found]
+    return [
+        Function(
+            one["FunctionName"],
+            one.get("Environment", {}).get("Variables", {}),
+            one.get("Role"),
+            one.get("LoggingConfig", {}).get("LogGroup"),
+        )
+        for one in found
+    ]
 
 
 def _find_one(kind: _Kind, environment: Mapping[str, str], *, function: str | None, name: str | None) -> dict[str, str]:
-    """Variables of the only matching deployment.
+    """Variables of the only matching deployment."""
+    return dict(_only(kind, _find(kind, environment, function=function, name=name)).variables)
 
-    Raises:
-        DeploymentNotFound: None, or more than one, matches.
-    """
-    found = _find(kind, environment, function=function, name=name)
+
+def _only(kind: _Kind, found: list[Function]) -> Function:
+    """The function with the most settings; raises `DeploymentNotFound` if they belong to several deployments."""
     different = {tuple(map(one.variables.get, kind.variables)): one for one in found}
     if len(different) > 1:
         names = ", ".join(sorted(f"{one.variables[kind.name]} ({one.name})" for one in different.values()))
         raise DeploymentNotFound(
             f"There are {len(different)} {kind.noun}s. Fix: name one with {kind.option} or --function: {names}"
         )
-    return dict(max(found, key=lambda one: kind.most_complete in one.variables).variables)
+    return max(found, key=lambda one: kind.most_complete in one.variables)
 
 
 def _find(kind: _Kind, environment: Mapping[str, str], *, function: str | None, name: str | None) -> list[Function]:

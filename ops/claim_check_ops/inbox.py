@@ -15,7 +15,7 @@ import typer
 
 from claim_check import tables
 from claim_check.aws import wiring
-from claim_check.consume.inbox import Inbox
+from claim_check.consume.inbox import Inbox, last_reason
 from claim_check.errors import InvalidSetting
 from claim_check.tables import InboxState
 from claim_check.uploads.grants import IDENTITY_PREFIX
@@ -32,6 +32,7 @@ from claim_check_ops.terminal import AsJson, span
 
 if TYPE_CHECKING:
     from claim_check.consume.inbox import InboxReader, InboxRow
+    from claim_check.settings import ConsumerSettings
 
 OpenState = Literal["IN_PROGRESS", "FAILED", "DEAD_LETTERING", "DEAD_LETTERED"]
 
@@ -129,6 +130,7 @@ def skip(
     *,
     tenant: Tenant = None,
     dry_run: commands.Go = True,
+    note: commands.Note = "",
     consumer: Consumer = None,
     function: Function = None,
     as_json: AsJson = False,
@@ -141,14 +143,8 @@ def skip(
     """
     with terminal.exit_codes():
         settings = consumer_settings(os.environ, function=function, consumer=consumer)
-        store, now = wiring.inbox_table(settings.inbox_table), time.time()
-        found = find(store, identity, consumer=settings.consumer, tenant=tenant)
-        rows = [row for row in found if row.state == "FAILED" or is_overdue(row, now)]
-        if len(rows) != 1:
-            raise InvalidSetting(f"{identity}: {len(rows)} failed events. Fix: see `claim-check inbox list`")
-        if not dry_run:
-            Inbox(store, consumer=settings.consumer, ttl_seconds=settings.inbox_ttl_seconds).skip(rows[0])
-    document = row_document(rows[0], now=now)
+        row = skip_event(settings, identity, tenant=tenant, note=note, dry_run=dry_run)
+    document = row_document(row, now=time.time())
     text = "Nothing was skipped. To skip it, add --go." if dry_run else "Skipped: its group continues at that attempt."
     terminal.show({"dryRun": dry_run, "row": document}, terminal.fields(document), text, as_json=as_json)
 
@@ -227,6 +223,26 @@ def rerun(
             failed = False
         if lost or failed:
             raise typer.Exit(terminal.FAILED)
+
+
+def skip_event(
+    settings: ConsumerSettings, identity: str, *, tenant: str | None = None, note: str, dry_run: bool = False
+) -> InboxRow:
+    """Complete a failed event without its handler; returns its row as it was."""
+    store, now = wiring.inbox_table(settings.inbox_table), time.time()
+    found = find(store, identity, consumer=settings.consumer, tenant=tenant)
+    rows = [row for row in found if can_be_skipped(row, now)]
+    if len(rows) != 1:
+        raise InvalidSetting(f"{identity}: {len(rows)} failed events. Fix: see `claim-check inbox list`")
+    if not dry_run:
+        text = f"{last_reason(rows[0])[0]}, skipped by {terminal.operator()}: {terminal.printable(note) or 'no note'}"
+        Inbox(store, consumer=settings.consumer, ttl_seconds=settings.inbox_ttl_seconds).skip(rows[0], note=text)
+    return rows[0]
+
+
+def can_be_skipped(row: InboxRow, now: float) -> bool:
+    """Whether an event waits for its next attempt."""
+    return row.state == "FAILED" or is_overdue(row, now)
 
 
 def idempotency_keys(event_id: str) -> tuple[str, str]:

@@ -7,6 +7,7 @@ from dataclasses import asdict
 from typing import Annotated, Final
 
 import typer
+from rich.console import Console
 
 from claim_check.aws.ledger_table import DynamoDbLedger
 from claim_check.aws.session import Clients
@@ -53,11 +54,15 @@ def reconcile(
         if show_keys:
             terminal.echo(f"{difference.kind}\t{difference.key}", err=True)
 
-    with terminal.exit_codes(hint=". Run the command again: it continues where it stopped."):
+    with (
+        terminal.exit_codes(hint=". Run the command again: it continues where it stopped."),
+        terminal.exit_on_sigterm(),
+        terminal.progress(Console(stderr=True), "Comparing") as progress,
+    ):
         settings = ingest_settings(os.environ, function=function, ingest=ingest, rate=rate, grace_seconds=grace)
         report = ledger_reconciliation(
             settings, clients=Clients(), runtime=Runtime(), dry_run=dry_run, on_difference=print_key
-        ).run(restart=restart)
+        ).run(restart=restart, on_progress=lambda counts: progress(f"{counts['listed']:,} objects were compared"))
     if report.status == "busy":
         terminal.show(report.to_json(), f"{settings.bucket}: is being compared already. Try later.", as_json=as_json)
         raise typer.Exit(terminal.FAILED)
@@ -65,6 +70,8 @@ def reconcile(
     differences = ", ".join(f"{counts[kind]} {kind}" for kind in ("new", "changed", "gone"))
     queued = "nothing was queued" if dry_run else f"{counts['queued']} events were queued"
     text = f"{settings.bucket}: {counts['listed']} objects. {differences}; {queued}."
+    if counts["young"]:
+        text += f" {counts['young']} are younger than {settings.grace_seconds} s, and were not compared; see --grace."
     terminal.show(report.to_json(), text, as_json=as_json)
 
 

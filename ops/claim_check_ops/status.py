@@ -22,12 +22,14 @@ from botocore.exceptions import BotoCoreError, ClientError
 from claim_check.aws import wiring
 from claim_check.aws.webhooks import DynamoDbEndpoints
 from claim_check.dead_letters.archive_job import idle_since
-from claim_check.errors import ClaimCheckError, ReadRefused
+from claim_check.errors import ClaimCheckError, ErrorCode, ReadRefused
 from claim_check.limits import DEFAULT_STUCK_SECONDS
 from claim_check.settings import ConsumerSettings, DeadLetterSettings, IngestSettings, RelaySettings, WebhookSettings
 from claim_check.webhooks.endpoints import FAILURES
 from claim_check_ops import aws, terminal
 from claim_check_ops.deployments import SHOWN, Function, Shown, deployed, settings_of
+from claim_check_ops.dlq.announcement import running
+from claim_check_ops.dlq.views import is_overdue
 from claim_check_ops.terminal import AsJson, iso, span, wrapped
 
 if TYPE_CHECKING:
@@ -67,6 +69,8 @@ _ALARM_SECTION: Final = "#alarm-"
 _UNFINISHED: Final[tuple[InboxState, ...]] = ("IN_PROGRESS", "FAILED", "DEAD_LETTERING")
 _UNSENT: Final[tuple[OutboxState, ...]] = ("FAILED", "PENDING")
 _SENT, _DELETED, _AGE = "NumberOfMessagesSent", "NumberOfMessagesDeleted", "ApproximateAgeOfOldestMessage"
+_VISIBLE, _DEAD, _LOOPS = "ApproximateNumberOfMessagesVisible", "dead", "RecursiveInvocationsDropped"
+_UNENDED: Final = frozenset({ErrorCode.HANDLER_CRASHED, ErrorCode.DEADLINE_EXCEEDED})
 _SETTING: Final = '"$(aws lambda get-function-configuration --function-name {} --query {} --output text)"'
 """Reads a value of a function: commands with whole URLs and names of log groups are too long for a terminal."""
 
@@ -103,10 +107,11 @@ def status(
     """Show whether everything is healthy: one line for each component, worst first, and what to run next.
 
     Exits with 0 if everything is healthy. Exits with 1 if something needs attention: messages wait and none is
-    completed, the oldest one is too old, invocations fail, a dead-letter queue has messages, work is stuck, a message
-    group is blocked, nothing polls a queue, the queue of a removed pipeline has messages, an outbox does not send, an
-    endpoint of webhooks fails, a session of PostgreSQL blocks handlers, or an alarm is in ALARM. Exits with 2 if
-    nothing is known to be wrong, but something could not be read, or if the command is used wrongly.
+    completed, the oldest one is too old, invocations fail, a dead-letter queue has messages, work is stuck, a handler
+    hangs or crashes, a message group is blocked, nothing polls a queue, the queue of a removed pipeline has messages,
+    an outbox does not send, an endpoint of webhooks fails, a session of PostgreSQL blocks handlers, or an alarm is in
+    ALARM. Exits with 2 if nothing is known to be wrong, but something could not be read, or if the command is used
+    wrongly.
     """
     while True:
         with terminal.exit_codes(failed=terminal.WRONG_USE):
@@ -158,6 +163,7 @@ class Component:
         out_per_minute: Messages that left its queue: completed, duplicate or dead-lettered.
         dead: Messages in its dead-letter queue, or rows that cannot be sent.
         findings: What needs attention.
+        curves: Messages that came in, waited, were done, and were dead-lettered, for each minute of the `WINDOW`.
     """
 
     kind: str
@@ -169,6 +175,7 @@ class Component:
     out_per_minute: float | None = None
     dead: int | None = None
     findings: list[Finding] = field(default_factory=list)
+    curves: dict[str, list[float]] = field(default_factory=dict)
 
     @property
     def state(self) -> Literal["unhealthy", "unknown", "healthy"]:
@@ -309,14 +316,17 @@ def check_queue(
             _UNFINISHED,
             lambda state: wiring.inbox_table(table).open_rows(name, state=state),
         )
-    answers, found = ask(calls, functions, region, queue=settings.queue_url.rpartition("/")[2])
-    yield from found
+        calls["redrives"] = partial(redrives, region.sqs, settings.dlq_url, option)
+    answers, found = ask(calls, functions, region, queue=_name(settings.queue_url), dlq=_name(settings.dlq_url))
+    yield from found + answers.get("redrives", [])
     now, queue, dlq = time.time(), answers.get("queue"), answers.get("dead-letter queue")
     rows, seen = answers.get("inbox", []), answers.get("metrics", {})
     ages = [now - row.first_seen_at for row in rows]
     made.oldest_seconds = max([*ages, *seen.get(_AGE, [])[-1:]], default=None)
     made.in_per_minute, made.out_per_minute = _rate(seen.get(_SENT)), _rate(seen.get(_DELETED))
     made.waiting, made.dead = queue and queue.total, dlq and dlq.total
+    curves = {"in": _SENT, "waiting": _VISIBLE, "done": _DELETED, "dead": _DEAD}
+    made.curves = {title: seen[metric] for title, metric in curves.items() if seen.get(metric)}
     received = queue.visible + queue.in_flight if queue else 0
     works = any(row.state != "FAILED" and row.lease_until > now for row in rows)
     retries = received <= len(rows) and max(ages, default=0) < WINDOW.total_seconds()
@@ -324,14 +334,24 @@ def check_queue(
     stuck = sum(now - idle_since(row) > region.stuck_after for row in rows)
     used_up = [row for row in rows if row.state == "FAILED" and row.attempts >= settings.max_attempts]
     blocked = 0 if settings.dlq_url else len(used_up)
+    unended = sum(row.last_code in _UNENDED or is_overdue(row, now) for row in rows)
     late = (made.oldest_seconds or 0) > region.stuck_after
     yield from _problems(
         (stands and received, "messages wait, and none is completed", log),
         (stuck, "messages are stuck", f"claim-check inbox list --stuck{option}"),
+        (not stuck and unended, "the handler hangs or crashes, for messages", f"claim-check inbox list{option}"),
         (blocked, "message groups are blocked", f"claim-check inbox list --state FAILED{option}"),
         (late and not stuck and made.waiting, "messages wait, and the oldest one is too old", log),
         (made.dead, "dead-lettered messages", look_into_dlq),
     )
+
+
+def redrives(sqs: SQSClient, dlq_url: str | None, option: str) -> list[Finding]:
+    """A note for each redrive that is running."""
+    with suppress(ClientError):  # without sqs:ListQueueTags
+        found = running(sqs, dlq_url, now=time.time()) if dlq_url else []
+        return [Finding(f"running: {one}", f"claim-check dlq stop{option}", "note") for one in found]
+    return []
 
 
 def check_outbox(
@@ -443,11 +463,12 @@ def ask(
     region: Region,
     *,
     queue: str = "",
+    dlq: str = "",
     table: str = "",
 ) -> tuple[dict[str, Any], list[Finding]]:
     """The answers of calls and the metrics; and whether the functions fail, or do not poll their queue or stream."""
     source = queue or table
-    answers, found = side_by_side({"metrics": partial(metrics, region.cloudwatch, functions, queue), **calls})
+    answers, found = side_by_side({"metrics": partial(metrics, region.cloudwatch, functions, queue, dlq), **calls})
     names = {one.name for one in functions if one.name}
     mappings = [
         one
@@ -458,8 +479,11 @@ def ask(
         enable = f"aws lambda update-event-source-mapping --uuid {mappings[0]['UUID']} --enabled" if mappings else None
         found.append(Finding("polling is off: no event source mapping is enabled", enable))
     for one in functions:
-        errors = sum(answers.get("metrics", {}).get(one.name, []))
-        found += _problems((errors, f"invocations failed within {span(WINDOW.total_seconds())}", _log(one)))
+        errors, loops = (sum(answers.get("metrics", {}).get(f"{name} {one.name}", [])) for name in ("Errors", _LOOPS))
+        found += _problems(
+            (errors, f"invocations failed within {span(WINDOW.total_seconds())}", _log(one)),
+            (loops, "the handler triggers itself; invocations that Lambda stopped", _log(one)),
+        )
     return answers, found
 
 
@@ -482,12 +506,21 @@ def rows_in(states: Sequence[_State], read: Callable[[_State], Iterable[_Row]]) 
         return list(chain.from_iterable(pool.map(lambda state: list(islice(read(state), MAX_ROWS)), states)))
 
 
-def metrics(cloudwatch: CloudWatchClient, functions: Iterable[Function], queue: str = "") -> dict[str, list[float]]:
-    """The last `WINDOW`, minute by minute: errors by the function, and those of a queue by their own names."""
-    wanted = {one.name: ("AWS/Lambda", "Errors", "Sum", "FunctionName", one.name) for one in functions if one.name}
+def metrics(
+    cloudwatch: CloudWatchClient, functions: Iterable[Function], queue: str = "", dlq: str = ""
+) -> dict[str, list[float]]:
+    """Metrics of functions and queues, for each minute from the start of the `WINDOW` to the last one with data."""
+    wanted = {
+        f"{name} {one.name}": ("AWS/Lambda", name, "Sum", "FunctionName", one.name)
+        for one in functions
+        for name in ("Errors", _LOOPS)
+        if one.name
+    }
     if queue:
         wanted |= {name: ("AWS/SQS", name, "Sum", "QueueName", queue) for name in (_SENT, _DELETED)}
-        wanted[_AGE] = ("AWS/SQS", _AGE, "Maximum", "QueueName", queue)
+        wanted |= {name: ("AWS/SQS", name, "Maximum", "QueueName", queue) for name in (_AGE, _VISIBLE)}
+    if dlq:
+        wanted[_DEAD] = ("AWS/SQS", _VISIBLE, "Maximum", "QueueName", dlq)
     queries: Any = [
         {
             "Id": f"m{number}",
@@ -500,16 +533,26 @@ def metrics(cloudwatch: CloudWatchClient, functions: Iterable[Function], queue: 
         for number, (namespace, name, statistic, key, value) in enumerate(wanted.values())
     ]
     now = datetime.now(UTC)
+    start = (now - WINDOW).replace(second=0, microsecond=0)
     answer = cloudwatch.get_metric_data(
-        MetricDataQueries=queries, StartTime=now - WINDOW, EndTime=now, ScanBy="TimestampAscending"
+        MetricDataQueries=queries, StartTime=start, EndTime=now, ScanBy="TimestampAscending"
     )
-    found = {one["Id"]: one["Values"] for one in answer["MetricDataResults"]}
-    return {name: list(found.get(f"m{number}", [])) for number, name in enumerate(wanted)}
+    found = {}
+    for one in answer["MetricDataResults"]:
+        minutes = dict(
+            zip(((at - start) // timedelta(minutes=1) for at in one["Timestamps"]), one["Values"], strict=True)
+        )
+        found[one["Id"]] = [minutes.get(minute, 0.0) for minute in range(max(minutes, default=-1) + 1)]
+    return {name: found.get(f"m{number}", []) for number, name in enumerate(wanted)}
 
 
 def _problems(*checks: tuple[float | None, str, str]) -> Iterator[Finding]:
     """A finding for each number that is not zero."""
     return (Finding(f"{what}: {count:g}", command) for count, what, command in checks if count)
+
+
+def _name(queue_url: str | None) -> str:
+    return (queue_url or "").rpartition("/")[2]
 
 
 def _rate(minutes: Sequence[float] | None) -> float | None:

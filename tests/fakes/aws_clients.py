@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
+from datetime import timedelta
 from types import SimpleNamespace
 from typing import Any
 
@@ -48,8 +49,26 @@ class _Pages:
     paginate: Any
 
 
+class QueueTags:
+    """The tags of a queue."""
+
+    tags: Mapping[str, str] = {}
+
+    def list_queue_tags(self, **_: str) -> dict[str, Any]:
+        """Read them."""
+        return {"Tags": self.tags} if self.tags else {}
+
+    def tag_queue(self, *, Tags: Mapping[str, str], **_: str) -> None:  # noqa: N803 - boto3's name
+        """Add some."""
+        self.tags = {**self.tags, **Tags}
+
+    def untag_queue(self, *, TagKeys: list[str], **_: str) -> None:  # noqa: N803 - boto3's name
+        """Remove some."""
+        self.tags = {key: value for key, value in self.tags.items() if key not in TagKeys}
+
+
 @dataclass
-class FakeSqs:
+class FakeSqs(QueueTags):
     """Queues by URL, with the attributes that differ from those of an empty one."""
 
     queues: dict[str, dict[str, object]] = field(default_factory=dict)
@@ -81,13 +100,14 @@ class FakeCloudWatch:
     metrics: Mapping[tuple[str, str], list[float]] = field(default_factory=dict)
     alarms: list[dict[str, object]] = field(default_factory=list)
 
-    def get_metric_data(self, *, MetricDataQueries: list[dict[str, Any]], **_: object) -> dict[str, Any]:  # noqa: N803 - boto3's name
+    def get_metric_data(self, *, MetricDataQueries: list[dict[str, Any]], **request: Any) -> dict[str, Any]:  # noqa: N803, ANN401 - as boto3
         """The last result first: AWS promises no order."""
         results = []
         for query in MetricDataQueries:
             metric = query["MetricStat"]["Metric"]
             values = self.metrics.get((metric["Dimensions"][0]["Value"], metric["MetricName"]), [])
-            results.append({"Id": query["Id"], "Values": values})
+            times = [request["StartTime"] + timedelta(minutes=minute) for minute in range(len(values))]
+            results.append({"Id": query["Id"], "Values": values, "Timestamps": times})
         return {"MetricDataResults": results[::-1]}
 
     def get_paginator(self, operation: str) -> Any:  # noqa: ANN401 - boto3's paginator

@@ -11,17 +11,22 @@ from typing import Any
 from unittest.mock import Mock
 
 import pytest
+from botocore.exceptions import ClientError
 from typer.testing import CliRunner
 
 from claim_check.dead_letters.archive import decode_archived
-from claim_check.errors import ErrorCode, ReceiveRefused, Unavailable
+from claim_check.errors import AccessDenied, ErrorCode, ReceiveRefused, Unavailable
 from claim_check.settings import ConsumerSettings
 from claim_check_ops.cli import app
+from claim_check_ops.dlq.announcement import Running, stop_all
 from claim_check_ops.dlq.queue import DeadLetterQueue
+from claim_check_ops.dlq.role import ConsumerRole
+from claim_check_ops.terminal import operator
 from tests.dlq_world import DlqWorld, broken
 from tests.fakes.inbox_reader import FakeInboxReader
 from tests.harness import BUCKET, CONSUMER, TTL_SECONDS, documents
 
+DENIED = ClientError({"Error": {"Code": "AccessDenied"}}, "any")
 FAST = ("--rate", "1000", "--settle", "1s")
 
 
@@ -267,3 +272,47 @@ def test_an_archived_message_that_cannot_be_read_is_listed_and_stops_no_other(co
     assert [(one["sqsMessageId"], one["why"]) for one in report["stayed"]] == [(name, "Unreadable")]
     assert sum(command.world.effects(one) for one in sent) == 2
     assert objects == {spoiled: b"secret"}
+
+
+def test_another_operator_sees_and_stops_a_redrive(command: Command) -> None:
+    world, seen = command.world, list[Running]()
+    world.dead(30)
+    world.described.tags = {"team": "shop", "claim-check:redrive:killed": "ann@host sent=3 at=1"}
+    assert command.run("stop") == "No redrive is running.\n"
+    world.busy.meanwhile = lambda: seen or seen.extend(stop_all(world.dlq()))
+    report = command.run("redrive", "--go", "--no-canary", "--rate", "1", "--json", code=1)
+    assert [(one.run, one.operator) for one in seen] == [(report["run"], operator())]
+    assert report["stopped"] == f"requested by {operator()}"
+    assert len(world.dead_ids()) == 30 - len(report["moved"]) > 25
+    assert world.described.tags == {"team": "shop"}
+
+
+def test_a_redrive_that_may_not_tag_its_queue_warns_once(command: Command, monkeypatch: pytest.MonkeyPatch) -> None:
+    command.world.dead(3)
+    command.world.work_with()
+    monkeypatch.setattr(command.world.described, "tag_queue", Mock(side_effect=DENIED))
+    assert command.run("redrive", "--go", "--rate", "0.01").count("sqs:TagQueue") == 1
+    assert command.world.dead_ids() == []
+
+
+@pytest.mark.parametrize(
+    "simulated, operator_may, sent, text",
+    [
+        ({"EvalDecision": "implicitDeny"}, True, False, "the consumer's role may not read"),
+        ({"EvalDecision": "allowed"}, False, True, "policies of the consumer's role"),
+        ({"EvalDecision": "explicitDeny", "MissingContextValues": ["aws:SourceVpc"]}, True, True, "have conditions"),
+        (None, True, True, "iam:SimulatePrincipalPolicy failed with AccessDenied"),
+        (None, False, False, "S3 denies you access"),
+    ],
+)
+def test_a_dry_run_says_what_the_role_of_the_consumer_may_read(
+    command: Command, monkeypatch: pytest.MonkeyPatch, simulated: object, text: str, *, operator_may: bool, sent: bool
+) -> None:
+    command.world.dead(3)
+    simulate = Mock(side_effect=[{"EvaluationResults": [simulated]} if simulated else DENIED])  # one call is enough
+    monkeypatch.setattr("claim_check_ops.aws.client", lambda _: Mock(simulate_principal_policy=simulate))
+    monkeypatch.setattr("claim_check_ops.dlq.queue.ConsumerRole", lambda _: ConsumerRole("arn:aws:iam::0:role/r"))
+    if not operator_may:
+        monkeypatch.setattr(command.world.objects, "head", Mock(side_effect=AccessDenied("denied")))
+    assert text in command.run("redrive", code=0 if sent else 1)
+    command.run("redrive", "--no-check-role", code=0 if operator_may else 1)

@@ -196,6 +196,11 @@ def test_invocations_that_fail_need_attention() -> None:
     assert "--function-name function " in str(finding.command)
 
 
+def test_a_loop_that_lambda_stopped_needs_attention() -> None:
+    found = seen(metrics={("function", "RecursiveInvocationsDropped"): [2.0]})
+    assert problems(found) == ["the handler triggers itself; invocations that Lambda stopped: 2"]
+
+
 def test_one_missing_queue_hides_nothing_else() -> None:
     found = seen(row("FAILED", "a", updated_at=START - 3601), queues={DLQ: VISIBLE}, missing=QUEUE)
     assert [(one.severity, one.what.partition(":")[0]) for one in found.findings] == [

@@ -502,9 +502,11 @@ class Inbox:
         )
         self._replace(reopened, Guard(owner=row.owner, state=row.state))
 
-    def skip(self, row: InboxRow) -> None:
+    def skip(self, row: InboxRow, *, note: str) -> None:
         """Complete a failed row without its handler, so that its message is deleted as a duplicate."""
-        skipped = self._changed(row, state="COMPLETED", owner=self._runtime.new_id(), last_code="Skipped")
+        skipped = self._changed(
+            row, state="COMPLETED", owner=self._runtime.new_id(), last_code="Skipped", last_message=note
+        )
         self._replace(skipped, Guard(owner=row.owner, state=row.state))
 
     def _replace(self, row: InboxRow, guard: Guard) -> None:

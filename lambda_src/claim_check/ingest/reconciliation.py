@@ -56,7 +56,7 @@ class Difference:
 class LedgerReconciliation(Reconciliation):
     """Compares one bucket with its ledger."""
 
-    COUNTS = ("listed", "new", "changed", "gone", "queued")
+    COUNTS = ("listed", "young", "new", "changed", "gone", "queued")
 
     def __init__(
         self,
@@ -154,6 +154,7 @@ class LedgerReconciliation(Reconciliation):
         run.counts["listed"] += 1
         written_at = listed.last_modified.timestamp()
         if written_at > self._runtime.now() - self._settings.grace_seconds:
+            run.counts["young"] += 1
             return
         if row is None or row.state == "DELETED":
             self._found(run, Difference("new", key, Seen(listed.etag, revision)))

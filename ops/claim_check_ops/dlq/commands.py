@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-import os
 import secrets
 import shlex
 from collections import Counter
 from collections.abc import Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
+from dataclasses import asdict, replace
 from functools import partial
-from pathlib import Path
 from typing import Annotated, Final, cast
 
 import typer
@@ -18,15 +17,15 @@ from rich.filesize import decimal
 from rich.progress import BarColumn, MofNCompleteColumn, Progress, TextColumn, TimeRemainingColumn
 
 from claim_check_ops import terminal
-from claim_check_ops.deployments import archive_bucket as find_archive
-from claim_check_ops.deployments import consumer_settings
 from claim_check_ops.dlq import views
+from claim_check_ops.dlq.announcement import Announcement, stop_all
 from claim_check_ops.dlq.messages import DeadLetteredMessage, Selection
 from claim_check_ops.dlq.pace import Limit
 from claim_check_ops.dlq.planner import Planned, RedrivePlanner
-from claim_check_ops.dlq.queue import DeadLetterQueue, Sample, Source, Visit, remove_copied
+from claim_check_ops.dlq.queue import DeadLetterQueue, Deletion, Sample, Visit, find_dlq
 from claim_check_ops.dlq.redrive import OnProgress, Redrive, RedriveOptions
 from claim_check_ops.dlq.report import Report
+from claim_check_ops.dlq.role import ConsumerRole
 from claim_check_ops.terminal import AsJson
 
 DEFAULT_SAMPLE: Final = 1000
@@ -73,6 +72,7 @@ Newer = Annotated[
     float | None, typer.Option(parser=terminal.age, metavar="AGE", help="Dead-lettered no longer ago than this.")
 ]
 Go = Annotated[bool, typer.Option("--dry-run/--go", help="Print what would be done, or do it.")]
+Note = Annotated[str, typer.Option(help="Why you do this. It is stored with your name.")]
 Rate = Annotated[float, typer.Option(min=0.001, help="Messages per second.")]
 BytesPerSecond = Annotated[
     float | None,
@@ -182,6 +182,7 @@ def redrive(
     canary_timeout: Annotated[
         float, typer.Option(parser=terminal.age, metavar="AGE", help="How long the first message may take.")
     ] = cast("float", "2m"),  # `age` parses the default, too
+    check_role: Annotated[bool, typer.Option(help="Ask IAM whether the consumer's role may read the payloads.")] = True,
     max_failures: Annotated[int, typer.Option(min=0, help="Stop when more messages than this fail again.")] = 5,
     settle: Annotated[
         float,
@@ -216,16 +217,36 @@ def redrive(
         max_failures=max_failures,
         settle_seconds=settle,
     )
-    with _dlq(function, consumer, dlq_url, archive_bucket, archive=archive) as dlq:
-        planner = RedrivePlanner(dlq, to=to)
+    with _dlq(function, consumer, dlq_url, archive_bucket, archive=archive) as found:
+        dlq = found if check_role else replace(found, role=ConsumerRole())
+        planner, run = RedrivePlanner(dlq, to=to), secrets.token_hex(6)
         if dry_run:
             _plan(dlq, planner, options, as_json=as_json)
         else:
-            with progress_bar(min(planner.queue.total, limit or planner.queue.total)) as on_progress:
-                report = Redrive(dlq, planner, options, run=secrets.token_hex(6), on_progress=on_progress).run()
+            with (
+                progress_bar(min(planner.queue.total, limit or planner.queue.total)) as on_progress,
+                closing(Announcement(dlq, run)) as tag,
+            ):
+                report = Redrive(dlq, planner, options, run=run, on_progress=on_progress, heartbeat=tag.beat).run()
             if report.not_selected and report.did_nothing:
                 raise selection.without_match(report.not_selected)
             show_report(report, as_json=as_json)
+
+
+@app.command()
+def stop(
+    *, function: Function = None, consumer: Consumer = None, dlq_url: DlqUrl = None, as_json: AsJson = False
+) -> None:
+    """Stop the redrives of a dead-letter queue, also those of other operators. `claim-check status` lists them.
+
+    They stop within seconds, release the messages that they hold, and print their reports.
+
+    Exits with 0, with 1 if an AWS service refuses or does not answer, with 2 if the command is used wrongly.
+    """
+    with _dlq(function, consumer, dlq_url, None, archive=False) as dlq:
+        found = stop_all(dlq)
+    lines = [f"Stopping {one}." for one in found] or ["No redrive is running."]
+    terminal.show({"stopping": [asdict(one) for one in found]}, *lines, as_json=as_json)
 
 
 @app.command()
@@ -239,6 +260,7 @@ def delete(
     older_than: Older = None,
     newer_than: Newer = None,
     dry_run: Go = True,
+    note: Note = "",
     function: Function = None,
     consumer: Consumer = None,
     dlq_url: DlqUrl = None,
@@ -258,15 +280,10 @@ def delete(
     if selection == Selection():
         raise typer.BadParameter("select messages, such as with --reason or --id")
     with _dlq(function, consumer, dlq_url, archive_bucket, archive=archive) as dlq:
-        refused, copies = set[str](), Path(f"deleted-{dlq.url.rpartition('/')[2]}-{secrets.token_hex(4)}.jsonl")
-        now = dlq.runtime.now()
-
-        def visit(source: Source, messages: Sequence[DeadLetteredMessage]) -> None:
-            found = [one.delivery for one in messages if selection.matches(one, now=now)]
-            refused.update(remove_copied(source, found, copies, now=now))
-
+        deletion = Deletion(dlq, selection, note)
+        copies, refused = deletion.copies, deletion.refused
         try:
-            sample, selected = _selected(dlq, selection, now, *([] if dry_run else [visit]))
+            sample, selected = _selected(dlq, selection, deletion.now, *([] if dry_run else [deletion.visit]))
         except KeyboardInterrupt:
             if copies.exists():
                 terminal.echo(f"Copies of the deleted messages are in {copies}.", err=True)
@@ -286,7 +303,8 @@ def _plan(dlq: DeadLetterQueue, planner: RedrivePlanner, options: RedriveOptions
     sample, selected = _selected(dlq, options.selection, dlq.runtime.now())
     planned = planner.plan(selected)
     document = views.plan(_first(planned, options.max_messages), options.limit)
-    lines = _summary(sample), views.dry_run(document)
+    role = [str(dlq.role)] if any(one.claim for one in selected) else []
+    lines = _summary(sample), *role, views.dry_run(document)
     terminal.show({"dryRun": True, **document}, views.plan_table(document), *lines, as_json=as_json)
     _exit(sample, failed=any(one.action == "stay" for one in planned))
 
@@ -335,11 +353,7 @@ def _dlq(
 ) -> Iterator[DeadLetterQueue]:
     """The dead-letter queue that the options name; errors become exit codes."""
     with terminal.exit_codes(), terminal.exit_on_sigterm():
-        settings = consumer_settings(os.environ, function=function, consumer=consumer)
-        url = url or settings.dlq_url
-        if archive and archive_bucket is None and url is not None:
-            archive_bucket = find_archive({} if function else os.environ, url)
-        dlq = DeadLetterQueue.of(settings, url=url, archive_bucket=archive_bucket if archive else None)
+        dlq = find_dlq(function, consumer, url, archive_bucket, archive=archive)
         try:
             yield dlq
         except KeyboardInterrupt:

@@ -49,7 +49,9 @@ class Unreadable(PermanentError):
     code = "Unreadable"
 
 
-PayloadState = Literal["readable", "missing", "denied", "size differs", "hash differs", "unknown", "untrusted", "-"]
+PayloadState = Literal[
+    "readable", "missing", "denied", "role denied", "size differs", "hash differs", "unknown", "untrusted", "-"
+]
 """``unknown``: S3 did not answer. ``untrusted``: the consumer does not read from there, so S3 was not asked. ``-``: the
 message is no envelope."""
 

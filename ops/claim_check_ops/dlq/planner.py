@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Final, Literal
 
 from claim_check.errors import ErrorCode, InvalidSetting
@@ -22,7 +22,11 @@ _PAYLOAD_PROBLEMS: Final[dict[PayloadState, tuple[str, str]]] = {
         ErrorCode.MISSING_PAYLOAD,
         "its payload no longer exists; publish the event again",
     ),
-    "denied": (ErrorCode.ACCESS_DENIED, "S3 denies access to its payload; fix the policy or the key, and try again"),
+    "denied": (ErrorCode.ACCESS_DENIED, "S3 denies you access to its payload; fix the policy or the key"),
+    "role denied": (
+        ErrorCode.ACCESS_DENIED,
+        "the consumer's role may not read its payload; if a bucket policy allows it, use --no-check-role",
+    ),
     "size differs": ("SizeDiffers", "the size of its payload has changed; publish the event again"),
     "hash differs": (ErrorCode.CHECKSUM_MISMATCH, "its payload is not what was published; publish the event again"),
     "unknown": (ErrorCode.UNAVAILABLE, "S3 did not answer; try again"),
@@ -67,7 +71,14 @@ class RedrivePlanner:
     def plan(self, messages: Sequence[DeadLetteredMessage]) -> list[Planned]:
         """Decide about messages by what is known now."""
         checks = self._dlq.inspector.check_payloads(messages)
-        return [self._decide(message, check) for message, check in zip(messages, checks, strict=True)]
+        return [self._decide(one, self._as_consumer(one, check)) for one, check in zip(messages, checks, strict=True)]
+
+    def _as_consumer(self, message: DeadLetteredMessage, payload: PayloadCheck) -> PayloadCheck:
+        """What the consumer will find: its permissions count, if they are known, and not those of the operator."""
+        if message.claim is None or payload.state not in {"readable", "denied"}:
+            return payload
+        allowed = self._dlq.role.may_read(message.claim)
+        return payload if allowed is None else replace(payload, state="readable" if allowed else "role denied")
 
     def _decide(self, message: DeadLetteredMessage, payload: PayloadCheck) -> Planned:
         destination = self._destination(message)

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import json
 import os
+import secrets
 from collections.abc import Callable, Collection, Iterator, Sequence
 from contextlib import contextmanager
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import cached_property
 from itertools import islice
 from pathlib import Path
@@ -13,7 +15,7 @@ from typing import TYPE_CHECKING, Final, Protocol, Self, TypeAlias
 
 from claim_check.aws.archive import S3DeadLetterArchive
 from claim_check.aws.s3 import S3ObjectStore
-from claim_check.aws.session import Clients
+from claim_check.aws.session import Clients, shared
 from claim_check.aws.sqs import SqsQueue
 from claim_check.aws.wiring import inbox_table
 from claim_check.dead_letters.archive import ArchivedMessage, UnreadableDelivery, encode_archived
@@ -21,8 +23,12 @@ from claim_check.dead_letters.reader import DeadLetterReader
 from claim_check.delivery import MessageQueue, is_fifo
 from claim_check.errors import InvalidSetting
 from claim_check.runtime import Runtime
+from claim_check.settings import ConsumerSettings
+from claim_check_ops import deployments
 from claim_check_ops.aws import Queue, get_queue
-from claim_check_ops.dlq.messages import PARALLEL, DeadLetteredMessage, MessageInspector
+from claim_check_ops.dlq.messages import PARALLEL, DeadLetteredMessage, MessageInspector, Selection
+from claim_check_ops.dlq.role import ConsumerRole
+from claim_check_ops.terminal import operator
 
 if TYPE_CHECKING:
     from mypy_boto3_sqs import SQSClient
@@ -31,7 +37,6 @@ if TYPE_CHECKING:
     from claim_check.dead_letters.archive import DeadLetterArchive
     from claim_check.delivery import Delivery
     from claim_check.payloads.objects import ObjectStore
-    from claim_check.settings import ConsumerSettings
 
 WINDOW: Final = 200
 """Messages that are read at once."""
@@ -127,6 +132,7 @@ class DeadLetterQueue:
     archive: DeadLetterArchive | None = None
     runtime: Runtime = field(default_factory=Runtime)
     parallel: int = PARALLEL
+    role: ConsumerRole = field(default_factory=ConsumerRole)
 
     @classmethod
     def of(
@@ -148,7 +154,7 @@ class DeadLetterQueue:
                 f"Consumer {settings.consumer} has no dead-letter queue: failed messages block their group. "
                 "Fix: name a queue with --dlq-url"
             )
-        clients, runtime = clients or Clients(), Runtime()
+        clients, runtime = clients or shared(), Runtime()
         return cls(
             settings=settings,
             url=url,
@@ -224,13 +230,49 @@ class DeadLetterQueue:
         return found
 
 
-def remove_copied(source: Source, messages: Sequence[Delivery], copies: Path, *, now: float) -> set[str]:
-    """Delete messages after their copies are in a file on disk; returns the ids of those that were not deleted."""
-    ours = [one for one in messages if not isinstance(one, UnreadableDelivery)]  # its content is not known
-    if ours:
-        copies.touch(mode=0o600)
-        with copies.open("ab") as file:
-            file.writelines(encode_archived(ArchivedMessage.of(one, now=now)) + b"\n" for one in ours)
-            file.flush()
-            os.fsync(file.fileno())
-    return {one.sqs_message_id for one in messages if one not in ours} | set(source.remove(ours))
+def find_dlq(
+    function: str | None,
+    consumer: str | None = None,
+    url: str | None = None,
+    archive_bucket: str | None = None,
+    *,
+    archive: bool = True,
+) -> DeadLetterQueue:
+    """The dead-letter queue that the options of a command name."""
+    found = deployments.consumer_function(os.environ, function, consumer)
+    settings = ConsumerSettings.from_environment(found.variables)
+    url = url or settings.dlq_url
+    if archive and archive_bucket is None and url is not None:
+        archive_bucket = deployments.archive_bucket({} if function else os.environ, url)
+    dlq = DeadLetterQueue.of(settings, url=url, archive_bucket=archive_bucket if archive else None)
+    reads = settings.payload_access != "none"
+    return replace(dlq, role=ConsumerRole(settings.payload_role or found.role)) if reads else dlq
+
+
+class Deletion:
+    """Deletes the selected messages of a sample, after their copies are in a file on disk.
+
+    Attributes:
+        copies: The file, which also records who deleted each message, and why.
+        refused: Ids of messages that were not deleted.
+    """
+
+    def __init__(self, dlq: DeadLetterQueue, selection: Selection, note: str) -> None:
+        """Create no file yet."""
+        self._selection, self._record = selection, {"deletedBy": operator(), "note": note}
+        self.now = dlq.runtime.now()
+        self.copies = Path(f"deleted-{dlq.url.rpartition('/')[2]}-{secrets.token_hex(4)}.jsonl")
+        self.refused: set[str] = set()
+
+    def visit(self, source: Source, messages: Sequence[DeadLetteredMessage]) -> None:
+        """Delete the selected ones of these messages."""
+        selected = [one.delivery for one in messages if self._selection.matches(one, now=self.now)]
+        ours = [one for one in selected if not isinstance(one, UnreadableDelivery)]  # its content is not known
+        if ours:
+            copies = (json.loads(encode_archived(ArchivedMessage.of(one, now=self.now))) for one in ours)
+            self.copies.touch(mode=0o600)
+            with self.copies.open("a", encoding="utf-8") as file:
+                file.writelines(json.dumps(one | self._record) + "\n" for one in copies)
+                file.flush()
+                os.fsync(file.fileno())
+        self.refused |= {one.sqs_message_id for one in selected if one not in ours} | set(source.remove(ours))

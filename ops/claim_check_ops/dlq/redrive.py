@@ -36,7 +36,6 @@ _CLOCKS_DIFFER_SECONDS: Final = 300.0
 """AWS refuses requests of a machine whose clock differs by more."""
 
 _CHECK_SECONDS: Final = 2.0
-_KEEP_SECONDS: Final = 20.0
 _RETRY: Final = Retry(attempts=4, base=0.5, cap=2.0)
 
 OnProgress: TypeAlias = Callable[[str, int, int], object]
@@ -81,8 +80,13 @@ class Redrive:
         *,
         run: str,
         on_progress: OnProgress = lambda *_: None,
+        heartbeat: Callable[[Report], object] = lambda _: None,
     ) -> None:
-        """Prepare it under the id ``run``; messages dead-lettered more than five minutes from now are not sent."""
+        """Prepare it under the id ``run``; messages dead-lettered more than five minutes from now are not sent.
+
+        ``heartbeat`` is called between all steps, and can raise `Stopped`.
+        """
+        self._heartbeat = heartbeat
         self._dlq = dlq
         self._planner = planner
         self._options = options
@@ -127,6 +131,7 @@ class Redrive:
         threads = self._dlq.parallel > 1 and not source.ordered  # a FIFO group continues when its head is deleted
         with closing(one_ahead(windows) if threads else windows) as coming:
             for window in coming:
+                self._keep()
                 self._process(window)
         self._report.unseen += max(0, self._dlq.count(source) - (self._left() - left_before))
 
@@ -274,15 +279,19 @@ class Redrive:
 
     def _wait_for_pace(self, ones: Sequence[Planned]) -> None:
         while (seconds := self._pace.wait(self._runtime.monotonic())) > 0:
-            self._wait(min(seconds, _KEEP_SECONDS))
+            self._wait(min(seconds, _CHECK_SECONDS))
         now = self._runtime.monotonic()
         self._pace.take(messages=len(ones), payload_bytes=sum(one.message.payload_bytes for one in ones), now=now)
         self._first_sent_at = now if self._first_sent_at is None else self._first_sent_at
-        self._source.keep()
+        self._keep()
 
     def _wait(self, seconds: float) -> None:
         self._runtime.sleep(seconds)
+        self._keep()
+
+    def _keep(self) -> None:
         self._source.keep()
+        self._heartbeat(self._report)
 
     def _delete(self, messages: Sequence[DeadLetteredMessage]) -> list[str]:
         """Delete messages that are done; returns the ids of those deleted."""

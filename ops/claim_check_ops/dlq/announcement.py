@@ -1,0 +1,117 @@
+"""Lets operators see and stop each other's redrives: a running one is a tag of its dead-letter queue."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Final
+
+from botocore.exceptions import BotoCoreError, ClientError
+
+from claim_check.aws.failures import code_of
+from claim_check_ops.dlq.redrive import Stopped
+from claim_check_ops.terminal import echo, operator
+
+if TYPE_CHECKING:
+    from mypy_boto3_sqs import SQSClient
+
+    from claim_check_ops.dlq.queue import DeadLetterQueue
+    from claim_check_ops.dlq.report import Report
+
+_PREFIX: Final = "claim-check:redrive:"
+_STOP: Final = ":stop"
+_VALUE: Final = re.compile(r"(\S+) sent=(\d+) at=(\d+)")
+_READ_SECONDS: Final = 2
+_WRITE_SECONDS: Final = 30
+"""Rarely, because CloudTrail and AWS Config record each change of a tag."""
+
+_EXPIRY_SECONDS: Final = 300
+"""The tag of a process that was killed counts for as long as its messages stay hidden."""
+
+
+@dataclass(frozen=True, slots=True)
+class Running:
+    """A redrive that is running."""
+
+    run: str
+    operator: str
+    sent: int
+
+    def __str__(self) -> str:
+        """In words."""
+        return f"redrive {self.run} of {self.operator}, {self.sent} or more messages sent"
+
+
+def running(sqs: SQSClient, url: str, *, now: float) -> list[Running]:
+    """The redrives of a dead-letter queue."""
+    return _running(sqs.list_queue_tags(QueueUrl=url).get("Tags", {}), now)
+
+
+def stop_all(dlq: DeadLetterQueue) -> list[Running]:
+    """Ask the redrives of a dead-letter queue to stop; returns them."""
+    found = running(dlq.sqs, dlq.url, now=dlq.runtime.now())
+    if found:
+        dlq.sqs.tag_queue(QueueUrl=dlq.url, Tags={f"{_PREFIX}{one.run}{_STOP}": operator() for one in found})
+    return found
+
+
+class Announcement:
+    """The tag of one redrive. If SQS refuses it, the redrive continues after a warning.
+
+    Attributes:
+        stopped_by: Who asked the redrive to stop; another thread can set it.
+    """
+
+    def __init__(self, dlq: DeadLetterQueue, run: str) -> None:
+        """Write nothing yet."""
+        self._dlq, self._key = dlq, _PREFIX + run
+        self._read_at = self._written_at = float("-inf")
+        self._warned = False
+        self.stopped_by: str | None = None
+
+    def beat(self, report: Report) -> None:
+        """Renew the tag when that is due.
+
+        Raises:
+            Stopped: An operator asked for it.
+        """
+        sqs, url, now = self._dlq.sqs, self._dlq.url, self._dlq.runtime.now()
+        with self._warning():
+            if now - self._written_at >= _WRITE_SECONDS:
+                self._written_at = now
+                sqs.tag_queue(QueueUrl=url, Tags={self._key: f"{operator()} sent={len(report.moved)} at={int(now)}"})
+            if now - self._read_at >= _READ_SECONDS:
+                self._read_at = now
+                if name := sqs.list_queue_tags(QueueUrl=url).get("Tags", {}).get(self._key + _STOP):
+                    self.stopped_by = name
+        if self.stopped_by:
+            raise Stopped(f"requested by {self.stopped_by}")
+
+    def close(self) -> None:
+        """Remove its tags, and those that killed processes left."""
+        sqs, url = self._dlq.sqs, self._dlq.url
+        with self._warning():
+            tags = sqs.list_queue_tags(QueueUrl=url).get("Tags", {})
+            others = {_PREFIX + one.run for one in _running(tags, self._dlq.runtime.now())} - {self._key}
+            ended = {key for key in tags if key.startswith(_PREFIX) and key.removesuffix(_STOP) not in others}
+            sqs.untag_queue(QueueUrl=url, TagKeys=sorted({self._key, *ended}))
+
+    @contextmanager
+    def _warning(self) -> Iterator[None]:
+        try:
+            yield
+        except (ClientError, BotoCoreError) as error:
+            if not self._warned:
+                fix = "allow sqs:ListQueueTags, sqs:TagQueue and sqs:UntagQueue on the dead-letter queue"
+                echo(f"Other operators cannot see or stop this redrive: {code_of(error)}. Fix: {fix}", err=True)
+            self._warned = True
+
+
+def _running(tags: Mapping[str, str], now: float) -> list[Running]:
+    return [
+        Running(key.removeprefix(_PREFIX), found[1], int(found[2]))
+        for key, value in sorted(tags.items())
+        if key.startswith(_PREFIX) and (found := _VALUE.fullmatch(value)) and now - int(found[3]) < _EXPIRY_SECONDS
+    ]
