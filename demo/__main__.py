@@ -16,6 +16,7 @@ from claim_check.limits import MIB
 from claim_check_ops.dlq.pace import Limit
 from claim_check_ops.local import CdkCliError, EmbeddedAws, EmbeddedAwsError
 from claim_check_ops.local.commands import deploy_app
+from claim_check_ops.local.monitoring import monitored
 from claim_check_ops.local.postgres import CONTEXT, local_database
 from claim_check_ops.terminal import exit_on_sigterm
 from demo.deployment import DOCUMENTS_TABLE, SALES_TABLE, WALLET_TABLE, find_deployment
@@ -59,7 +60,8 @@ def run(
     Exits with 0 only if every message ended as expected.
     """
     console = _console(as_json=as_json)
-    with _deployed(console, enforce_iam=enforce_iam) as (aws, stacks):
+    with _deployed(console, enforce_iam=enforce_iam) as (aws, stacks), monitored(aws) as address:
+        typer.echo(f"Watch the messages in your browser: {address}", err=True)
         scenarios = [make() for name, make in _scenarios(aws, stacks, sabotage).items() if only in {None, name}]
         for scenario in scenarios:
             with progress(console, scenario.title) as show:

@@ -20,6 +20,7 @@ from claim_check_ops.plan import plan
 from claim_check_ops.reconcile import reconcile
 from claim_check_ops.send import send
 from claim_check_ops.status import status
+from claim_check_ops.ui import ui
 from claim_check_ops.verify import verify
 from claim_check_ops.webhooks import app as webhooks_app
 from claim_check_ops.worker import worker
@@ -40,6 +41,7 @@ app.add_typer(webhooks_app, name="webhooks")
 app.command()(init)
 app.command()(plan)
 app.command()(status)
+app.command()(ui)
 app.command()(reconcile)
 app.command()(erase)
 app.command()(send)

@@ -66,7 +66,7 @@ _WATCH_SECONDS: Final = 5
 _ALARM_SECTION: Final = "#alarm-"
 """In the description of each alarm of the constructs, which ends with the address of its section of the runbook."""
 
-_UNFINISHED: Final[tuple[InboxState, ...]] = ("IN_PROGRESS", "FAILED", "DEAD_LETTERING")
+UNFINISHED: Final[tuple[InboxState, ...]] = ("IN_PROGRESS", "FAILED", "DEAD_LETTERING")
 _UNSENT: Final[tuple[OutboxState, ...]] = ("FAILED", "PENDING")
 _SENT, _DELETED, _AGE = "NumberOfMessagesSent", "NumberOfMessagesDeleted", "ApproximateAgeOfOldestMessage"
 _VISIBLE, _DEAD, _LOOPS = "ApproximateNumberOfMessagesVisible", "dead", "RecursiveInvocationsDropped"
@@ -113,12 +113,10 @@ def status(
     ALARM. Exits with 2 if nothing is known to be wrong, but something could not be read, or if the command is used
     wrongly.
     """
+    local = bool(context.find_root().params.get("local"))
     while True:
         with terminal.exit_codes(failed=terminal.WRONG_USE):
-            place, found = look(consumer=consumer, function=function, stuck_after=stuck_after)
-        if context.find_root().params.get("local"):
-            for one in found:
-                one.findings = [each.locally() for each in one.findings]
+            place, found = look(consumer=consumer, function=function, stuck_after=stuck_after, local=local)
         document = {
             "healthy": found[0].state == "healthy",
             **place,
@@ -204,14 +202,19 @@ class Component:
         return f"{_MARKS[self.state]} {self.kind:10} {self.name}  {', '.join(facts)}".rstrip()
 
 
-def lines(place: Mapping[str, str], found: Sequence[Component]) -> Iterator[str]:
-    """The result as text: what needs attention, where everything is, and each component with its findings."""
+def headline(found: Sequence[Component]) -> str:
+    """What needs attention."""
     state = found[0].state
     worst = [f"{one.kind} {one.name}" for one in found if one.state == state]
     count = f"{len(worst)} of {len(found)} components"
     more = [f"{len(worst) - _NAMED} more"] if len(worst) > _NAMED else []
     names = ", ".join(worst[:_NAMED] + more)
-    yield from wrapped(f"{state}: {count}" if state == "healthy" else f"{state}: {names} ({count})")
+    return f"{state}: {count}" if state == "healthy" else f"{state}: {names} ({count})"
+
+
+def lines(place: Mapping[str, str], found: Sequence[Component]) -> Iterator[str]:
+    """The result as text: the headline, where everything is, and each component with its findings."""
+    yield from wrapped(headline(found))
     yield from wrapped("account {account}, {region}, {at}".format_map(place))
     yield ""
     for one in found:
@@ -234,8 +237,10 @@ class Region:
     stuck_after: float
 
 
-def look(*, consumer: str | None, function: str | None, stuck_after: float) -> tuple[dict[str, str], list[Component]]:
-    """Where everything is, and all components, worst first."""
+def look(
+    *, consumer: str | None, function: str | None, stuck_after: float, local: bool = False
+) -> tuple[dict[str, str], list[Component]]:
+    """Where everything is, and all components, worst first; with ``local``, commands are for the embedded AWS."""
     found = deployed(os.environ, function=function, consumer=consumer)
     cloudwatch, sqs = aws.client("cloudwatch"), aws.client("sqs")
     answers, unknown = side_by_side(
@@ -267,7 +272,7 @@ def look(*, consumer: str | None, function: str | None, stuck_after: float) -> t
     checked, more = side_by_side(calls)
     every: list[Component] = list(chain.from_iterable(checked.values()))
     for one in every:
-        one.findings += in_alarm.pop(one.name, [])
+        one.findings = [each.locally() if local else each for each in one.findings] + in_alarm.pop(one.name, [])
     if everything:
         every += [Component(kind="alarm", name=name, findings=findings) for name, findings in in_alarm.items()]
     account = answers.get("account", "unknown")
@@ -313,7 +318,7 @@ def check_queue(
     if isinstance(settings, ConsumerSettings):
         table, name, look_into_dlq = settings.inbox_table, settings.consumer, f"claim-check dlq list{option}"
         calls["inbox"] = lambda: rows_in(
-            _UNFINISHED,
+            UNFINISHED,
             lambda state: wiring.inbox_table(table).open_rows(name, state=state),
         )
         calls["redrives"] = partial(redrives, region.sqs, settings.dlq_url, option)

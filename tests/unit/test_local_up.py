@@ -27,7 +27,7 @@ def variables(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[dict[
     (tmp_path / "cdk.json").touch()
     with socket.create_server(("127.0.0.1", 0)) as server:
         found = {"AWS_ENDPOINT_URL": f"http://127.0.0.1:{server.getsockname()[1]}"}
-        aws = SimpleNamespace(environment=lambda: found)
+        aws = SimpleNamespace(environment=lambda: found, process_environment=lambda: os.environ | found)
         monkeypatch.setattr(commands, "EmbeddedAws", lambda **_: nullcontext(aws))
         monkeypatch.setattr(commands, "local_database", lambda _: nullcontext("postgresql:///?a=b&c=d"))
         monkeypatch.setattr(commands, "deploy_app", lambda *_, **given: {"Shop": {"Settings": SETTINGS, **given}})
@@ -38,6 +38,7 @@ def variables(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[dict[
 def test_a_long_output_can_be_copied(variables: dict[str, str]) -> None:
     printed = CliRunner().invoke(app, ["local", "up"], env={"COLUMNS": "80"}).stdout.splitlines()
     assert f"  Shop.Settings = {SETTINGS}" in printed
+    assert printed[printed.index("Watch the messages in your browser:") + 1].startswith("  http://127.0.0.1:")
     assert f"  export AWS_ENDPOINT_URL={variables['AWS_ENDPOINT_URL']}" in printed
 
 

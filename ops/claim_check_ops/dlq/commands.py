@@ -29,6 +29,8 @@ from claim_check_ops.dlq.role import ConsumerRole
 from claim_check_ops.terminal import AsJson
 
 DEFAULT_SAMPLE: Final = 1000
+DEFAULT_RATE: Final = 10.0
+MIN_RATE: Final = 0.001
 
 app = typer.Typer(
     help="Inspect dead-lettered messages, and send them back to their queues. Use `list` to see why they failed, fix "
@@ -73,7 +75,7 @@ Newer = Annotated[
 ]
 Go = Annotated[bool, typer.Option("--dry-run/--go", help="Print what would be done, or do it.")]
 Note = Annotated[str, typer.Option(help="Why you do this. It is stored with your name.")]
-Rate = Annotated[float, typer.Option(min=0.001, help="Messages per second.")]
+Rate = Annotated[float, typer.Option(min=MIN_RATE, help="Messages per second.")]
 BytesPerSecond = Annotated[
     float | None,
     typer.Option(parser=terminal.size, metavar="SIZE", help="Payload bytes per second: 20MiB. Default: no limit."),
@@ -123,7 +125,7 @@ def list_(
         }
         lines = [line for group in groups for line in views.group_lines(group)]
         tables = [views.messages_table(rows)] if messages else []
-        terminal.show(document, *lines, *tables, _summary(sample), as_json=as_json)
+        terminal.show(document, *lines, *tables, views.summary(sample), as_json=as_json)
         _exit(sample)
 
 
@@ -170,7 +172,7 @@ def redrive(
     older_than: Older = None,
     newer_than: Newer = None,
     dry_run: Go = True,
-    rate: Rate = 10.0,
+    rate: Rate = DEFAULT_RATE,
     max_bytes_per_second: BytesPerSecond = None,
     limit: Annotated[int | None, typer.Option(min=1, help="Maximum number of messages to send.")] = None,
     to: Annotated[
@@ -294,7 +296,7 @@ def delete(
         where = str(copies) if copies.exists() else None
         done = f"{len(selected) - len(refused)} of {len(selected)} messages were deleted."
         done += f" Their copies are in {where}." if where else ""
-        todo = f"{_summary(sample)} Nothing was deleted. To delete {len(selected)} messages, add --go."
+        todo = f"{views.summary(sample)} Nothing was deleted. To delete {len(selected)} messages, add --go."
         terminal.show({**document, "copies": where}, table, todo if dry_run else done, as_json=as_json)
         _exit(sample, failed=bool(refused))
 
@@ -304,7 +306,7 @@ def _plan(dlq: DeadLetterQueue, planner: RedrivePlanner, options: RedriveOptions
     planned = planner.plan(selected)
     document = views.plan(_first(planned, options.max_messages), options.limit)
     role = [str(dlq.role)] if any(one.claim for one in selected) else []
-    lines = _summary(sample), *role, views.dry_run(document)
+    lines = views.summary(sample), *role, views.dry_run(document)
     terminal.show({"dryRun": True, **document}, views.plan_table(document), *lines, as_json=as_json)
     _exit(sample, failed=any(one.action == "stay" for one in planned))
 
@@ -387,14 +389,6 @@ def _sample(dlq: DeadLetterQueue, limit: int | None, visit: Visit = lambda *_: N
             visit=visit,
             on_progress=lambda number, total: status.update(f"Receiving: {number} of {total}"),
         )
-
-
-def _summary(sample: Sample) -> str:
-    text = f"{len(sample.messages)} messages were read; they are visible again."
-    if sample.unseen:
-        why = f"could not be received: {views.WHY_UNSEEN}" if sample.complete else "were not read; use --all"
-        text += f" About {sample.unseen} more {why}."
-    return text
 
 
 def _exit(sample: Sample, *, failed: bool = False) -> None:

@@ -26,6 +26,7 @@ if TYPE_CHECKING:
     from claim_check_ops.dlq.messages import DeadLetteredMessage
     from claim_check_ops.dlq.pace import Limit
     from claim_check_ops.dlq.planner import Planned, RedrivePlanner
+    from claim_check_ops.dlq.queue import Sample
     from claim_check_ops.dlq.report import Report, Stayed
 
 Document = dict[str, Any]
@@ -62,7 +63,8 @@ def groups(
         some = any(one.action != "stay" for one in planned)
         tenants, types = (Counter(map(attrgetter(name), ones)) for name in ("tenant_id", "event_type"))
         ends = [end for one in ones if (end := one.expires_at(retention_seconds)) is not None]
-        selected = "--reason", reason, *(["--error", place.partition(" at ")[2].partition(",")[0]] if place else [])
+        selection = {"reason": reason} | ({"error": place.partition(" at ")[2].partition(",")[0]} if place else {})
+        selected = (word for name, value in selection.items() for word in (f"--{name}", value))
         documents.append(
             {
                 "reason": reason,
@@ -78,6 +80,8 @@ def groups(
                 "retentionLeftDays": _days(min(ends, default=None), now),
                 "canBeSentBack": ("some" if stay else "yes") if some else "no",
                 "why": sorted(stay),
+                "selection": selection,
+                "examples": {one.id: one.event_id for one in ones[:_NAMES]},
                 "next": command("redrive", *selected) if some else command("show", ones[0].id),
             }
         )
@@ -87,15 +91,30 @@ def groups(
 def group_lines(document: Document) -> Iterator[str]:
     """A group in words."""
     yield from wrapped(": ".join(filter(None, (f"{document['messages']} {document['reason']}", document["error"]))))
+    for line in group_facts(document):
+        yield from wrapped(line, indent=4)
+    yield from wrapped(document["next"], indent=6, end=" \\")
+
+
+def group_facts(document: Document) -> Iterator[str]:
+    """When and for whom the messages of a group failed, and whether they can be sent back."""
     names = ", ".join(document["tenantIds"]) + (", …" if document["tenants"] > _NAMES else "")
     times = " to ".join(dict.fromkeys((document["firstAt"], document["lastAt"])))
-    yield from wrapped(f"{times}, tenants: {document['tenants']} ({names})", indent=4)
+    yield f"{times}, tenants: {document['tenants']} ({names})"
     back = {"yes": "can be sent back", "some": "some can be sent back", "no": "cannot be sent back"}
     why = f" ({', '.join(document['why'])})" if document["why"] else ""
     days = document["retentionLeftDays"]
     kept = "" if days is None else f", data is kept for {days:.1f} d"
-    yield from wrapped(f"{back[document['canBeSentBack']]}{why}{kept}", indent=4)
-    yield from wrapped(document["next"], indent=6, end=" \\")
+    yield f"{back[document['canBeSentBack']]}{why}{kept}"
+
+
+def summary(sample: Sample) -> str:
+    """How many messages were read, and how many were not."""
+    text = f"{len(sample.messages)} messages were read; they are visible again."
+    if sample.unseen:
+        why = f"could not be received: {WHY_UNSEEN}" if sample.complete else "were not read; use --all"
+        text += f" About {sample.unseen} more {why}."
+    return text
 
 
 def message(one: DeadLetteredMessage, *, now: float, retention_seconds: float) -> Document:

@@ -16,6 +16,7 @@ from claim_check_ops.local.batch_calls import allow_batch_calls
 from claim_check_ops.local.cdk_cli import LOCAL_CONTEXT, CdkCli, CdkCliError
 from claim_check_ops.local.embedded_aws import EmbeddedAws
 from claim_check_ops.local.installation import EmbeddedAwsError
+from claim_check_ops.local.monitoring import monitored
 from claim_check_ops.local.postgres import CONTEXT, local_database
 from claim_check_ops.local.running import announce
 from claim_check_ops.terminal import exit_on_sigterm
@@ -54,11 +55,13 @@ def up(
             outputs = deploy_app(aws, project, console, context=context)
             options = " ".join(f"--context {name}={value}" for name, value in (LOCAL_CONTEXT | context).items())
             variables = aws.environment() | ({"DATABASE_URL": url} if url else {})
-            with _interrupt() as interrupted:
+            with monitored(aws) as address, _interrupt() as interrupted:
                 terminal.show(
                     {},
                     "Deployed. Outputs:",
                     *(f"  {stack}.{name} = {found[name]}" for stack, found in outputs.items() for name in found),
+                    "Watch the messages in your browser:",
+                    f"  {address}",
                     "It runs until Ctrl-C. In another shell of this folder `claim-check --local …` finds it.",
                     "For other programs there:",
                     *(f"  export {name}={shlex.quote(value)}" for name, value in variables.items()),

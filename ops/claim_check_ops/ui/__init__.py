@@ -1,0 +1,35 @@
+"""``claim-check ui``: the commands for operators as web pages."""
+
+import threading
+from contextlib import suppress
+from typing import Annotated
+
+import typer
+
+from claim_check_ops import terminal
+
+
+def ui(
+    context: typer.Context,
+    *,
+    port: Annotated[int, typer.Option(min=0, max=65535, help="Port on 127.0.0.1; 0 chooses a free one.")] = 0,
+    browser: Annotated[bool, typer.Option(help="Open the page in your browser.")] = True,
+) -> None:
+    """Show the status and dead-lettered messages in your browser, and send them back, until you press Ctrl-C.
+
+    The pages use your AWS credentials. They are served to this machine only, and their address contains a secret.
+
+    Exits with 0, or with 2 if the command is used wrongly.
+    """
+    from claim_check_ops.ui.server import serve  # noqa: PLC0415 - other commands start without Flask
+
+    local = bool(context.find_root().params.get("local"))
+    with (
+        terminal.exit_codes(),
+        terminal.exit_on_sigterm(),
+        suppress(KeyboardInterrupt),
+        serve(port=port, local=local, browser=browser) as address,
+    ):
+        terminal.echo(address)
+        terminal.echo("Open this address. Press Ctrl-C to stop.", err=True)
+        threading.Event().wait()

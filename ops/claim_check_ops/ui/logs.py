@@ -1,0 +1,49 @@
+"""The log lines of one message."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator
+from contextlib import suppress
+from itertools import islice
+from typing import TYPE_CHECKING, Final
+
+from botocore.exceptions import BotoCoreError, ClientError
+
+from claim_check.aws.failures import code_of
+from claim_check_ops import aws
+from claim_check_ops.terminal import iso
+
+if TYPE_CHECKING:
+    from claim_check.consume.inbox import InboxRow
+    from claim_check_ops.deployments import Function
+
+_PAGES: Final = 10
+_MARGIN_SECONDS: Final = 60
+
+
+def log_lines(function: Function, row: InboxRow) -> Iterator[tuple[str, str, str]]:
+    """Time, error code and text of what a function logged about the message of a row; or why that is not known."""
+    if function.name is None:
+        yield "", "", "The consumer does not run in Lambda: see the output of its process."
+        return
+    event = {"messageId": row.message_id, "tenantId": row.tenant_id}
+    wanted = event if row.message_id else {"sqsMessageId": row.sqs_message_id}
+    pattern = " && ".join(f"$.{name} = {json.dumps(value, ensure_ascii=False)}" for name, value in wanted.items())
+    search = aws.client("logs").get_paginator("filter_log_events")
+    pages = search.paginate(
+        logGroupName=function.log_group or f"/aws/lambda/{function.name}",
+        filterPattern=f"{{ {pattern} }}",
+        startTime=int(1000 * max(0, row.first_seen_at - _MARGIN_SECONDS)),
+        endTime=int(1000 * (row.updated_at + _MARGIN_SECONDS)),
+    )
+    try:
+        for number, page in enumerate(islice(pages, _PAGES), 1):
+            for one in page["events"]:
+                with suppress(ValueError, AttributeError):  # the embedded AWS also returns all other lines
+                    if (line := json.loads(one["message"])).items() >= wanted.items():
+                        yield iso(one["timestamp"] / 1000), line.get("errorCode", ""), line.get("message", "")
+            if number == _PAGES and page.get("nextToken"):
+                yield "", "", "The rest of the log was not searched."
+    except (ClientError, BotoCoreError) as error:
+        yield "", "", f"The log cannot be read (logs:FilterLogEvents): {code_of(error)}"

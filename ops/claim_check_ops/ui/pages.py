@@ -1,0 +1,222 @@
+"""The pages and their actions. Each uses the functions of a command, and shows that command."""
+
+from __future__ import annotations
+
+import os
+import shlex
+import threading
+import time
+from functools import partial
+from http import HTTPStatus
+from itertools import islice
+from typing import TYPE_CHECKING, Any, Final
+
+import typer
+from botocore.exceptions import BotoCoreError, ClientError
+from flask import Flask, abort, redirect, render_template, request, url_for
+
+from claim_check.aws import wiring
+from claim_check.errors import ClaimCheckError, InvalidSetting
+from claim_check.limits import DEFAULT_STUCK_SECONDS
+from claim_check.settings import ConsumerSettings
+from claim_check_ops import inbox, status, terminal
+from claim_check_ops.deployments import consumer_function, consumer_settings
+from claim_check_ops.dlq import views
+from claim_check_ops.dlq.announcement import stop_all
+from claim_check_ops.dlq.commands import DEFAULT_RATE, DEFAULT_SAMPLE, MIN_RATE
+from claim_check_ops.dlq.messages import DeadLetteredMessage, Selection
+from claim_check_ops.dlq.pace import Limit
+from claim_check_ops.dlq.planner import RedrivePlanner
+from claim_check_ops.dlq.queue import DeadLetterQueue, Deletion, Sample, Visit, find_dlq
+from claim_check_ops.dlq.redrive import RedriveOptions
+from claim_check_ops.ui.logs import log_lines
+from claim_check_ops.ui.redrives import RedriveThread
+
+if TYPE_CHECKING:
+    from werkzeug import Response
+
+_ROWS: Final = 25
+"""Unfinished rows that are listed for each state."""
+
+
+class Pages:
+    """Everything is read from AWS for each request; only the redrives that were started here are kept."""
+
+    def __init__(self, app: Flask, *, local: bool) -> None:
+        """Add the pages to an application; ``local`` says that commands are for the embedded AWS."""
+        self._local = local
+        self._redrives: dict[str, RedriveThread] = {}
+        self._receiving = threading.Lock()  # two requests would hide messages from each other
+        app.get("/")(self.overview)
+        for page in (self.consumer, self.message, self.preview, self.progress):
+            app.get(f"/{page.__name__}")(page)
+        for action in (self.redrive, self.stop, self.skip, self.delete):
+            app.post(f"/{action.__name__}")(action)
+        for expected in (ClaimCheckError, ClientError, BotoCoreError, OSError, typer.BadParameter):
+            app.register_error_handler(expected, _error)
+        app.jinja_env.globals |= {"command": self._command, "link": _link, "views": views}
+        app.jinja_env.filters |= {"span": terminal.span, "iso": terminal.iso, "printable": terminal.printable}
+
+    def close(self) -> None:
+        """Stop the redrives, and wait until all messages are released."""
+        with self._receiving:
+            for one in self._redrives.values():
+                one.stop()
+
+    # --- Pages ------------------------------------------------------------------------------------------------------
+
+    def overview(self) -> str:
+        """``claim-check status``."""
+        place, found = status.look(consumer=None, function=None, stuck_after=DEFAULT_STUCK_SECONDS, local=self._local)
+        return render_template("overview.html", place=place, components=found, headline=status.headline(found))
+
+    def consumer(self) -> str:
+        """``claim-check dlq list`` and ``claim-check inbox list``."""
+        settings, now = consumer_settings(os.environ, function=_function()), time.time()
+        open_rows = partial(wiring.inbox_table(settings.inbox_table).open_rows, settings.consumer)
+        rows = [row for state in status.UNFINISHED for row in islice(open_rows(state=state), _ROWS)]
+        values: dict[str, Any] = {"rows": [views.row_document(row, now=now) for row in rows], "most": _ROWS}
+        if settings.dlq_url:
+            dlq = find_dlq(_function())
+            values |= {"own": self._own_redrive(dlq), "redrives": status.redrives(dlq.sqs, dlq.url, "")}
+            if not (values["own"] or values["redrives"]):  # it would miss the messages that this page receives
+                sample, command = self._sample(dlq, DEFAULT_SAMPLE), partial(self._command, "dlq")
+                retention = settings.inbox_ttl_seconds
+                groups = views.groups(
+                    sample.messages, RedrivePlanner(dlq), command, now=now, retention_seconds=retention
+                )
+                values |= {"sample": sample, "groups": groups}
+        return render_template("consumer.html", settings=settings, **values)
+
+    def message(self) -> str:
+        """``claim-check inbox show``, ``claim-check dlq show``, and the log."""
+        function, identity, now = consumer_function(os.environ, _function()), _required("id"), time.time()
+        settings, tenant = ConsumerSettings.from_environment(function.variables), request.args.get("tenant") or None
+        store = wiring.inbox_table(settings.inbox_table)
+        rows = {row.key: row for row in inbox.find(store, identity, consumer=settings.consumer, tenant=tenant)}
+
+        def matches(one: DeadLetteredMessage) -> bool:
+            return one.inbox_key in rows or (identity in one.ids and tenant in {None, one.tenant_id})
+
+        dead: list[DeadLetteredMessage] = []
+        if settings.dlq_url and all(row.state == "DEAD_LETTERED" for row in rows.values()):
+            sample = self._sample(find_dlq(_function()), None, lambda _, messages: any(map(matches, messages)))
+            dead = list(filter(matches, sample.messages))
+            rows |= {one.row.key: one.row for one in dead if one.row}
+        return render_template(
+            "message.html",
+            identity=dead[0].event_id or identity if dead else identity,
+            rows=[
+                (views.row_document(row, now=now), list(log_lines(function, row)), inbox.can_be_skipped(row, now))
+                for row in rows.values()
+            ],
+            dead=[
+                views.details(one, now=now, retention_seconds=settings.inbox_ttl_seconds, reveal=False) for one in dead
+            ],
+        )
+
+    def preview(self) -> str:
+        """``claim-check dlq redrive`` without ``--go``."""
+        dlq, options = find_dlq(_function()), _options()
+        sample = self._sample(dlq, None)
+        selected = [one for one in sample.messages if options.selection.matches(one, now=dlq.runtime.now())]
+        plan = views.plan(RedrivePlanner(dlq).plan(selected), options.limit)
+        return render_template("preview.html", plan=plan, sample=sample, role=dlq.role, selection=_selection())
+
+    def progress(self) -> str:
+        """A redrive that was started here."""
+        redrive = self._redrives.get(_required("run")) or abort(HTTPStatus.NOT_FOUND)
+        return render_template("progress.html", redrive=redrive, running=redrive.is_alive())
+
+    # --- Actions ----------------------------------------------------------------------------------------------------
+
+    def redrive(self) -> Response:
+        """``claim-check dlq redrive --go``. If the form is sent twice, one redrive is started."""
+        dlq, options = find_dlq(_function()), _options()
+        with self._receiving:
+            if (started := self._own_redrive(dlq)) is None:
+                started = RedriveThread(dlq, options)
+                started.start()
+                self._redrives[started.name] = started
+        return redirect(_link("progress", run=started.name), HTTPStatus.SEE_OTHER)
+
+    def stop(self) -> Response | str:
+        """``claim-check dlq stop``."""
+        if own := self._redrives.get(request.args.get("run", "")):
+            own.stop()
+            return redirect(_link("progress", run=own.name), HTTPStatus.SEE_OTHER)
+        found = stop_all(find_dlq(_function(), archive=False))
+        return _result("Stopping", "; ".join(map(str, found)) or "No redrive is running.")
+
+    def skip(self) -> str:
+        """``claim-check inbox skip --go``."""
+        inbox.skip_event(consumer_settings(os.environ, function=_function()), _required("id"), note=_required("note"))
+        return _result("Skipped", "The message is deleted at its next attempt. Your reason is in its inbox row.")
+
+    def delete(self) -> str:
+        """``claim-check dlq delete --go``."""
+        dlq = find_dlq(_function())
+        deletion = Deletion(dlq, Selection(ids=[_required("id")]), _required("note"))
+        self._sample(dlq, None, deletion.visit)
+        if deletion.refused or not deletion.copies.exists():
+            return _result("Not deleted", "The message was not found, or could not be deleted. Look it up again.")
+        return _result("Deleted", f"Its copy and your reason are in {deletion.copies.absolute()}.")
+
+    # --- What they share --------------------------------------------------------------------------------------------
+
+    def _sample(self, dlq: DeadLetterQueue, limit: int | None, visit: Visit = lambda *_: None) -> Sample:
+        with self._receiving:
+            if own := self._own_redrive(dlq):
+                raise InvalidSetting(f"Redrive {own.name} is reading this queue. Fix: wait until it ends, or stop it")
+            return dlq.sample(limit, visit=visit)
+
+    def _own_redrive(self, dlq: DeadLetterQueue) -> RedriveThread | None:
+        return next((one for one in list(self._redrives.values()) if one.url == dlq.url and one.is_alive()), None)
+
+    def _command(self, *words: str, **options: object) -> str:
+        given = {**options, "function": _function()}.items()
+        named = [text for name, value in given if value for text in (f"--{name.replace('_', '-')}", str(value))]
+        return shlex.join(["claim-check", *(["--local"] if self._local else []), *words, *named])
+
+
+def _function() -> str | None:
+    return request.args.get("function") or None
+
+
+def _link(page: str, **values: Any) -> str:  # noqa: ANN401 - as `url_for`
+    """The address of a page about the same consumer."""
+    return url_for(page, **{"function": _function(), **values})
+
+
+def _required(name: str) -> str:
+    if not (value := request.values.get(name, "").strip()):
+        raise InvalidSetting(f"{name}: is empty. Fix: go back, and fill in the field")
+    return value
+
+
+def _selection() -> dict[str, str]:
+    return {name: _required(name) for name in ("reason", "error", "id") if name in request.args}
+
+
+def _options() -> RedriveOptions:
+    given, chosen = request.args, {name: [value] for name, value in _selection().items()}
+    rate = given.get("rate", 0.0, float) if "rate" in given else DEFAULT_RATE
+    most, size = given.get("limit", 0, int) if "limit" in given else None, given.get("max_bytes_per_second")
+    if not MIN_RATE <= rate < float("inf") or (most is not None and most < 1):
+        raise InvalidSetting(
+            f"The rate must be {MIN_RATE} or more, and the limit 1 or more. Fix: go back, and change it"
+        )
+    return RedriveOptions(
+        selection=Selection(reasons=chosen.get("reason"), errors=chosen.get("error"), ids=chosen.get("id")),
+        limit=Limit(rate=rate, bytes_per_second=terminal.size(size) if size else None),
+        max_messages=most,
+    )
+
+
+def _result(title: str, text: str) -> str:
+    return render_template("result.html", heading=title, text=text)
+
+
+def _error(error: Exception) -> tuple[str, int]:
+    wrong = isinstance(error, InvalidSetting | typer.BadParameter)
+    return _result("Error", str(error)), HTTPStatus.BAD_REQUEST if wrong else HTTPStatus.BAD_GATEWAY
