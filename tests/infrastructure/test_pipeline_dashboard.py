@@ -24,6 +24,7 @@ from claim_check_cdk import (
     ServiceDashboard,
 )
 from claim_check_cdk.monitoring.alarm_set import RUNBOOK_CONTEXT
+from docs import generate_dashboard
 from tests.infrastructure.kit import findings, make_stack, resources
 from tests.metric_sources import body_of, emits, unmask, watched
 
@@ -33,7 +34,7 @@ COLUMNS: Final = 24
 # https://docs.aws.amazon.com/AmazonCloudWatch/latest/APIReference/CloudWatch-Dashboard-Body-Structure.html
 PROPERTIES: Final = {
     "metric": {"view", "title", "region", "stacked", "metrics", "yAxis", "period", "annotations", "stat"},
-    "alarm": {"alarms", "title"},
+    "alarm": {"alarms", "title", "sortBy", "states"},
     "text": {"markdown", "background"},
 }
 LINE_OPTIONS: Final = {"label", "period", "stat", "yAxis", "color", "visible", "region"}
@@ -77,6 +78,7 @@ class Sample:
         self.findings = [found for found in findings(self.stack) if "First/" in found[1] or "Second/" in found[1]]
         self.template = Template.from_stack(self.stack)
         self.bodies = [body_of(one) for one in resources(self.template, "AWS::CloudWatch::Dashboard").values()]
+        self.overviews, self.details = self.bodies[::2], self.bodies[1::2]
 
     @property
     def widgets(self) -> Iterator[Mapping[str, Any]]:
@@ -85,12 +87,13 @@ class Sample:
 
     def lines(self, dashboard: int, title: str) -> dict[str, str]:
         """Names of the metrics of a graph by their labels."""
-        (widget,) = (one for one in self.bodies[dashboard]["widgets"] if one["properties"].get("title") == title)
-        return {line[-1]["label"]: line[1] for line in widget["properties"]["metrics"]}
+        both = [one["properties"] for one in self.overviews[dashboard]["widgets"] + self.details[dashboard]["widgets"]]
+        (graph,) = (one for one in both if (one.get("title"), one.get("view")) == (title, "timeSeries"))
+        return {line[-1]["label"]: line[1] for line in graph["metrics"]}
 
     def titles(self, dashboard: int) -> list[str]:
         """Titles of the rows, from the top."""
-        texts = [one["properties"]["markdown"] for one in self.bodies[dashboard]["widgets"] if one["type"] == "text"]
+        texts = [one["properties"]["markdown"] for one in self.details[dashboard]["widgets"] if one["type"] == "text"]
         return [text.removeprefix("## ") for text in texts if text.startswith("## ")]
 
 
@@ -149,8 +152,7 @@ def test_every_graph_names_the_stacks_region_and_begins_at_zero(sample: Sample) 
     for widget in sample.widgets:
         if widget["type"] == "metric":
             assert unmask(widget["properties"]["region"]) == {"Ref": "AWS::Region"}
-            assert widget["properties"]["view"] == "timeSeries"
-            assert widget["properties"]["yAxis"]["left"]["min"] == 0
+            assert widget["properties"]["view"] == "singleValue" or widget["properties"]["yAxis"]["left"]["min"] == 0
 
 
 def test_no_line_is_metric_math(sample: Sample) -> None:
@@ -173,18 +175,44 @@ def test_every_metric_of_its_own_rows_is_emitted_by_somebody(sample: Sample) -> 
 
 
 def test_the_rows_are_these(sample: Sample) -> None:
-    common = ["Flow: in, waiting, done, dead", "Work", "Payloads", "Errors", "Table: inbox"]
+    common = ["Work", "Payloads", "Table: inbox"]
     assert sample.titles(0) == [*common, "Table: documents"]
     assert sample.titles(1) == [*common, "Outbox", "Dead letters, as sampled"]
 
 
-def test_the_flow_goes_from_left_to_right(sample: Sample) -> None:
-    assert list(sample.lines(0, "1 · In").values()) == [Metric.PUBLISHED] * 2 + [Metric.PUBLISH_FAILED] * 2
-    assert set(sample.lines(0, "3 · Done").values()) == {Metric.PROCESSED, Metric.DUPLICATE}
-    assert Metric.DEAD_LETTERED in sample.lines(0, "4 · Dead").values()
-    flow = [one for one in sample.bodies[0]["widgets"] if one["properties"].get("title", "").startswith(tuple("1234"))]
-    assert [one["x"] for one in flow] == [0, 6, 12, 18]
-    assert len({one["y"] for one in flow}) == 1
+def test_the_overview_fits_on_one_screen_with_numbers_first(sample: Sample) -> None:
+    widgets = sample.overviews[0]["widgets"]
+    rows = [
+        [one["properties"].get("title") for one in row] for _, row in itertools.groupby(widgets, lambda one: one["y"])
+    ]
+    assert rows == [
+        ["Waiting", "Oldest", "Dead-lettered", "Done per minute"],
+        ["In ALARM", None],
+        ["In and done", "Waiting", "Dead-lettered", "Errors by code"],
+    ]
+    assert generate_dashboard.height(widgets) <= 600, "pixels that a laptop has below the menus of the console"
+    published = [Metric.PUBLISHED] * 2 + [Metric.PUBLISH_FAILED] * 2
+    assert list(sample.lines(0, "In and done").values()) == [*published, Metric.PROCESSED, Metric.DUPLICATE]
+
+
+def test_no_threshold_flattens_a_curve(sample: Sample) -> None:
+    graphs = [one["properties"] for one in sample.widgets if one["properties"].get("view") == "timeSeries"]
+    heights = {one["title"]: max(map(max, generate_dashboard.curves(one).values()), default=None) for one in graphs}
+    assert heights["Waiting"] == heights["Age"] == heights["Retention margin, days"] == 1
+    (waiting, _) = (one for one in graphs if one["title"] == "Waiting")
+    flat = generate_dashboard.curves({**waiting, "annotations": {"horizontal": [{"value": 96_000}]}})
+    assert max(flat["waiting"]) < 0.01
+
+
+def test_the_picture_of_the_documentation_is_current() -> None:
+    """Fix: python -m docs.generate_dashboard."""
+    assert generate_dashboard.PICTURE.read_text(encoding="utf-8") == generate_dashboard.picture()
+
+
+def test_alarms_have_unique_names_that_begin_with_what_is_wrong(sample: Sample) -> None:
+    names = [one["AlarmName"]["Fn::Join"][1] for one in resources(sample.template, "AWS::CloudWatch::Alarm").values()]
+    assert ["DeadLetters ", {"Ref": "AWS::StackName"}, "/documents/Alarms"] in names
+    assert len(set(map(str, names))) == len(names)
 
 
 def test_new_work_and_redriven_work_are_apart(sample: Sample) -> None:
@@ -192,8 +220,8 @@ def test_new_work_and_redriven_work_are_apart(sample: Sample) -> None:
 
 
 def test_a_pipeline_that_blocks_shows_its_blocked_groups_in_place_of_a_dlq(sample: Sample) -> None:
-    assert list(sample.lines(1, "4 · Blocked").values()) == [Metric.GROUP_BLOCKED]
-    assert "dead-letter" not in str(sample.lines(1, "4 · Blocked"))
+    assert list(sample.lines(1, "Blocked").values()) == [Metric.GROUP_BLOCKED]
+    assert "dead-letter" not in str(sample.lines(1, "Blocked"))
 
 
 def test_every_code_of_a_consumer_is_among_the_errors(sample: Sample) -> None:
@@ -206,20 +234,20 @@ def test_s3s_own_metrics_are_shown_where_the_bucket_has_them(sample: Sample) -> 
     assert {"4xxErrors", "5xxErrors", "GetRequests", "PutRequests"} == set(
         sample.lines(0, "S3: errors (left), requests (right)").values()
     )
-    assert "AWS/S3" not in str(sample.bodies[1])
+    assert "AWS/S3" not in str(sample.details[1])
     assert "FetchMilliseconds" in sample.lines(1, "First byte, ms").values()
 
 
 def test_the_retention_margin_is_drawn_with_the_threshold_of_its_alarm(sample: Sample) -> None:
     (widget,) = (
-        one for one in sample.bodies[0]["widgets"] if one["properties"].get("title") == "Retention margin, days"
+        one for one in sample.details[0]["widgets"] if one["properties"].get("title") == "Retention margin, days"
     )
     (line,) = widget["properties"]["annotations"]["horizontal"]
     assert line["value"] == 14.0125, "the DLQ's retention, and the visibility timeout"
 
 
 def test_each_table_shows_capacity_throttles_and_conflicts(sample: Sample) -> None:
-    graphs = [one["properties"] for one in sample.bodies[0]["widgets"] if one["type"] == "metric"]
+    graphs = [one["properties"] for one in sample.details[0]["widgets"] if one["type"] == "metric"]
     for title, names in (
         ("Consumed capacity", {"ConsumedReadCapacityUnits", "ConsumedWriteCapacityUnits"}),
         ("Throttles", {"ReadThrottleEvents", "WriteThrottleEvents"}),
@@ -234,24 +262,25 @@ def test_each_table_shows_capacity_throttles_and_conflicts(sample: Sample) -> No
 
 def test_the_alarms_are_at_the_top_those_of_others_too(sample: Sample) -> None:
     for body, alarms in zip(
-        sample.bodies,
+        sample.overviews,
         (
             sample.documents.alarms.alarms.values(),
             [*sample.orders.alarms.alarms.values(), sample.more, *sample.sampler.alarms.values()],
         ),
         strict=True,
     ):
-        first = body["widgets"][0]
-        assert (first["type"], first["y"]) == ("alarm", 0)
+        first = body["widgets"][4]
+        assert (first["type"], first["properties"]["states"]) == ("alarm", ["ALARM"])
         shown = [unmask(arn)["Fn::GetAtt"][0] for arn in first["properties"]["alarms"]]
         assert shown == [sample.stack.get_logical_id(child) for alarm in alarms if (child := _child(alarm)) is not None]
 
 
 def test_a_text_says_how_to_read_it_and_where_the_runbook_is(sample: Sample) -> None:
-    guide = sample.bodies[0]["widgets"][1]
-    assert (guide["type"], guide["y"]) == ("text", 0)
+    guide = sample.overviews[0]["widgets"][5]
+    assert (guide["type"], guide["y"]) == ("text", 3)
     text = guide["properties"]["markdown"]
     assert text.startswith("**Stack/documents: is it healthy?**")
+    assert unmask(re.findall(r"#dashboards:name=(.*?)\)", text)[0])["Ref"].startswith("FirstDetails")
     assert "runbook (`docs/runbook.md`)" in text
     stack = make_stack()
     stack.node.set_context(RUNBOOK_CONTEXT, "https://git.example.com/runbook.md")
@@ -268,7 +297,7 @@ def test_what_is_sampled_of_dead_letters_has_a_row(sample: Sample) -> None:
 
 
 def test_what_is_added_and_does_not_fit_goes_below(sample: Sample) -> None:
-    added = [one for one in sample.bodies[1]["widgets"] if one["properties"].get("title") == "Lag"]
+    added = [one for one in sample.details[1]["widgets"] if one["properties"].get("title") == "Lag"]
     assert [one["x"] for one in added] == [0, 0]
     assert added[1]["y"] == added[0]["y"] + added[0]["height"]
 
@@ -280,7 +309,7 @@ def test_more_than_a_hundred_alarms_need_a_second_widget() -> None:
     for number in range(100):
         alarm = metric.create_alarm(stack, f"A{number}", threshold=1, evaluation_periods=1)
         dashboard.add_alarms([alarm])
-    (properties,) = resources(Template.from_stack(stack), "AWS::CloudWatch::Dashboard").values()
+    properties, _ = resources(Template.from_stack(stack), "AWS::CloudWatch::Dashboard").values()
     shown = [len(one["properties"]["alarms"]) for one in body_of(properties)["widgets"] if one["type"] == "alarm"]
     assert len(shown) == 2
     assert max(shown) == 100
@@ -288,7 +317,7 @@ def test_more_than_a_hundred_alarms_need_a_second_widget() -> None:
 
 def test_it_has_the_name_it_was_given_and_else_none(sample: Sample) -> None:
     names = [one.get("DashboardName") for one in resources(sample.template, "AWS::CloudWatch::Dashboard").values()]
-    assert names == [None, "Orders"]
+    assert names == [None, None, "Orders", "Orders-details"]
 
 
 def test_cdk_nag_finds_nothing(sample: Sample) -> None:
@@ -306,7 +335,7 @@ def test_the_period_holds_for_every_line(sample: Sample) -> None:
     PipelineDashboard(stack, "D", pipeline=slow, period=cdk.Duration.minutes(5))
     alarmed = {one.kind for one in watched(Template.from_stack(stack).to_json()) if one.period == 60}
     shown = [one for one in watched(Template.from_stack(stack).to_json()) if ": " in one.where]
-    assert {one.period for one in shown} == {300}
+    assert {one.period for one in shown if "per minute" not in one.where} == {300}
     assert alarmed
     usual = [one for one in watched(sample.template.to_json()) if one.where.startswith("First")]
     assert {one.period for one in usual} == {60}

@@ -10,7 +10,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Final
 
-from aws_cdk import Duration, Stack
+from aws_cdk import Aws, Duration, Stack
 from aws_cdk import aws_cloudwatch as cloudwatch
 from aws_cdk import aws_cloudwatch_actions as actions
 from aws_cdk import aws_dynamodb as dynamodb
@@ -23,6 +23,9 @@ from claim_check.metrics import METRIC_DIMENSION, METRIC_NAMESPACE, Metric
 
 PERIOD_SECONDS: Final = 60
 """Period of every metric that is emitted continuously."""
+
+_MAX_PATH: Final = 80
+"""The name of an alarm has up to 255 characters, and that of a stack up to 128. Else CloudFormation chooses one."""
 
 RUNBOOK_CONTEXT: Final = "claim-check:runbook"
 """Context key: where the runbook can be read, such as the address of its page in your repository's browser."""
@@ -160,6 +163,8 @@ UNDELIVERED_ALARMS: Final[Mapping[str, Rule]] = {
 class AlarmSet:
     """The alarms of one service; each description names the service, what to do, and the section of the runbook.
 
+    The name of an alarm begins with its id, because dashboards and subjects of mails show only the beginning.
+
     Attributes:
         alarms: Every alarm by its id.
     """
@@ -170,6 +175,7 @@ class AlarmSet:
         self._service = service
         self._topic = topic
         self._runbook = runbook(scope)
+        self._path = scope.node.path.removeprefix(Stack.of(scope).node.path)
         self.alarms: dict[str, cloudwatch.Alarm] = {}
 
     def add(self, rules: Mapping[str, Rule], metrics: Metrics | None = None, *, prefix: str = "") -> None:
@@ -183,6 +189,7 @@ class AlarmSet:
             alarm = cloudwatch.Alarm(
                 self._scope,
                 f"{prefix}{name}",
+                alarm_name=f"{prefix}{name} {Aws.STACK_NAME}{self._path}" if len(self._path) <= _MAX_PATH else None,
                 alarm_description=f"{self._service}: {rule.what_to_do} Runbook: {self._runbook}#alarm-{name.lower()}",
                 metric=watched.metric(rule.metric, rule.statistic, period=Duration.seconds(rule.period_seconds)),
                 threshold=rule.threshold,

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
-from typing import Any, Final
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from typing import Any, Final, TypeAlias
 
 from aws_cdk import Duration, Stack, Token
 from aws_cdk import aws_cloudwatch as cloudwatch
@@ -29,8 +29,11 @@ from claim_check_cdk.pipeline.claim_check_pipeline import ClaimCheckPipeline
 from claim_check_cdk.shared.postgres_store import PostgresStore
 from claim_check_cdk.shared.validation import at_synth
 
+_Rows: TypeAlias = list[Sequence[cloudwatch.IWidget]]
+
 _COLUMNS: Final = 24
 _GRAPH_HEIGHT: Final = 6
+_HEAD_HEIGHT: Final = 4
 _MAX_ALARMS: Final = 100
 """Of one alarm widget; https://docs.aws.amazon.com/AmazonCloudWatch/latest/APIReference/CloudWatch-Dashboard-Body-Structure.html"""
 
@@ -41,7 +44,7 @@ _CODES: Final = sorted(ERROR_CODES - {ErrorCode.INVALID_NOTIFICATION, ErrorCode.
 """Error codes that a consumer of events counts."""
 
 _GUIDE: Final = """\
-**{service}: is it healthy?** Yes, if no alarm is in ALARM.
+**{service}: is it healthy?** Yes, if no alarm is listed here.
 
 **If not, where is the cause?** Look for the first row of graphs that changed.
 
@@ -49,14 +52,11 @@ The description of an alarm says what to do; for details see the {runbook}.
 """
 
 _PIPELINE_GUIDE: Final = """\
-**{service}: is it healthy?** Yes, if no alarm is in ALARM, *Dead* stays at 0 and *Age* does not grow.
+**{service}: is it healthy?** Yes, if no alarm is listed here.
 
-**If not, where is the cause?** Read the graphs from left to right and look for the first one that changed.
-*In* fell: producers. *Queue* grows: consumers. *Dead* grows: see *Errors by code*.
-Slow fetches: S3. Conflicts and throttles: the tables.
+**If not, where?** *In* fell: producers. *Waiting* grows: consumers. Otherwise see *Errors by code*.
 
-The description of an alarm says what to do; for details see the {runbook}. *Redriven* is work from the dead-letter
-queue.
+More: [details](#dashboards:name={details}), {runbook}.
 """
 
 
@@ -76,7 +76,6 @@ class ServiceDashboard(Construct):
         *,
         service: str,
         alarms: Mapping[str, cloudwatch.Alarm] | None = None,
-        guide: str = _GUIDE,
         dashboard_name: str | None = None,
         period: Duration | None = None,
     ) -> None:
@@ -87,20 +86,16 @@ class ServiceDashboard(Construct):
             construct_id: Id within the parent.
             service: Whose metrics its rows show, unless a row names another, such as ``ingest.service``.
             alarms: Alarms by their ids; graphs can draw their thresholds. By default none.
-            guide: Markdown beside the alarms that says how to read it, with ``{service}`` and ``{runbook}`` in it.
             dashboard_name: Its name, unique in all Regions of an account. By default CloudFormation chooses one.
             period: Of each data point. By default a minute.
         """
         super().__init__(scope, construct_id)
         self._service = service
-        self._guide = guide
         self._period = period or Duration.seconds(PERIOD_SECONDS)
         self._known: Mapping[str, cloudwatch.Alarm] = alarms or {}
         self._alarms: list[cloudwatch.IAlarm] = list(self._known.values())
-        self._rows: list[Sequence[cloudwatch.IWidget]] = []
-        self.dashboard = cloudwatch.CfnDashboard(
-            self, "Dashboard", dashboard_name=dashboard_name, dashboard_body=Token.as_string(at_synth(self._render))
-        )
+        self._rows: _Rows = []
+        self.dashboard = self._create("Dashboard", dashboard_name, self._layout)
 
     def add_row(self, title: str, widgets: Sequence[cloudwatch.IWidget]) -> None:
         """Add a row at the bottom.
@@ -195,32 +190,47 @@ class ServiceDashboard(Construct):
             for name, label in labels.items()
         ]
 
-    def _render(self) -> str:
+    def _create(self, construct_id: str, name: str | None, layout: Callable[[], _Rows]) -> cloudwatch.CfnDashboard:
+        def render() -> str:
+            rows: list[Any] = [cloudwatch.Row(*widgets) for widgets in layout()]
+            everything = cloudwatch.Column(*rows)
+            everything.position(0, 0)
+            body = {"start": "-PT3H", "periodOverride": "inherit", "widgets": everything.to_json()}
+            return Stack.of(self).to_json_string(body)
+
+        body = Token.as_string(at_synth(render))
+        return cloudwatch.CfnDashboard(self, construct_id, dashboard_name=name, dashboard_body=body)
+
+    def _layout(self) -> _Rows:
+        return [self._head(_GUIDE), *self._rows]
+
+    def _head(self, guide: str, **values: str) -> list[cloudwatch.IWidget]:
+        """The alarms that are in ALARM, and how to read the dashboard."""
         link = runbook(self)
-        guide = self._guide.format(
-            service=self._service, runbook=f"[runbook]({link})" if "://" in link else f"runbook (`{link}`)"
-        )
-        head: list[cloudwatch.IWidget] = [
+        values |= {
+            "service": self._service,
+            "runbook": f"[runbook]({link})" if "://" in link else f"runbook (`{link}`)",
+        }
+        head = self._alarm_lists("In ALARM", states=[cloudwatch.AlarmState.ALARM], width=16, height=_HEAD_HEIGHT)
+        head.insert(1, cloudwatch.TextWidget(markdown=guide.format_map(values), width=8, height=_HEAD_HEIGHT))
+        return head
+
+    def _alarm_lists(self, title: str, **options: Any) -> list[cloudwatch.IWidget]:  # noqa: ANN401 - of the CDK
+        by_state = cloudwatch.AlarmStatusWidgetSortBy.STATE_UPDATED_TIMESTAMP
+        return [
             cloudwatch.AlarmStatusWidget(
-                title="Alarms", alarms=self._alarms[at : at + _MAX_ALARMS], width=16, height=_GRAPH_HEIGHT
+                title=title, alarms=self._alarms[at : at + _MAX_ALARMS], sort_by=by_state, **options
             )
             for at in range(0, len(self._alarms), _MAX_ALARMS)
         ]
-        head.insert(1, cloudwatch.TextWidget(markdown=guide, width=8, height=_GRAPH_HEIGHT))
-        rows: list[Any] = [cloudwatch.Row(*widgets) for widgets in (head, *self._rows)]
-        everything = cloudwatch.Column(*rows)
-        everything.position(0, 0)
-        body = {"start": "-PT3H", "periodOverride": "inherit", "widgets": everything.to_json()}
-        return Stack.of(self).to_json_string(body)
 
 
 class PipelineDashboard(ServiceDashboard):
-    """A CloudWatch dashboard of one pipeline: alarms, flow, work, payloads, errors, tables.
-
-    An alarm in ALARM names the problem; the first graph that changed shows where its cause is.
+    """Two CloudWatch dashboards of one pipeline: an overview that fits on one screen, and details.
 
     Attributes:
-        dashboard: The dashboard.
+        dashboard: The overview: current numbers, alarms in ALARM, the flow of messages, and errors by code.
+        details: Work, payloads, tables, the rows that you add, and all alarms.
     """
 
     def __init__(
@@ -251,16 +261,19 @@ class PipelineDashboard(ServiceDashboard):
             construct_id,
             service=pipeline.service,
             alarms=pipeline.alarms.alarms,
-            guide=_PIPELINE_GUIDE,
             dashboard_name=dashboard_name,
             period=period,
         )
         self._own = service_metrics(pipeline.service)
-        self._add_flow(pipeline, publishers or [pipeline.producer_environment()[ProducerSettings.variable("service")]])
+        publishers = publishers or [pipeline.producer_environment()[ProducerSettings.variable("service")]]
+        self._numbers, self._flow = self._overview(pipeline, publishers)
+        self.details = self._create(
+            "Details",
+            dashboard_name and f"{dashboard_name}-details",
+            lambda: [*self._rows, self._alarm_lists("All alarms", width=_COLUMNS, height=_GRAPH_HEIGHT)],
+        )
         self._add_work(pipeline)
         self._add_payloads(pipeline)
-        codes = {code: code for code in [*_CODES, Metric.LOST_LEASE]}
-        self.add_row("Errors", [self.graph("Errors by code", self._lines(self._own, codes), width=24, stacked=True)])
         self._add_table("inbox", pipeline.inbox.table, index=OPEN_INDEX)
         for title, table in (tables or {}).items():
             self._add_table(title, table)
@@ -293,7 +306,11 @@ class PipelineDashboard(ServiceDashboard):
 
     # --- Rows -------------------------------------------------------------------------------------------------------
 
-    def _add_flow(self, pipeline: ClaimCheckPipeline, publishers: Sequence[str]) -> None:
+    def _layout(self) -> _Rows:
+        return [self._numbers, self._head(_PIPELINE_GUIDE, details=self.details.ref), self._flow]
+
+    def _overview(self, pipeline: ClaimCheckPipeline, publishers: Sequence[str]) -> _Rows:
+        """A row of numbers, and one of graphs. They have no thresholds, which are far above the usual values."""
         published = [
             line
             for metric, verb in ((Metric.PUBLISHED, "published"), (Metric.PUBLISH_FAILED, "not published"))
@@ -306,26 +323,32 @@ class PipelineDashboard(ServiceDashboard):
             "ApproximateNumberOfMessagesDelayed": "delayed",
         }
         done = {Metric.PROCESSED: "processed", Metric.DUPLICATE: "duplicates"}
-        dead_letter_queue = pipeline.queue.dead_letter_queue
+        queue, dead_letter_queue = queue_metrics(pipeline.queue.queue), pipeline.queue.dead_letter_queue
         if dead_letter_queue is None:
-            title, dead = "4 · Blocked", self._lines(self._own, {Metric.GROUP_BLOCKED: "attempts in a blocked group"})
+            title, dead = "Blocked", self._lines(self._own, {Metric.GROUP_BLOCKED: "attempts in a blocked group"})
         else:
-            title, dead = "4 · Dead", self._lines(self._own, {Metric.DEAD_LETTERED: "dead-lettered with their reason"})
             visible = {MESSAGES_VISIBLE: "in the dead-letter queue"}
-            dead += self._lines(queue_metrics(dead_letter_queue), visible, "Maximum")
-        self.add_row(
-            "Flow: in, waiting, done, dead",
+            title, dead = "Dead-lettered", self._lines(queue_metrics(dead_letter_queue), visible, "Maximum")
+        # Metrics of SQS: they fall to zero when a consumer stops, whose own would keep their last values.
+        numbers = {
+            "Waiting": self._lines(queue, {MESSAGES_VISIBLE: "messages"}, "Maximum"),
+            "Oldest": self._lines(queue, {"ApproximateAgeOfOldestMessage": "age"}, "Maximum"),
+            title: dead,
+            "Done per minute": self._lines(queue, {"NumberOfMessagesDeleted": "messages"}, period=Duration.minutes(1)),
+        }
+        codes = {code: code for code in [*_CODES, Metric.LOST_LEASE]}
+        return [
             [
-                self.graph("1 · In", published),
-                self.graph(
-                    "2 · Queue",
-                    self._lines(queue_metrics(pipeline.queue.queue), waiting, "Maximum"),
-                    alarms=["InFlight"],
-                ),
-                self.graph("3 · Done", self._lines(self._own, done)),
-                self.graph(title, dead, alarms=["DeadLetters"]),
+                cloudwatch.SingleValueWidget(title=name, metrics=lines, width=6, height=3)
+                for name, lines in numbers.items()
             ],
-        )
+            [
+                self.graph("In and done", published + self._lines(self._own, done)),
+                self.graph("Waiting", self._lines(queue, waiting, "Maximum")),
+                self.graph(title, dead),
+                self.graph("Errors by code", self._lines(self._own, codes), stacked=True),
+            ],
+        ]
 
     def _add_work(self, pipeline: ClaimCheckPipeline) -> None:
         queue = queue_metrics(pipeline.queue.queue)
@@ -344,7 +367,7 @@ class PipelineDashboard(ServiceDashboard):
             [
                 self.graph("Received: new and redriven", self._lines(self._own, received), stacked=True),
                 self.graph("Outcomes", self._lines(self._own, {name: name for name in outcomes}), stacked=True),
-                self.graph("Age", age, alarms=["WorkAge", "HalfOfRetention"]),
+                self.graph("Age", age),
                 *functions,
             ],
         )
