@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import base64
+import fcntl
 import json
 import os
 import subprocess
@@ -28,8 +30,22 @@ _FONTS = f"""<?xml version="1.0"?><!DOCTYPE fontconfig SYSTEM "fonts.dtd">
 """
 
 
+def make(target: str) -> None:
+    """Make a target of the Makefile, also while make runs the tests."""
+    outside = {name: value for name, value in os.environ.items() if name not in {"MAKEFLAGS", "MAKELEVEL", "MFLAGS"}}
+    made = subprocess.run(["make", target], cwd=ROOT, env=outside, capture_output=True, text=True, check=False)  # noqa: S603, S607 - ours
+    assert made.returncode == 0, made.stdout + made.stderr
+
+
 def unpack() -> Path:
-    """The browser's program; unpacked once for each installed version."""
+    """The browser's program; installed and unpacked by one test process at a time."""
+    with (ROOT / "Makefile").open() as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        make(".build/docs-tools/.installed")
+        return _unpack()
+
+
+def _unpack() -> Path:
     program = UNPACKED / "chromium"
     if not program.exists() or program.stat().st_mtime < (PACKED / "chromium.br").stat().st_ctime:
         UNPACKED.mkdir(exist_ok=True)
@@ -96,6 +112,32 @@ class Browser:
         """Press the key."""
         for kind in ("rawKeyDown", "char", "keyUp"):
             self._call("Input.dispatchKeyEvent", type=kind, key="Enter", text="\r", windowsVirtualKeyCode=13)
+
+    def tab_to(self, text: str) -> None:
+        """Press the Tab key until the link, button or field that begins with a text has the focus."""
+        for _ in range(100):
+            for kind in ("rawKeyDown", "keyUp"):
+                self._call("Input.dispatchKeyEvent", type=kind, key="Tab", windowsVirtualKeyCode=9)
+            if self.evaluate("(document.activeElement.labels?.[0] ?? document.activeElement).innerText").startswith(
+                text
+            ):
+                return
+        raise AssertionError(f"the keyboard does not reach {text!r}: {self.evaluate('document.body.innerText')}")
+
+    def unnamed(self) -> list[str]:
+        """Roles of the controls and images for which a screen reader has no name."""
+        named = {"button", "checkbox", "heading", "image", "link", "progressbar", "spinbutton", "textbox"}
+        nodes = (one for one in self._call("Accessibility.getFullAXTree")["nodes"] if not one["ignored"])
+        return [one["role"]["value"] for one in nodes if one["role"]["value"] in named and not one["name"]["value"]]
+
+    def prefer(self, color_scheme: str) -> None:
+        """Be ``light`` or ``dark``, on the screen of a laptop."""
+        self._call("Emulation.setEmulatedMedia", features=[{"name": "prefers-color-scheme", "value": color_scheme}])
+        self._call("Emulation.setDeviceMetricsOverride", width=1200, height=640, deviceScaleFactor=1, mobile=False)
+
+    def screenshot(self) -> bytes:
+        """What is on the screen, as PNG."""
+        return base64.b64decode(self._call("Page.captureScreenshot")["data"])
 
     def wait(self, expression: str, meanwhile: Callable[[], None] = lambda: None) -> Any:  # noqa: ANN401 - the same
         """The value of an expression as soon as it is true."""

@@ -2,9 +2,7 @@
 
 from __future__ import annotations
 
-import os
 import re
-import subprocess
 import threading
 from collections.abc import Iterator
 from functools import partial
@@ -13,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.docs.browser import Browser, unpack
+from tests.docs.browser import Browser, make, unpack
 from tests.docs.kit import DOCS, ROOT, blocks, pages
 
 SITE = ROOT / ".build" / "site"
@@ -29,9 +27,8 @@ class Quiet(SimpleHTTPRequestHandler):
 @pytest.fixture(scope="module")
 def site() -> Iterator[str]:
     """The address of the site, built anew."""
-    outside = {name: value for name, value in os.environ.items() if name not in {"MAKEFLAGS", "MAKELEVEL", "MFLAGS"}}
-    made = subprocess.run(["make", "docs"], cwd=ROOT, env=outside, capture_output=True, text=True, check=False)  # noqa: S607
-    assert made.returncode == 0, made.stdout + made.stderr
+    unpack()
+    make("docs")
     server = ThreadingHTTPServer(("127.0.0.1", 0), partial(Quiet, directory=str(SITE)))
     threading.Thread(target=server.serve_forever, daemon=True).start()
     yield f"http://127.0.0.1:{server.server_port}"

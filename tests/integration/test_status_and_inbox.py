@@ -3,33 +3,22 @@
 from __future__ import annotations
 
 import json
-import os
-import pty
-import re
-import subprocess
-import sys
-import termios
 import time
 import uuid
-from collections.abc import Iterator, Mapping
-from contextlib import contextmanager, suppress
+from collections.abc import Iterator
+from contextlib import contextmanager
 from typing import Any
 
 import pytest
 
 from claim_check import Event
-from claim_check.aws.dynamodb import to_dynamodb
 from claim_check.aws.inbox_table import DynamoDbInbox
 from claim_check.aws.wiring import producer
-from claim_check.outbox.items import outbox_item
-from claim_check.outbox.rows import OutboxRow
 from claim_check.runtime import Runtime
 from claim_check.settings import ConsumerSettings
-from claim_check.tables import PARTITION_KEY
 from claim_check_examples.documents import UnreadableFile
-from claim_check_ops.local import EmbeddedAws
 from claim_check_ops.terminal import iso
-from demo.deployment import Deployment, outputs_with, variables_of
+from demo.deployment import Deployment, variables_of
 from demo.waiting import wait_until
 from tests.contracts.conftest import create_table
 from tests.contracts.test_inbox_table import row_of
@@ -38,7 +27,6 @@ from tests.deployed import run_command
 pytestmark = pytest.mark.integration
 
 TENANT = "tenant-looked-at"
-COLUMNS = 80
 
 
 def run(documents: Deployment, *arguments: str) -> tuple[int, str]:
@@ -133,86 +121,6 @@ def configured(documents: Deployment, **settings: str) -> Iterator[None]:
         yield
     finally:
         configure(FunctionName=function, Environment={"Variables": variables})
-
-
-@contextmanager
-def misspelt_handler(documents: Deployment) -> Iterator[None]:
-    """A message for a function whose handler cannot be imported."""
-    with configured(documents, handler=f"{documents.consumer.handler}_"):
-        try:
-            publish(documents, b"a,b\n4,5\n")
-            yield
-        finally:
-            documents.aws.sqs.purge_queue(QueueUrl=documents.consumer.queue_url)
-
-
-@contextmanager
-def stopped_relay(aws: EmbeddedAws, outbox: str) -> Iterator[None]:
-    """40 committed messages that nothing sends, since the relay does not read the stream."""
-    rows = [
-        OutboxRow(
-            key=f"nowhere#{TENANT}#{number}",
-            state="PENDING",
-            destination="nowhere",
-            tenant_id=TENANT,
-            event_type="Placed",
-            message_id=str(number),
-            fingerprint="0" * 64,
-            staged_at=time.time(),
-        )
-        for number in range(40)
-    ]
-    (mapping,) = [
-        one
-        for one in aws.lambda_.list_event_source_mappings()["EventSourceMappings"]
-        if f"table/{outbox}/" in one["EventSourceArn"]
-    ]
-    aws.lambda_.update_event_source_mapping(UUID=mapping["UUID"], Enabled=False)
-    for row in rows:
-        aws.dynamodb.put_item(TableName=outbox, Item=to_dynamodb(outbox_item(row)))
-    try:
-        yield
-    finally:
-        for row in rows:
-            aws.dynamodb.delete_item(TableName=outbox, Key=to_dynamodb({PARTITION_KEY: row.key}))
-        aws.lambda_.update_event_source_mapping(UUID=mapping["UUID"], Enabled=True)
-
-
-def in_terminal(aws: EmbeddedAws, *arguments: str) -> tuple[int, list[str]]:
-    """Exit code and lines of a command in a terminal of 80 columns."""
-    ours, terminal = pty.openpty()
-    termios.tcsetwinsize(terminal, (24, COLUMNS))
-    command, env = [sys.executable, "-m", "claim_check_ops", *arguments], aws.process_environment()
-    with subprocess.Popen(command, env=env, stdout=terminal, stderr=terminal) as process:  # noqa: S603 - our own
-        os.close(terminal)
-        out = b""
-        with suppress(OSError):  # the end of a terminal
-            while part := os.read(ours, 4096):
-                out += part
-    os.close(ours)
-    return process.returncode, out.decode().splitlines()
-
-
-def test_what_fails_in_silence_is_named(documents: Deployment, outputs: list[Mapping[str, str]]) -> None:
-    aws, outbox = documents.aws, outputs_with(outputs, "OutboxTableName")["OutboxTableName"]
-    dlq = next(one for one in aws.sqs.list_queues()["QueueUrls"] if "-IngestQueueDeadLetterQueue" in one)
-    aws.sqs.send_message(QueueUrl=dlq, MessageBody="{}")
-    with misspelt_handler(documents), stopped_relay(aws, outbox):
-        code, out = in_terminal(aws, "status")
-    aws.sqs.purge_queue(QueueUrl=dlq)
-    assert (code, out[0].partition(":")[0]) == (1, "unhealthy")
-    found, component = set(), ("", "")
-    for line in out:
-        if heading := re.match(r"! (\w+) +(\S+)", line):
-            component = heading[1], heading[2]
-        found.add((*component, line.strip().partition(":")[0]))
-    assert {
-        ("consumer", documents.consumer.service, "messages wait, and none is completed"),
-        ("ingest", "claim-check-ingest-development/inventory", "dead-lettered messages"),
-        ("outbox", "claim-check-orders-development/orders", "polling is off"),
-    } <= found
-    assert [line for line in out if len(line) > COLUMNS and len(line.split()) > 1] == [], "only a name can be longer"
-    assert any(documents.consumer_function in line.split() for line in out), "a name is whole, so that it can be copied"
 
 
 def test_the_former_name_of_a_consumer_is_listed(documents: Deployment) -> None:

@@ -1,0 +1,107 @@
+"""A shop in an embedded AWS of its own, so that ``claim-check status`` is about the incident only."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+import aws_cdk as cdk
+import pytest
+from aws_cdk import aws_dynamodb as dynamodb
+
+from claim_check import Event
+from claim_check.aws import wiring
+from claim_check.aws.session import Clients
+from claim_check.runtime import Runtime
+from claim_check.settings import ConsumerSettings, ProducerSettings
+from claim_check_cdk import ClaimCheckPipeline, FifoOptions, Outbox, S3Ingest
+from claim_check_ops.local import EmbeddedAws
+from demo.deployment import is_empty, variables_of
+from demo.waiting import wait_until
+from tests.conftest import OnceForAll
+from tests.deployed import deploy, run_command
+
+
+def synthesize(folder: Path) -> None:
+    """Two pipelines, of which one blocks its groups; an outbox; and an ingest."""
+    app = cdk.App(outdir=str(folder))
+    stack = cdk.Stack(app, "shop")
+    code: Any = {"handler_package": Path(__file__).parent / "shop"}
+    key = dynamodb.Attribute(name="pk", type=dynamodb.AttributeType.STRING)
+    dynamodb.TableV2(stack, "effects", table_name="effects", partition_key=key)
+    orders = ClaimCheckPipeline(stack, "orders", handler="shop:handle", **code)
+    ClaimCheckPipeline(stack, "payments", handler="shop:handle", fifo=FifoOptions(on_poison="block"), **code)
+    Outbox(stack, "outbox", destinations={"orders": orders}, **code)
+    S3Ingest(stack, "files", apply_put="shop:ignore", apply_delete="shop:ignore", **code)
+    app.synth()
+
+
+@dataclass
+class Shop:
+    """The deployed stack."""
+
+    aws: EmbeddedAws
+    resources: Mapping[str, str]
+
+    def function(self, name: str) -> str:
+        """The function whose logical id begins with a name."""
+        functions = {one["FunctionName"] for one in self.aws.lambda_.list_functions()["Functions"]}
+        (found,) = (one for key, one in self.resources.items() if key.startswith(name) and one in functions)
+        return found
+
+    def variables(self, name: str) -> dict[str, str]:
+        """The settings of a function, which are also enough to publish to its queue."""
+        return variables_of(self.aws, self.function(name)) | ProducerSettings.to_environment(before_send_seconds=3600)
+
+    def deploy(self, handler: str, *, timeout: int = 60, max_attempts: int = 1) -> None:
+        """Give the consumer of orders another handler."""
+        changed = ConsumerSettings.to_environment(handler=f"shop:{handler}", max_attempts=max_attempts)
+        self.aws.lambda_.update_function_configuration(
+            FunctionName=self.function("orders"),
+            Timeout=timeout,
+            Environment={"Variables": self.variables("orders") | changed},
+        )
+
+    def publish(self, *events: Event, to: str = "orders") -> None:
+        """Publish events."""
+        settings = ProducerSettings.from_environment(self.variables(to))
+        results = wiring.producer(settings, clients=Clients(self.aws.session), runtime=Runtime()).publish_batch(events)
+        assert [one for one in results if hasattr(one, "error")] == []
+
+    def settle(self, name: str = "orders") -> None:
+        """Wait until the queue of a function is empty."""
+        url = self.variables(name)[ConsumerSettings.variable("queue_url")]
+        wait_until(lambda: is_empty(self.aws, url), what=f"the queue of {name}", interval=0.5)
+
+    def applied(self) -> dict[str, int]:
+        """How often each event took effect."""
+        return {
+            one["pk"]["S"]: int(one["applied"]["N"]) for one in self.aws.dynamodb.scan(TableName="effects")["Items"]
+        }
+
+    def status(self) -> Any:  # noqa: ANN401 - JSON
+        """What ``claim-check status`` reports."""
+        done = run_command(self.aws, "status", "--json")
+        found = json.loads(done.stdout)
+        assert done.returncode == (0 if found["healthy"] else 1), found
+        return found
+
+
+def order(name: str, content: str = "fine", *, tenant: str = "acme", **more: Any) -> Event:  # noqa: ANN401 - of an event
+    """An event; the handlers decide by its content."""
+    return Event.json(content, event_type="OrderPlaced", tenant_id=tenant, message_id=name, **more)
+
+
+@pytest.fixture
+def shop(once_for_all: OnceForAll, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Shop]:
+    """A new deployment whose schedules are off. Commands write their files into a temporary folder."""
+    assembly = once_for_all("shop", synthesize)
+    monkeypatch.chdir(tmp_path)
+    with EmbeddedAws() as aws:
+        made, events = Shop(aws, deploy(aws, assembly)["shop"].resources), aws.client("events")
+        for rule in events.list_rules()["Rules"]:
+            events.disable_rule(Name=rule["Name"])
+        yield made

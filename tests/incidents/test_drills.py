@@ -1,0 +1,187 @@
+"""Eight incidents: ``claim-check status`` names each, and the commands in its section of the runbook solve it."""
+
+from __future__ import annotations
+
+import re
+import shlex
+import time
+from typing import Any
+
+import pytest
+
+from claim_check.aws import wiring
+from claim_check.aws.session import Clients
+from claim_check.metrics import METRIC_DIMENSION, METRIC_NAMESPACE, Metric
+from claim_check.runtime import Runtime
+from claim_check.settings import OutboxSettings, ReconciliationSettings
+from claim_check_ops.local.monitoring import QueueMetrics
+from demo.waiting import wait_until
+from tests.deployed import run_command
+from tests.docs.test_runbook import section, typed
+from tests.incidents.conftest import Shop, order
+
+pytestmark = pytest.mark.integration
+
+
+def follow(shop: Shop, heading: str, part: str, **names: str) -> str:
+    """Run the first command of a section that contains a text, with its words in capitals replaced."""
+    line = next(one for one in typed(section(heading)) if part in one)
+    words = [{"NAME": "orders", **names}.get(word, word) for word in shlex.split(line)[1:]]
+    done = run_command(shop.aws, *words)
+    assert done.returncode == 0 or words[0] == "status", done.stdout + done.stderr
+    return done.stdout
+
+
+def set_polling(shop: Shop, heading: str, function: str, *, enabled: bool) -> None:
+    """Make the call of a section's command for the AWS CLI."""
+    assert f"aws lambda update-event-source-mapping --uuid UUID --{'' if enabled else 'no-'}enabled" in section(heading)
+    shop.aws.lambda_.update_event_source_mapping(UUID=mapping_of(shop, function), Enabled=enabled)
+
+
+def mapping_of(shop: Shop, function: str) -> str:
+    """The UUID of a function's event source mapping."""
+    (found,) = shop.aws.lambda_.list_event_source_mappings(FunctionName=shop.function(function))["EventSourceMappings"]
+    return found["UUID"]
+
+
+def named(shop: Shop, component: str, problem: str) -> str:
+    """Wait until the status names a problem of its first component; returns the command that it suggests."""
+
+    def command() -> str | None:
+        status = shop.status()
+        found = [one["command"] for one in status["findings"] if problem in one["what"] and one["about"] == component]
+        assert not found or (status["healthy"], status["components"][0]["name"]) == (False, component)
+        return found[0] if found else None
+
+    return wait_until(command, what=f"{component}: {problem}", interval=2, timeout=120)
+
+
+def test_a_thousand_dead_lettered_messages_with_four_causes(shop: Shop) -> None:
+    causes = ["no price"] * 150 + ["no items"] * 40 + ["bad date"] * 10 + ["cancelled"] * 800
+    shop.deploy("defective")
+    shop.publish(*(order(f"o-{at}", cause, tenant=f"t-{at % 50}") for at, cause in enumerate(causes)))
+    shop.settle()
+    assert named(shop, "shop/orders", "dead-lettered messages: 1000").startswith("claim-check dlq list")
+    listed = follow(shop, "Alarm DeadLetters", "dlq list")
+    assert re.findall(r"^(\d+) \w+: \S+ at __init__.py:\d+$", listed, re.MULTILINE) == ["800", "150", "40", "10"]
+    assert len(listed.splitlines()) < 24
+
+    follow(shop, "Delete a dead letter", "--go", CODE="Cancelled")
+    shop.deploy("handle")
+    follow(shop, "Send messages back", "--tenant t-1 --go")
+    follow(shop, "Send messages back", "--rate 20")
+    shop.settle()
+    assert shop.applied() == {f"o-{at}": 1 for at in range(200)}
+    assert shop.status()["healthy"]
+
+
+def test_a_blocked_group(shop: Shop) -> None:
+    shop.publish(order("head", "cancelled", group_id="ann"), order("behind", group_id="ann"), to="payments")
+    named(shop, "shop/payments", "message groups are blocked: 1")
+    assert "head" in follow(shop, "Alarm GroupBlocked", "inbox list", NAME="payments")
+    assert shop.applied() == {}
+    follow(shop, "Alarm GroupBlocked", "--go", NAME="payments", ID="head")
+    shop.settle("payments")
+    assert shop.applied() == {"behind": 1}
+    assert shop.status()["healthy"]
+
+
+def test_an_outbox_that_lags(shop: Shop) -> None:
+    shop.aws.lambda_.update_event_source_mapping(UUID=mapping_of(shop, "outboxRelay"), Enabled=False)
+    settings, earlier = (
+        OutboxSettings.from_environment(shop.variables("outboxRelay")),
+        Runtime(now=lambda: time.time() - 300),
+    )
+    outbox = wiring.outbox(settings, clients=Clients(shop.aws.session), runtime=earlier)
+    with outbox.transaction() as tx:
+        for number in range(40):
+            outbox.stage(order(f"o-{number}"), tx)
+    named(shop, "shop/outbox", "committed messages are not sent: 40")
+    assert mapping_of(shop, "outboxRelay") in named(shop, "shop/outbox", "polling is off")
+    assert follow(shop, "Alarm OutboxLag", "outbox list").count("PENDING") == 40
+    set_polling(shop, "Alarm OutboxLag", "outboxRelay", enabled=True)
+    wait_until(lambda: len(shop.applied()) == 40, what="the orders", interval=1)
+    assert set(shop.applied().values()) == {1}
+    wait_until(lambda: shop.status()["healthy"], what="a healthy status", interval=2)
+
+
+def test_events_of_s3_that_were_missed(shop: Shop) -> None:
+    aws, function = shop.aws, shop.function("filesReconciler")
+    variables = shop.variables("filesReconciler") | ReconciliationSettings.to_environment(grace_seconds=0)
+    bucket = ReconciliationSettings.from_environment(variables).bucket
+    aws.s3.put_bucket_notification_configuration(Bucket=bucket, NotificationConfiguration={})
+    aws.s3.put_object(Bucket=bucket, Key="first", Body=b"1")
+    assert "1 are younger than 900 s" in follow(shop, "Alarm IngestDifferences", "--show-keys", NAME="files")
+
+    aws.lambda_.update_function_configuration(FunctionName=function, Environment={"Variables": variables})
+    aws.lambda_.invoke(FunctionName=function, Payload=b"{}")  # the daily run
+    (logged,) = wait_until(lambda: aws.lambda_metrics(function), what="its metrics")
+    extracted: Any = {  # as CloudWatch Logs does; the emulator evaluates the deployed alarm
+        "MetricName": Metric.INGEST_DIFFERENCES,
+        "Dimensions": [{"Name": METRIC_DIMENSION, "Value": logged[METRIC_DIMENSION]}],
+        "Value": sum(logged[Metric.INGEST_DIFFERENCES]),
+    }
+    aws.cloudwatch.put_metric_data(Namespace=METRIC_NAMESPACE, MetricData=[extracted])
+    assert named(shop, "shop/files", "IngestDifferences").endswith("#alarm-ingestdifferences")
+
+    shop.settle("filesIngester")
+    aws.s3.put_object(Bucket=bucket, Key="second", Body=b"2")
+    assert "1 events were queued" in follow(shop, "Alarm IngestDifferences", "--queue", NAME="files")
+    shop.settle("filesIngester")
+    assert "2 objects. 0 new" in follow(shop, "Alarm IngestDifferences", "--show-keys", NAME="files")
+
+
+def test_a_tenant_that_must_be_erased(shop: Shop) -> None:
+    shop.publish(
+        order("1", "cancelled", sensitive=True), order("2", sensitive=True), order("3", tenant="other", sensitive=True)
+    )
+    shop.settle()
+    named(shop, "shop/orders", "dead-lettered messages: 1")
+    assert "Nothing was deleted" in follow(shop, "Erase a tenant", "erase", TENANT="acme")
+    follow(shop, "Erase a tenant", "--go", TENANT="acme")
+    (left,) = shop.aws.s3.list_objects_v2(Bucket=shop.variables("orders")["CLAIM_CHECK_BUCKET"])["Contents"]
+    assert "/other/" in left["Key"]
+    assert shop.status()["healthy"]
+
+
+def test_a_handler_that_hangs(shop: Shop) -> None:
+    shop.deploy("hangs", timeout=4, max_attempts=2)
+    shop.publish(order("o-1"))
+    named(shop, "shop/orders", "the handler hangs or crashes")
+    assert "o-1" in follow(shop, "HandlerCrashed", "inbox list")
+    shop.settle()
+    shop.deploy("handle")
+    follow(shop, "Send messages back", "--rate 20", HandlerFailed="HandlerCrashed")
+    shop.settle()
+    assert shop.applied() == {"o-1": 1}
+    assert [one for one in shop.status()["findings"] if "invocations failed" not in one["what"]] == []
+
+
+def test_a_handler_that_triggers_itself(shop: Shop) -> None:
+    heading, function = "A handler triggers itself", shop.function("orders")
+    shop.deploy("loops")
+    shop.publish(order("o-1"))
+    wait_until(lambda: len(shop.aws.lambda_metrics(function)) > 40, what="the loop", interval=1)
+    QueueMetrics(shop.aws).emit()
+    (rates,) = re.findall(r"([\d.]+)/min in, ([\d.]+)/min out", follow(shop, heading, "status"))
+    assert min(map(float, rates)) >= 2, "the one message that was published would be 0.1"
+
+    set_polling(shop, heading, "orders", enabled=False)
+    url = shop.variables("orders")["CLAIM_CHECK_QUEUE_URL"]
+    wait_until(lambda: max(shop.aws.hidden_until(url).values()) <= time.time(), what="the last invocation")
+    shop.deploy("handle")
+    set_polling(shop, heading, "orders", enabled=True)
+    shop.settle()
+    assert list(shop.applied().values()) == [1]
+
+
+def test_a_handler_that_is_misspelt(shop: Shop) -> None:
+    shop.deploy("hnadle")
+    shop.publish(order("o-1"))
+    named(shop, "shop/orders", "messages wait, and none is completed")
+    assert "aws logs tail" in follow(shop, "Alarm FunctionErrors", "status")
+    log = shop.aws.lambda_logs
+    wait_until(lambda: "'shop:hnadle' cannot be imported" in str(log(shop.function("orders"))), what="the error")
+    shop.deploy("handle")
+    shop.settle()
+    assert shop.applied() == {"o-1": 1}
