@@ -40,7 +40,7 @@ def samples(properties: Widget) -> dict[str, list[float]]:
     """The lines of a widget that have data, by their labels."""
     found = {}
     for _, name, *_, options in properties["metrics"]:
-        if ends := SAMPLES.get(options["label"], SAMPLES.get(name)):
+        if ends := SAMPLES.get(options.get("label"), SAMPLES.get(name)):
             values = [ends[0] + (ends[1] - ends[0]) * max(0, minute - 40) / 20 for minute in range(MINUTES + 1)]
             found[options["label"]] = [one * (1 - abs(math.sin(MINUTES - at)) / 25) for at, one in enumerate(values)]
     return found

@@ -23,6 +23,7 @@ AWS_METRICS: Final = {
     ("AWS/SQS", "ApproximateNumberOfMessagesNotVisible", ("QueueName",)),
     ("AWS/SQS", "ApproximateNumberOfMessagesDelayed", ("QueueName",)),
     ("AWS/SQS", "ApproximateAgeOfOldestMessage", ("QueueName",)),
+    ("AWS/SQS", "NumberOfMessagesDeleted", ("QueueName",)),
     ("AWS/SQS", "NumberOfEmptyReceives", ("QueueName",)),
     # https://docs.aws.amazon.com/lambda/latest/dg/monitoring-metrics-types.html
     ("AWS/Lambda", "Invocations", ("FunctionName",)),

@@ -73,7 +73,7 @@ class Shop:
 
     def settle(self, name: str = "orders") -> None:
         """Wait until the queue of a function is empty."""
-        url = self.variables(name)[ConsumerSettings.variable("queue_url")]
+        (url,) = (value for key, value in self.variables(name).items() if key.endswith("_QUEUE_URL"))
         wait_until(lambda: is_empty(self.aws, url), what=f"the queue of {name}", interval=0.5)
 
     def applied(self) -> dict[str, int]:
@@ -104,4 +104,5 @@ def shop(once_for_all: OnceForAll, tmp_path: Path, monkeypatch: pytest.MonkeyPat
         made, events = Shop(aws, deploy(aws, assembly)["shop"].resources), aws.client("events")
         for rule in events.list_rules()["Rules"]:
             events.disable_rule(Name=rule["Name"])
+        made.settle("filesIngester")  # S3 sends a test event
         yield made

@@ -18,6 +18,7 @@ from pathlib import Path
 import pytest
 import urllib3
 
+from claim_check.settings import IngestSettings
 from claim_check_ops.local.monitoring import monitored
 from claim_check_ops.ui.server import serve
 from demo.waiting import wait_until
@@ -55,7 +56,9 @@ def test_no_word_is_folded_in_a_terminal_of_80_columns(shop: Shop) -> None:
     event = COMMANDS[3].split()[2]
     shop.publish(order(event, "cancelled", sensitive=True))
     shop.settle()
-    shop.aws.sqs.send_message(QueueUrl=shop.variables("filesIngester")["CLAIM_CHECK_DLQ_URL"], MessageBody="{}")
+    shop.aws.sqs.send_message(
+        QueueUrl=shop.variables("filesIngester")[IngestSettings.variable("dlq_url")], MessageBody="{}"
+    )
     tmux("new-session", "-d", "-x", "80", "-y", "400", sys.executable, "-c", IN_ONE_PROCESS)
     try:
         wait_until(lambda: "THE END" in tmux("capture-pane", "-p"), what="the commands", interval=1)
@@ -112,7 +115,7 @@ def test_an_incident_is_solved_in_the_browser(shop: Shop, operator: Operator) ->
     with monitored(shop.aws) as address:
         operator.open(address)
         operator.wait("document.querySelector('.dead polyline') !== null")  # after a refresh
-        operator.reach("dead-lettered messages: 13")
+        assert "ALARM" not in operator.reach("dead-lettered messages: 13")
         assert operator.picture("status", "light") == "rgb(255, 255, 255)"
         operator.choose("shop/orders", "12 HandlerFailed builtins.KeyError at __init__.py:")
         assert operator.picture("dead-letters", "dark") == "rgb(20, 24, 31)"

@@ -197,7 +197,9 @@ def test_the_overview_fits_on_one_screen_with_numbers_first(sample: Sample) -> N
 
 def test_no_threshold_flattens_a_curve(sample: Sample) -> None:
     graphs = [one["properties"] for one in sample.widgets if one["properties"].get("view") == "timeSeries"]
-    heights = {one["title"]: max(map(max, generate_dashboard.curves(one).values()), default=None) for one in graphs}
+    heights = {
+        one["title"]: max(map(max, generate_dashboard.curves(one).values()), default=None) for one in graphs[::-1]
+    }
     assert heights["Waiting"] == heights["Age"] == heights["Retention margin, days"] == 1
     (waiting, _) = (one for one in graphs if one["title"] == "Waiting")
     flat = generate_dashboard.curves({**waiting, "annotations": {"horizontal": [{"value": 96_000}]}})

@@ -153,7 +153,7 @@ def test_a_bucket_that_never_told_anything_is_brought_in_and_kept_up(
     assert (report["new"], report["changed"], report["gone"], report["queued"]) == (0, 1, 1, 2)
     ingest.deliver()
     assert ingest.copies() == {KEYS[0]: b"two", KEYS[2]: b"one"}
-    counts = {"listed": 2, "new": 0, "changed": 0, "gone": 0, "queued": 0}
+    counts = {"listed": 2, "young": 0, "new": 0, "changed": 0, "gone": 0, "queued": 0}
     assert ingest.reconcile("--queue") == {"status": "finished", **counts}
 
 

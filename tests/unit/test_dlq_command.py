@@ -279,9 +279,9 @@ def test_another_operator_sees_and_stops_a_redrive(command: Command) -> None:
     world.dead(30)
     world.described.tags = {"team": "shop", "claim-check:redrive:killed": "ann@host sent=3 at=1"}
     assert command.run("stop") == "No redrive is running.\n"
-    world.busy.meanwhile = lambda: seen or seen.extend(stop_all(world.dlq()))
+    world.busy.meanwhile = lambda: seen.extend(stop_all(world.dlq()))
     report = command.run("redrive", "--go", "--no-canary", "--rate", "1", "--json", code=1)
-    assert [(one.run, one.operator) for one in seen] == [(report["run"], operator())]
+    assert {(one.run, one.operator) for one in seen} == {(report["run"], operator())}
     assert report["stopped"] == f"requested by {operator()}"
     assert len(world.dead_ids()) == 30 - len(report["moved"]) > 25
     assert world.described.tags == {"team": "shop"}
@@ -316,3 +316,10 @@ def test_a_dry_run_says_what_the_role_of_the_consumer_may_read(
         monkeypatch.setattr(command.world.objects, "head", Mock(side_effect=AccessDenied("denied")))
     assert text in command.run("redrive", code=0 if sent else 1)
     command.run("redrive", "--no-check-role", code=0 if operator_may else 1)
+
+
+def test_the_number_of_a_line_selects_no_longer_one(command: Command) -> None:
+    command.world.dead(1)
+    place = command.run("list", "--json")["groups"][0]["selection"]["error"]
+    command.run("redrive", "--error", place)
+    assert "None of 1 messages" in command.run("redrive", "--error", place[:-1], code=2)

@@ -77,7 +77,15 @@ def differences(report: Report) -> int:
 def test_what_is_new_changed_and_gone_is_queued(world: IngestWorld) -> None:
     differing(world)
     report = world.reconciliation().run()
-    assert report.to_json() == {"status": "finished", "listed": 9, "new": 4, "changed": 1, "gone": 1, "queued": 6}
+    assert report.to_json() == {
+        "status": "finished",
+        "listed": 9,
+        "young": 0,
+        "new": 4,
+        "changed": 1,
+        "gone": 1,
+        "queued": 6,
+    }
     assert seen(world) == {
         **dict.fromkeys(["k0", "k3", "k6", "k9"], etag_of(b"one")),
         "k4": etag_of(b"two"),

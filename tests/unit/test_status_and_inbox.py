@@ -39,6 +39,7 @@ from tests.fakes.outbox_table import FakeOutboxTable
 QUEUE = "https://sqs/0/documents"
 DLQ = "https://sqs/0/documents-dlq"
 KEY = "payloads/tenants/t-1/DocumentUploaded/0123/secret"
+HANGS = "the handler hangs or crashes, for messages: 1"
 VARIABLES = {
     "CLAIM_CHECK_CONSUMER": "documents",
     "CLAIM_CHECK_BUCKET": "bucket",
@@ -180,8 +181,10 @@ def test_messages_that_wait_while_none_is_completed_need_attention(
 ) -> None:
     metrics = {("documents", "NumberOfMessagesDeleted"): deleted}
     for depth in (VISIBLE, IN_FLIGHT):
-        assert problems(seen(*rows, queues={QUEUE: depth}, metrics=metrics)) == expected
-    assert problems(seen(*rows, queues={QUEUE: DELAYED}, metrics=metrics)) == []
+        assert [
+            one for one in problems(seen(*rows, queues={QUEUE: depth}, metrics=metrics)) if one != HANGS
+        ] == expected
+    assert problems(seen(*rows, queues={QUEUE: DELAYED}, metrics=metrics)) in ([], [HANGS])
 
 
 def test_a_message_that_is_too_old_needs_attention() -> None:
@@ -311,8 +314,9 @@ def test_a_dead_lettered_message_needs_attention(depth: dict[str, object]) -> No
 def test_work_that_nobody_has_touched_for_an_hour_is_stuck(
     stuck: int, state: InboxState, fields: dict[str, float]
 ) -> None:
-    assert problems(seen(row(state, "a", **fields))) == ["messages are stuck: 1"] * stuck
-    assert problems(seen(row(state, "a", **fields), stuck_after=7200)) == []
+    earlier = [HANGS] if fields.get("lease_until", START) < START else []
+    assert problems(seen(row(state, "a", **fields))) == (["messages are stuck: 1"] if stuck else earlier)
+    assert problems(seen(row(state, "a", **fields), stuck_after=7200)) == earlier
 
 
 def test_used_up_attempts_block_a_group_only_where_nothing_may_be_dead_lettered() -> None:

@@ -169,7 +169,10 @@ class DeadLetteredMessage:
 
 @dataclass(frozen=True, slots=True)
 class Selection:
-    """Criteria for messages; empty ones match all. Ages are in seconds since the message was dead-lettered."""
+    """Criteria for messages; empty ones match all. Ages are in seconds since the message was dead-lettered.
+
+    ``errors`` are parts of the error's text that do not end within a number: line 4 is not line 42.
+    """
 
     reasons: Collection[str] | None = None
     errors: Collection[str] | None = None
@@ -184,7 +187,10 @@ class Selection:
         age = now - message.dead_lettered_at
         return (
             (not self.reasons or message.reason in self.reasons)
-            and (not self.errors or any(part in message.error for part in self.errors))
+            and (
+                not self.errors
+                or any(re.search(rf"{re.escape(part)}(?!(?<=\d)\d)", message.error) for part in self.errors)
+            )
             and (not self.tenants or message.tenant_id in self.tenants)
             and (not self.types or message.event_type in self.types)
             and (not self.ids or not message.ids.isdisjoint(self.ids))

@@ -74,6 +74,10 @@ class QueueMetrics:
             {"MetricName": metric, "Dimensions": [{"Name": "QueueName", "Value": name}], "Value": value}
             for (name, metric), value in values.items()
         ]
+        # MiniStack would evaluate each alarm with the metrics of all queues. The status ignores those without actions.
+        for page in aws.cloudwatch.get_paginator("describe_alarms").paginate():
+            if names := [one["AlarmName"] for one in page["MetricAlarms"] if one["ActionsEnabled"]]:
+                aws.cloudwatch.disable_alarm_actions(AlarmNames=names)
         if data:
             aws.cloudwatch.put_metric_data(Namespace="AWS/SQS", MetricData=data)
 

@@ -16,20 +16,25 @@ class Cancelled(PermanentError):
 
 def handle(message: Message, tx: Transaction) -> None:
     """Count how often an event is applied."""
-    if message.json() == "cancelled":
-        raise Cancelled
-    tx.update(EFFECTS, {"pk": message.message_id}, "ADD applied :one", values={":one": 1})
+    _book(message, message.json(), tx)
 
 
 def defective(message: Message, tx: Transaction) -> None:
-    """Fail in three places."""
-    if message.json() == "no price":
-        raise KeyError
-    if message.json() == "no items":
-        raise ZeroDivisionError
-    if message.json() == "bad date":
-        raise ValueError
-    handle(message, tx)
+    """Fail in three more places."""
+    match content := message.json():
+        case "no price":
+            raise KeyError
+        case "no items":
+            raise ZeroDivisionError
+        case "bad date":
+            raise ValueError
+    _book(message, content, tx)
+
+
+def _book(message: Message, content: str, tx: Transaction) -> None:
+    if content == "cancelled":
+        raise Cancelled
+    tx.update(EFFECTS, {"pk": message.message_id}, "ADD applied :one", values={":one": 1})
 
 
 def hangs(*_: object) -> None:

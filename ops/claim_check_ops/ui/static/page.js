@@ -16,7 +16,7 @@ async function refresh() {
   const page = new DOMParser().parseFromString(await response.text(), "text/html")
   if (!response.ok) throw new Error(page.querySelector("p").textContent)
   const focused = main().contains(document.activeElement) && document.activeElement.outerHTML
-  notice.textContent = page.title === document.title ? "" : page.querySelector("h1").textContent
+  notice.textContent = page.title === document.title ? "" : `Now: ${page.title.split(/[:·]/)[0]}`
   document.title = page.title
   main().replaceWith(page.querySelector("main"))
   Array.from(main().querySelectorAll("a, button")).find(one => one.outerHTML === focused)?.focus({ preventScroll: true })
