@@ -57,7 +57,7 @@ def reconcile(
     with (
         terminal.exit_codes(hint=". Run the command again: it continues where it stopped."),
         terminal.exit_on_sigterm(),
-        terminal.progress(Console(stderr=True), "Comparing") as progress,
+        terminal.progress(Console(stderr=True), "") as progress,
     ):
         settings = ingest_settings(os.environ, function=function, ingest=ingest, rate=rate, grace_seconds=grace)
         report = ledger_reconciliation(

@@ -79,7 +79,7 @@ def exit_codes(*, failed: int = FAILED, about: str = "", hint: str = "") -> Iter
 def progress(console: Console, text: str) -> Iterator[Callable[[str], None]]:
     """Show what is being done: in one changing line of a terminal, else in a plain line every few seconds."""
     with console.status(Text(text)) as status:
-        shown_at = float("-inf")
+        shown_at = float("-inf") if text else time.monotonic()  # without a first text, short work prints nothing
 
         def show(text: str) -> None:
             nonlocal shown_at

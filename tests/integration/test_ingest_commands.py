@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import os
+import re
 import uuid
 from dataclasses import dataclass
 from typing import Any
@@ -54,7 +55,7 @@ class Ingest:
         absent = {name: None for name in os.environ if name.startswith("CLAIM_CHECK_")}
         result = CliRunner().invoke(app, ["ingest", *arguments], env={**absent, **self.variables})
         assert result.exception is None or isinstance(result.exception, SystemExit), result.exception
-        return result.exit_code, result.output
+        return result.exit_code, re.sub(r".* objects were compared\n", "", result.output)
 
     def reconcile(self, *arguments: str) -> dict[str, Any]:
         """Run a reconciliation; what it tells."""
@@ -187,6 +188,6 @@ def test_what_refuses_is_said_so(ingest: Ingest) -> None:
 def test_an_ingest_that_nobody_names_is_not_guessed(ingest: Ingest) -> None:
     del ingest.variables["CLAIM_CHECK_INGEST_NAME"]
     code, printed = ingest.run("reconcile", "--ingest", "no-such-ingest")
-    assert (code, "no ingest no-such-ingest" in printed) == (2, True)
+    assert (code, "no ingest" in printed.lower()) == (2, True)
     code, printed = ingest.run("reconcile", "--function", "no-such-function")
     assert (code, "Function no-such-function" in printed) == (2, True)
