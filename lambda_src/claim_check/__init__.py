@@ -37,14 +37,14 @@ from claim_check.errors import (
     Unavailable,
     UploadRefused,
 )
-from claim_check.event import Event
 from claim_check.payloads.verified_stream import VerifiedStream
-from claim_check.publish.producer import Producer, Published, Unpublished
 from claim_check.settings import ForeignMessages
 
 if TYPE_CHECKING:
+    from claim_check.event import Event
     from claim_check.handlers import lambda_handler
     from claim_check.payloads.store import PayloadStore
+    from claim_check.publish.producer import Producer, Published, Unpublished
     from claim_check.worker.loop import Worker
 
 __all__ = [
@@ -92,6 +92,8 @@ __all__ = [
 ]
 
 _LATE: Final = {
+    "Event": "claim_check.event",
+    **dict.fromkeys(("Producer", "Published", "Unpublished"), "claim_check.publish.producer"),
     "PayloadStore": "claim_check.payloads.store",
     "Worker": "claim_check.worker.loop",
     "lambda_handler": "claim_check.handlers",

@@ -14,6 +14,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from claim_check import tables
+from claim_check.aws.direct_writes import DirectWrites
 from claim_check.aws.dynamodb import from_dynamodb, to_dynamodb
 from claim_check.aws.inbox_table import DynamoDbInbox, inbox_item, inbox_row
 from claim_check.aws.session import Clients
@@ -127,7 +128,8 @@ def putting(table: str) -> Callable[[Transaction, str], None]:
 @pytest.fixture(scope="module")
 def real(clients: Clients) -> Case:
     """The adapter, on tables of its own."""
-    client, inbox, documents = clients.dynamodb, create_table(clients), f"documents-{uuid.uuid4()}"
+    client: Any = DirectWrites(clients)  # as in a consumer; `test_direct_writes.py` compares it with the client
+    inbox, documents = create_table(clients), f"documents-{uuid.uuid4()}"
     client.create_table(
         TableName=documents,
         BillingMode="PAY_PER_REQUEST",

@@ -43,6 +43,9 @@ _TEMPORARY: Final = frozenset(
 _INVALID: Final = frozenset({"SerializationException", "ValidationException"})
 """Error codes that mean the item itself: too large, or with a value that DynamoDB does not take."""
 
+_MAX_DIGITS: Final = 10**38
+"""Smaller numbers have no more digits than DynamoDB keeps."""
+
 _MAX_ROUNDS: Final = 8
 """Times that unprocessed keys are requested again, without progress, before it counts as throttled."""
 
@@ -64,7 +67,14 @@ class ConditionFailed:
 
 def to_dynamodb(item: Mapping[str, Any]) -> dict[str, Any]:
     """An item of plain Python values in DynamoDB's own form."""
-    return {name: _serializer.serialize(value) for name, value in item.items()}
+    return {name: _serialized(value) for name, value in item.items()}
+
+
+def _serialized(value: object) -> object:
+    """The most frequent types without boto3's serializer, which takes ten times as long."""
+    if type(value) is str:
+        return {"S": value}
+    return {"N": str(value)} if type(value) is int and abs(value) < _MAX_DIGITS else _serializer.serialize(value)
 
 
 def from_dynamodb(item: Mapping[str, Any]) -> dict[str, Any]:

@@ -47,6 +47,8 @@ if TYPE_CHECKING:
     from botocore.response import StreamingBody
     from mypy_boto3_s3 import S3Client
 
+    from claim_check.payloads.ranges import ReadAhead
+
 _LOG: Final = logging.getLogger(__name__)
 _EXPIRY_DATE: Final = re.compile(r'expiry-date="([^"]+)"')
 _FIXES: Final = {
@@ -88,8 +90,14 @@ class S3Body:
 class S3ObjectStore:
     """`ObjectStore`, `UploadStore` and `ObjectListing` (`claim_check.payloads.objects`) on S3."""
 
-    def __init__(self, client: S3Client, *, signer: S3Client | None = None) -> None:
-        """Use a client, and another one to sign direct uploads, whose address clients must be able to reach."""
+    def __init__(
+        self, client: S3Client, *, signer: S3Client | None = None, read_ahead: ReadAhead | None = None
+    ) -> None:
+        """Use a client, and another one to sign direct uploads, whose address clients must be able to reach.
+
+        With ``read_ahead``, large objects are read in ranges.
+        """
+        self._read_ahead = read_ahead
         self._client = client
         self._signer = signer or client
 
@@ -120,12 +128,22 @@ class S3ObjectStore:
     def open(
         self, *, bucket: str, key: str, version_id: str | None = None, etag: str | None = None, checksum: bool = False
     ) -> OpenedObject:
-        place = _place(bucket, key, version_id, etag, checksum=checksum)
+        answer = self._get(**_place(bucket, key, version_id, etag, checksum=checksum))
+        info, body = _stored(answer), S3Body(answer["Body"])
+        if self._read_ahead is None:
+            return OpenedObject(info, body)
+
+        def open_range(first: int, last: int) -> S3Body:
+            same = _place(bucket, key, version_id, info.etag, checksum=False)
+            return S3Body(self._get(**same, Range=f"bytes={first}-{last}")["Body"])
+
+        return OpenedObject(info, self._read_ahead.of(body, info.content_length, open_range))
+
+    def _get(self, **request: Any) -> Mapping[str, Any]:  # noqa: ANN401 - of boto3
         try:
-            answer = self._client.get_object(**place)
+            return self._client.get_object(**request)
         except (ClientError, BotoCoreError) as error:
             raise _read_error(error) from error
-        return OpenedObject(_stored(answer), S3Body(answer["Body"]))
 
     def pages(self, *, bucket: str, prefix: str = "", start_after: str = "") -> Iterator[Sequence[ListedObject]]:
         more = True

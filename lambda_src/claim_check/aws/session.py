@@ -71,7 +71,14 @@ class Clients:
         """
         self._session = session
         self._clients: dict[str, Any] = {}
-        self._lock = threading.Lock()
+        self._lock = threading.RLock()
+
+    @property
+    def session(self) -> boto3.Session:
+        """The session."""
+        with self._lock:
+            self._session = self._session or boto3.Session()
+            return self._session
 
     @property
     def s3(self) -> S3Client:
@@ -113,10 +120,8 @@ class Clients:
         """Client of a service by boto3's name; ``options`` as those of `make_client`."""
         name = " ".join((service, *options))
         with self._lock:
-            if self._session is None:
-                self._session = boto3.Session()
             if name not in self._clients:
-                self._clients[name] = make_client(self._session, service, **options)
+                self._clients[name] = make_client(self.session, service, **options)
             return self._clients[name]
 
 

@@ -17,6 +17,7 @@ if TYPE_CHECKING:
     from mypy_boto3_sts import STSClient
 
     from claim_check.aws.session import Clients
+    from claim_check.payloads.ranges import ReadAhead
 
 _CACHED_TENANTS: Final = 1000
 """Tenants whose credentials a process keeps, about 2 KB each."""
@@ -38,7 +39,9 @@ class _TenantClient:
         return partial(context.run, getattr(self._client, operation))
 
 
-def tenant_objects(clients: Clients, *, role: str, bucket: str) -> Callable[[str], S3ObjectStore]:
+def tenant_objects(
+    clients: Clients, *, role: str, bucket: str, read_ahead: ReadAhead | None = None
+) -> Callable[[str], S3ObjectStore]:
     """The payloads of each tenant, as a role may use them.
 
     STS is asked for credentials when a tenant's payload is first needed, and again before they expire after an hour.
@@ -50,7 +53,7 @@ def tenant_objects(clients: Clients, *, role: str, bucket: str) -> Callable[[str
     def objects_of(tenant_id: str) -> S3ObjectStore:
         refresh = partial(_assume, clients, role, bucket, tenant_id)
         client: Any = _TenantClient(s3, DeferredRefreshableCredentials(refresh, "assume-role"))
-        return S3ObjectStore(client)
+        return S3ObjectStore(client, read_ahead=read_ahead)
 
     return objects_of
 

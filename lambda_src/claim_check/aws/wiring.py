@@ -48,6 +48,9 @@ if TYPE_CHECKING:
     from claim_check.webhooks import Webhooks
     from claim_check.worker.loop import Worker
 
+_READ_AHEAD_SHARE: Final = 5
+"""A fifth of the memory that payloads do not need is used to read ahead. The handler keeps the rest."""
+
 _WITHIN_A_REQUEST: Final = Retry(attempts=3, budget=5)
 """An HTTP API waits 30 s at most; its clients repeat what was not answered."""
 
@@ -77,16 +80,21 @@ def load(reference: str) -> Any:  # noqa: ANN401 - any kind of handler
 # --- Stores: a table is the name of a DynamoDB table, or the URL of a PostgreSQL database ----------------------------
 
 
-def inbox_table(table: str, clients: Clients | None = None, runtime: Runtime = Runtime()) -> InboxStore:
-    """The store of an inbox."""
+def inbox_table(
+    table: str, clients: Clients | None = None, runtime: Runtime = Runtime(), *, direct: bool = False
+) -> InboxStore:
+    """The store of an inbox; with ``direct``, writes to DynamoDB bypass the client."""
     if "://" in table:
         from claim_check.aws.postgres import database
         from claim_check.sql import PostgresInbox
 
         return PostgresInbox(database(table))
+    from claim_check.aws.direct_writes import DirectWrites
     from claim_check.aws.inbox_table import DynamoDbInbox
 
-    return DynamoDbInbox((clients or shared()).dynamodb, table, sleep=runtime.sleep)
+    clients = clients or shared()
+    client: Any = DirectWrites(clients) if direct else clients.dynamodb
+    return DynamoDbInbox(client, table, sleep=runtime.sleep)
 
 
 def outbox_table(table: str, clients: Clients | None = None, runtime: Runtime = Runtime()) -> OutboxStore:
@@ -185,8 +193,9 @@ def stack_settings(stack: str) -> s.ProducerSettings:
 def payload_objects() -> ObjectStore:
     """The objects of S3 for a `PayloadStore`."""
     from claim_check.aws.s3 import S3ObjectStore
+    from claim_check.payloads.ranges import ReadAhead
 
-    return S3ObjectStore(shared().s3)
+    return S3ObjectStore(shared().s3, read_ahead=ReadAhead())
 
 
 def upload_api(
@@ -238,18 +247,22 @@ def consumer(
     from claim_check.consume.dead_lettering import DeadLetterSender
     from claim_check.consume.inbox import UNLIMITED_ATTEMPTS, Inbox
     from claim_check.consume.processor import Processor
+    from claim_check.payloads.ranges import ReadAhead
 
     clients = clients or shared()
     runtime = runtime or _runtime(settings, settings.consumer)
-    queue, own = SqsQueue(clients.sqs), S3ObjectStore(clients.s3)
+    each = settings.max_payload_bytes * settings.expansion if settings.payload_access == "memory" else 0
+    read_ahead = ReadAhead(int(settings.memory_budget_bytes - settings.concurrency * each) // _READ_AHEAD_SHARE)
+    queue, own = SqsQueue(clients.sqs), S3ObjectStore(clients.s3, read_ahead=read_ahead)
     objects_of = None
     if settings.payload_role:
         from claim_check.aws.tenants import tenant_objects
 
-        objects_of = tenant_objects(clients, role=settings.payload_role, bucket=settings.bucket)
+        objects_of = tenant_objects(clients, role=settings.payload_role, bucket=settings.bucket, read_ahead=read_ahead)
     dead_lettering = DeadLetterSender(queue, settings.dlq_url) if settings.dlq_url else None
     inbox = Inbox(
-        inbox_table(settings.inbox_table, clients, runtime),
+        # Clients that were passed in can have settings and hooks of their own.
+        inbox_table(settings.inbox_table, clients, runtime, direct=settings.direct_writes and clients is shared()),
         consumer=settings.consumer,
         ttl_seconds=settings.inbox_ttl_seconds,
         max_attempts=settings.max_attempts if dead_lettering else UNLIMITED_ATTEMPTS,

@@ -188,6 +188,7 @@ class Consumer:
         self._concurrency = concurrency
         self._visibility = visibility_seconds
         self._runtime = runtime
+        self._idle_pools: list[ThreadPoolExecutor] = []
 
     def handle_lambda(self, event: Any, *, remaining_seconds: float) -> dict[str, list[dict[str, str]]]:  # noqa: ANN401 - whatever Lambda hands over
         """Handle the event of an SQS event source mapping with ReportBatchItemFailures.
@@ -277,17 +278,30 @@ class Consumer:
         """
         if not groups:
             return []
-        pool = ThreadPoolExecutor(max_workers=min(self._concurrency, len(groups)), thread_name_prefix="group")
-        try:
-            running = [pool.submit(copy_context().run, self._run_group, group, batch, alone=alone) for group in groups]
+        with self._threads() as (pool, running):
+            running += [pool.submit(copy_context().run, self._run_group, group, batch, alone=alone) for group in groups]
             patience = batch.ends_at - STOP_SECONDS / 2 - self._runtime.monotonic()
             done, late = wait(running, timeout=max(0.0, patience))
             if late:
                 for deadline in batch.deadlines:
                     deadline.close()
-        finally:
-            pool.shutdown(wait=False, cancel_futures=True)
         return [group for future in running if future in done and (group := self._set_aside(future))]
+
+    @contextmanager
+    def _threads(self) -> Iterator[tuple[ThreadPoolExecutor, list[Future[_Group]]]]:
+        """A pool, and a list for its calls. The next batch gets the same threads, unless one has not returned."""
+        try:
+            pool = self._idle_pools.pop()
+        except IndexError:
+            pool = ThreadPoolExecutor(max_workers=self._concurrency, thread_name_prefix="group")
+        calls: list[Future[_Group]] = []
+        try:
+            yield pool, calls
+        finally:
+            if calls and all(one.done() for one in calls):
+                self._idle_pools.append(pool)
+            else:
+                pool.shutdown(wait=False, cancel_futures=True)
 
     def _set_aside(self, future: Future[_Group]) -> _Group:
         error = future.exception()

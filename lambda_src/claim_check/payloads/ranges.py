@@ -1,0 +1,96 @@
+"""Reads a large object over several connections: one to S3 transfers about 90 MB a second."""
+
+from __future__ import annotations
+
+import threading
+from collections import deque
+from collections.abc import Callable
+from concurrent.futures import Future, ThreadPoolExecutor
+from contextlib import closing
+from typing import TYPE_CHECKING, Final
+
+from claim_check.errors import Unavailable
+from claim_check.limits import MIB
+from claim_check.payloads.verified_stream import CHUNK_BYTES
+
+if TYPE_CHECKING:
+    from claim_check.payloads.objects import ByteStream
+
+THRESHOLD_BYTES: Final = 64 * MIB
+"""Smaller objects are read with one request."""
+
+RANGE_BYTES: Final = 8 * MIB
+MAX_RANGES: Final = 14
+"""More connections would be faster than SHA-256."""
+
+
+class ReadAhead:
+    """Memory for ranges that were not read yet, which all streams of a store share."""
+
+    def __init__(self, memory_bytes: int = MAX_RANGES * RANGE_BYTES) -> None:
+        self.ranges = max(0, min(MAX_RANGES, memory_bytes // RANGE_BYTES))
+        self._in_use = threading.Lock()
+
+    def of(self, whole: ByteStream, length: int, open_range: Callable[[int, int], ByteStream]) -> ByteStream:
+        """The same bytes, faster if the object is large and no other one has the memory.
+
+        ``open_range`` takes the positions of the first and the last byte.
+        """
+        if length < THRESHOLD_BYTES or self.ranges <= 1 or not self._in_use.acquire(blocking=False):
+            return whole
+        return _Ranges(whole, length, open_range, self.ranges, self._in_use.release)
+
+
+class _Ranges:
+    """A `ByteStream`. Its first range is the beginning of the request for the whole object."""
+
+    def __init__(
+        self,
+        whole: ByteStream,
+        length: int,
+        open_range: Callable[[int, int], ByteStream],
+        ranges: int,
+        release: Callable[[], None],
+    ) -> None:
+        self._whole, self._length, self._open, self._ranges, self._release = whole, length, open_range, ranges, release
+        self._starts = iter(range(0, length, RANGE_BYTES))
+        self._pool = ThreadPoolExecutor(ranges, thread_name_prefix="range")
+        self._coming: deque[Future[deque[memoryview]]] = deque()
+        self._pieces: deque[memoryview] = deque()
+        self._closed = threading.Lock()
+
+    def read(self, size: int, /) -> bytes:
+        self._check_open()
+        if not self._pieces:
+            while len(self._coming) < self._ranges and (start := next(self._starts, None)) is not None:
+                self._coming.append(self._pool.submit(self._fetch, start))
+            if not self._coming:
+                return b""
+            self._pieces = self._coming.popleft().result()
+        piece = self._pieces.popleft()
+        if len(piece) > size:
+            self._pieces.appendleft(piece[size:])
+        return bytes(piece[:size])
+
+    def close(self) -> None:
+        """Stop reading; each thread ends after its current piece."""
+        if self._closed.acquire(blocking=False):
+            self._pool.shutdown(wait=False)
+            self._coming.clear()
+            self._whole.close()
+            self._release()
+
+    def _fetch(self, start: int) -> deque[memoryview]:
+        left, pieces = min(RANGE_BYTES, self._length - start), deque[memoryview]()
+        with closing(self._open(start, start + left - 1) if start else self._whole) as body:
+            while left:
+                self._check_open()
+                if not (piece := body.read(min(left, CHUNK_BYTES))):
+                    raise Unavailable("a range of the payload was cut short")
+                pieces.append(memoryview(piece))
+                left -= len(piece)
+        return pieces
+
+    def _check_open(self) -> None:
+        if self._closed.locked():
+            raise Unavailable("the payload was closed while it was read")

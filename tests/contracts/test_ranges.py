@@ -1,0 +1,60 @@
+"""Large objects are read in ranges: in order, of one version, and no further ahead than memory allows."""
+
+from __future__ import annotations
+
+import os
+import uuid
+from unittest.mock import Mock
+
+import pytest
+
+from claim_check import ChecksumMismatch, MissingPayload, PayloadStore
+from claim_check.aws.s3 import S3ObjectStore
+from claim_check.aws.session import Clients
+from claim_check.payloads import ranges
+
+pytestmark = pytest.mark.integration
+
+
+@pytest.fixture
+def s3(clients: Clients) -> Mock:
+    """A client that counts its calls."""
+    return Mock(wraps=clients.s3)
+
+
+@pytest.fixture
+def store(s3: Mock, monkeypatch: pytest.MonkeyPatch) -> PayloadStore:
+    """From 4,000 bytes, it reads three ranges of 1,000 ahead."""
+    for name, value in (("THRESHOLD_BYTES", 4000), ("RANGE_BYTES", 1000), ("CHUNK_BYTES", 300)):
+        monkeypatch.setattr(ranges, name, value)
+    s3.create_bucket(Bucket=(bucket := f"ranges-{uuid.uuid4()}"))
+    return PayloadStore(bucket, objects=S3ObjectStore(s3, read_ahead=ranges.ReadAhead(3000)))
+
+
+@pytest.mark.parametrize("length, requests", [(3999, 1), (4000, 4), (4001, 5), (20_500, 21)])
+def test_the_bytes_are_those_of_the_object(store: PayloadStore, s3: Mock, length: int, requests: int) -> None:
+    content = os.urandom(length)
+    with store.open(store.put(content)) as stream:
+        assert stream.read(7) + stream.read(1500) + stream.read() == content
+    assert s3.get_object.call_count == requests
+
+
+def test_one_payload_at_a_time_has_the_memory(store: PayloadStore, s3: Mock) -> None:
+    claim = store.put(bytes(10_000))
+    for _ in range(2):
+        s3.get_object.reset_mock()
+        with store.open(claim) as first:
+            first.read(1)
+            with store.open(claim):
+                pass
+            assert s3.get_object.call_count <= 3 + 1
+        assert s3.get_object.call_count == 10 + 1
+
+
+def test_an_object_that_is_replaced_is_never_accepted(store: PayloadStore, s3: Mock) -> None:
+    claim = store.put(bytes(10_000))
+    with pytest.raises(MissingPayload, match="PreconditionFailed"), store.open(claim):
+        s3.put_object(Bucket=claim.bucket, Key=claim.key, Body=bytes(9999) + b"x")
+    with pytest.raises(ChecksumMismatch), store.open(claim):
+        pass
+    assert "bytes=9000-9999" in str(s3.get_object.call_args_list), "the failure has released the memory"
