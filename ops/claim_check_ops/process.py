@@ -1,13 +1,31 @@
-"""What commands that run until a signal have in common: signals, and the health file."""
+"""What commands that run until a signal have in common: signals, the health file, and several processes."""
+
+from __future__ import annotations
 
 import contextlib
+import multiprocessing
 import os
 import signal
+import sys
+import threading
+import time
 from collections.abc import Callable, Iterator
+from multiprocessing.connection import wait
 from pathlib import Path
 from types import FrameType
+from typing import TYPE_CHECKING, Final, cast
+
+import typer
 
 from claim_check.errors import InvalidSetting
+from claim_check_ops.terminal import FAILED, exit_codes
+
+if TYPE_CHECKING:
+    from io import TextIOWrapper
+
+    from claim_check.worker.loop import Worker
+
+_ALIVE_SECONDS: Final = 60
 
 
 @contextlib.contextmanager
@@ -51,3 +69,40 @@ def stopped_by_signals(stop: Callable[[], object]) -> Iterator[None]:
     finally:
         for number, handler in before.items():
             signal.signal(number, handler)
+
+
+def in_processes(count: int, make: Callable[[Callable[[], None]], Worker], alive: Callable[[], None] | None) -> int:
+    """Run several processes until a signal, or until one ends; returns the worst exit code.
+
+    ``make`` runs in each, and takes what reports that it is alive; ``alive`` is called while all do so. They stop when
+    a pipe to this process is closed, and so also if it is killed.
+    """
+    context = multiprocessing.get_context("fork")
+    (closed, keep_running), seen = context.Pipe(duplex=False), context.RawArray("d", count)
+
+    def run(number: int) -> None:
+        def beat() -> None:
+            seen[number] = time.time()
+            if alive is not None and time.time() - min(seen) < _ALIVE_SECONDS:
+                alive()
+
+        keep_running.close()
+        cast("TextIOWrapper", sys.stdout).reconfigure(line_buffering=True, write_through=False)  # whole lines
+        try:
+            with exit_codes():
+                made = make(beat)
+                threading.Thread(target=lambda: (closed.poll(None), made.stop()), daemon=True).start()
+                with stopped_by_signals(made.stop):
+                    made.run()
+        except typer.Exit as end:
+            sys.exit(end.exit_code)
+
+    processes = [context.Process(target=run, args=[number]) for number in range(count)]
+    with stopped_by_signals(keep_running.close):
+        for one in processes:
+            one.start()
+        wait([one.sentinel for one in processes])
+        keep_running.close()
+        for one in processes:
+            one.join()
+    return max(FAILED if one.exitcode is None or one.exitcode < 0 else one.exitcode for one in processes)

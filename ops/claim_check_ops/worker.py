@@ -2,6 +2,7 @@
 
 import os
 import sys
+from functools import partial
 from pathlib import Path
 from typing import Annotated
 
@@ -9,7 +10,7 @@ import typer
 
 from claim_check.limits import WORKER_GRACE_SECONDS, WORKER_VISIBILITY_SECONDS
 from claim_check.settings import ConsumerSettings
-from claim_check_ops.process import health, stopped_by_signals
+from claim_check_ops.process import health, in_processes, stopped_by_signals
 from claim_check_ops.terminal import exit_codes
 
 
@@ -21,6 +22,7 @@ def worker(
     concurrency: Annotated[
         int | None, typer.Option(help="Messages, or on FIFO queues message groups, to handle at once. Default: 10.")
     ] = None,
+    processes: Annotated[int, typer.Option(min=1, help="Workers to run; one uses one core. Not on Windows.")] = 1,
     queue_url: Annotated[str | None, typer.Option(help="URL of the queue. Default: CLAIM_CHECK_QUEUE_URL.")] = None,
     health_file: Annotated[
         Path | None, typer.Option(help="File that the worker touches. If it is older than 90 seconds, restart it.")
@@ -47,12 +49,15 @@ def worker(
     with exit_codes(), health(health_file) as alive:
         from claim_check.aws import wiring  # noqa: PLC0415 - other commands need not wait for its imports
 
-        made = wiring.worker(
+        make = partial(
+            wiring.worker,
             ConsumerSettings.from_environment(os.environ | options),
             visibility_seconds=visibility,
             time_limit_seconds=time_limit,
             grace_seconds=grace,
-            alive=alive,
         )
+        if processes > 1:
+            raise typer.Exit(in_processes(processes, lambda beat: make(alive=beat), alive))
+        made = make(alive=alive)
         with stopped_by_signals(made.stop):
             made.run()

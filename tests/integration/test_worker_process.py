@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import os
 import signal
 import subprocess
 import sys
@@ -327,3 +328,18 @@ def test_a_queue_that_is_not_there_ends_it_with_words(make: Callable[..., Place]
     assert "SQS refused the receive: NonExistentQueue" in printed
     assert process.returncode == 1
     assert "Traceback" not in printed
+
+
+@pytest.mark.parametrize("end, code", [("stop", 0), ("kill one", 1), ("kill the first", -signal.SIGKILL)])
+def test_several_processes_share_the_work_and_end_together(make: Callable[..., Place], end: str, code: int) -> None:
+    place = make()
+    names = place.send(2)
+    with place.worker("--processes", "2", "--concurrency", "1", "--health-file", "health") as process:
+        place.started(*names)
+        wait_until((place.folder / "health").exists, what="the health file")
+        place.go()
+        place.drained()
+        one, _ = set(place.effects().values()) - {process.pid}
+        os.kill(one if end == "kill one" else process.pid, signal.SIGTERM if end == "stop" else signal.SIGKILL)
+        assert lines(ended(process)), "the output ends when all processes have ended"
+    assert process.returncode == code
