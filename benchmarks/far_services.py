@@ -1,29 +1,36 @@
 """A stand-in for S3, SQS and DynamoDB that are far away: answers come late, and any number of them side by side.
 
 Servers on this machine share its processors with what is measured, and the embedded AWS takes one request at a time;
-AWS does neither. This one process answers every GET with the same object, every message sent with its acceptance, and
-every other request with an empty answer, after the time that a network takes, and costs next to nothing itself. It ends
+AWS does neither. This one process answers every GET with the same object, delivers each message of a batch once, and
+accepts every write, after the time that a network takes, and costs next to nothing itself. It ends
 with the process that started it.
 """
 
 from __future__ import annotations
 
+import itertools
 import json
 import socketserver
 import subprocess
 import sys
 import threading
 import time
+from collections import deque
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
 
 from benchmarks.figure import BenchmarkError
 
 S3_SECONDS: Final = 0.050
 DYNAMODB_SECONDS: Final = 0.005
+CONNECTION_BYTES_PER_SECOND: Final = 90e6
 
+_BURST: Final = 2**20
+_NUMBERS: Final = itertools.count()
+_BACKLOG: Final[deque[dict[str, Any]]] = deque()
+_TABLE: Final[dict[str, Any]] = {"BatchGetItem": {"Responses": {}}}
 _HOST: Final = "127.0.0.1"
 _ROOT: Final = Path(__file__).resolve().parents[1]
 _STOP_SECONDS: Final = 5.0
@@ -44,42 +51,71 @@ class _Answers(socketserver.StreamRequestHandler):
             if headers.get("expect") == "100-continue":
                 self.request.sendall(b"HTTP/1.1 100 Continue\r\n\r\n")
             body = self.rfile.read(int(headers.get("content-length", "0")))
+            service, _, action = headers.get("x-amz-target", "").partition(".")
             if request[0] == b"GET":
-                self._answer(self.s3_seconds, "binary/octet-stream", self.content)
+                first, last = map(int, headers.get("range", f"=0-{len(self.content) - 1}").partition("=")[2].split("-"))
+                self._answer(self.s3_seconds, "binary/octet-stream", memoryview(self.content)[first : last + 1])
             elif request[0] == b"PUT":
                 self._answer(self.s3_seconds, "application/xml", b"")
             else:
-                answer = _accepted(headers.get("x-amz-target", ""), body)
-                self._answer(self.other_seconds, "application/x-amz-json-1.0", answer)
+                answer = _queue_answer(action, json.loads(body)) if service == "AmazonSQS" else _TABLE.get(action, {})
+                self._answer(self.other_seconds, "application/x-amz-json-1.0", json.dumps(answer).encode())
 
     def _headers(self) -> Iterator[tuple[str, str]]:
         while line := self.rfile.readline().decode("latin-1").strip():
             name, _, value = line.partition(":")
             yield name.lower(), value.strip()
 
-    def _answer(self, seconds: float, content_type: str, body: bytes) -> None:
+    def _answer(self, seconds: float, content_type: str, body: bytes | memoryview) -> None:
         time.sleep(seconds)
         head = f"HTTP/1.1 200 OK\r\nContent-Type: {content_type}\r\nContent-Length: {len(body)}\r\n\r\n"
-        self.request.sendall(head.encode() + body if len(body) < len(head) else head.encode())
-        if len(body) >= len(head):
-            self.request.sendall(body)
+        self.request.sendall(head.encode() + body[:_BURST])
+        began = time.monotonic()
+        for start in range(_BURST, len(body), _BURST):
+            time.sleep(max(0.0, began + (start + _BURST) / CONNECTION_BYTES_PER_SECOND - time.monotonic()))
+            self.request.sendall(body[start : start + _BURST])
 
 
-def _accepted(target: str, body: bytes) -> bytes:
-    """What SQS says to messages that it takes."""
-    if target == "AmazonSQS.SendMessage":
-        return b'{"MessageId":"0","MD5OfMessageBody":"0"}'
-    if target == "AmazonSQS.SendMessageBatch":
-        entries = [
-            {"Id": entry["Id"], "MessageId": "0", "MD5OfMessageBody": "0"} for entry in json.loads(body)["Entries"]
-        ]
-        return json.dumps({"Successful": entries}).encode()
-    return b"{}"
+def _queue_answer(action: str, request: dict[str, Any]) -> dict[str, Any]:
+    """What the queue answers."""
+    if action == "SendMessage":
+        return {"MessageId": "0", "MD5OfMessageBody": "0"}
+    if action == "GetQueueAttributes":
+        return {
+            "Attributes": {
+                "QueueArn": "",
+                "MessageRetentionPeriod": "60",
+                "ApproximateNumberOfMessages": str(len(_BACKLOG)),
+            }
+        }
+    if action == "SendMessageBatch":
+        return {"Successful": [_take_in(entry) for entry in request["Entries"]], "Failed": []}
+    if action == "ReceiveMessage":
+        found: list[dict[str, Any]] = []
+        with suppress(IndexError):
+            while len(found) < request["MaxNumberOfMessages"]:
+                found.append(_BACKLOG.popleft())
+        return {"Messages": found}
+    return {"Successful": [{"Id": entry["Id"]} for entry in request.get("Entries", [])], "Failed": []}
+
+
+def _take_in(entry: dict[str, Any]) -> dict[str, Any]:
+    name = f"{next(_NUMBERS)}"
+    system = {"SentTimestamp": str(int(time.time() * 1000)), "ApproximateReceiveCount": "1"}
+    system |= {name: entry[name] for name in ("MessageGroupId",) if name in entry}
+    attributes = entry.get("MessageAttributes", {})
+    message = {"MessageId": name, "ReceiptHandle": name, "Body": entry["MessageBody"]}
+    _BACKLOG.append(message | {"Attributes": system, "MessageAttributes": attributes})
+    return {"Id": entry["Id"], "MessageId": name, "MD5OfMessageBody": ""}
 
 
 class _Server(socketserver.ThreadingTCPServer):
     daemon_threads = True
     request_queue_size = 64
+
+    def handle_error(self, request: Any, client_address: Any) -> None:  # noqa: ANN401 - as the base class
+        if not isinstance(sys.exception(), ConnectionError):  # a client need not read a whole object
+            super().handle_error(request, client_address)
 
 
 @contextmanager

@@ -25,9 +25,11 @@ from benchmarks.figures import (
     ingest,
     lambda_asset,
     peak_memory,
+    peers,
     postgres,
     publish_batch,
     put_cpu,
+    ranged_read,
     reconcile,
     request_counts,
     throughput,
@@ -42,6 +44,8 @@ if TYPE_CHECKING:
 Measure: TypeAlias = Callable[[Stand], Iterable[Figure]]
 
 GROUPS: Final[Mapping[str, Measure]] = {
+    "peers": peers.measure,
+    "ranges": ranged_read.measure,
     "files": files_per_call.measure,
     "requests": request_counts.measure,
     "asset": lambda_asset.measure,

@@ -8,8 +8,7 @@ from collections.abc import Callable, Iterator
 from typing import TYPE_CHECKING, Any, Final
 
 from benchmarks import child
-from benchmarks.far_queue import SQS_SECONDS, far_queue
-from benchmarks.far_services import DYNAMODB_SECONDS
+from benchmarks.far_services import far_services
 from benchmarks.figure import Figure
 from benchmarks.pipeline import Pipeline, small_event
 from claim_check.aws import wiring as claim_check_aws
@@ -25,6 +24,7 @@ if TYPE_CHECKING:
     from claim_check.consume.transaction import Transaction
     from claim_check.worker.loop import Worker
 
+CALL_SECONDS: Final = 0.010
 LIMIT: Final = 0.6
 MESSAGES: Final = 400
 CONCURRENCY: Final = 32
@@ -39,14 +39,14 @@ BATCHED: Final = "plain loop, batched deletes"
 def measure(stand: Stand) -> Iterator[Figure]:
     """Rates as ratios."""
     stand.say("messages through the worker, and through plain loops")
-    with far_queue() as endpoint:
+    with far_services(other_seconds=CALL_SECONDS) as endpoint:
         environment = stand.bare_environment() | {"AWS_ENDPOINT_URL": endpoint}
         rates = child.run(f"{__name__}:best_rates", environment=environment, messages=MESSAGES, rounds=ROUNDS)
     worker, plain, batched = rates[WORKER], rates[PLAIN], rates[BATCHED]
     how = (
-        f"{MESSAGES} inline messages of 1 KiB, a stand-in that answers in {SQS_SECONDS * 1000:.0f} ms for SQS and "
-        f"{DYNAMODB_SECONDS * 1000:.0f} ms for DynamoDB, any number side by side; one process each, the best of "
-        f"{ROUNDS} rounds in turn; the worker with {CONCURRENCY} lanes, gate and commit (two DynamoDB requests a "
+        f"{MESSAGES} inline messages of 1 KiB, a stand-in that answers in {CALL_SECONDS * 1000:.0f} ms, "
+        "any number side by side; one process each, the best of "
+        f"{ROUNDS} rounds in turn; the worker with {CONCURRENCY} threads, gate and commit (two DynamoDB requests a "
         f"message) until the last delete: {worker:.0f}/s"
     )
     yield Figure.at_least(
