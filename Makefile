@@ -69,6 +69,7 @@ run-enforced: setup ## The same, with the roles' IAM policies enforced
 
 .PHONY: local
 local: setup ## Deploy to an embedded AWS and leave it running until Ctrl-C
+	@echo 'To use claim-check in another shell: source $(BIN)/activate'
 	@$(BIN)/claim-check local up
 
 .PHONY: drill

@@ -30,6 +30,9 @@ DEFAULT_BEFORE_SEND_SECONDS: Final = 3600
 """Used when only a consumer's settings are known. A value below the pipeline's own is always safe."""
 
 
+_SERVICE: Final = ConsumerSettings.variable("service")
+"""Has the name that `claim-check status` prints."""
+
 BY_HAND: Final = "by-hand"
 """Name of a reconciliation of consumers for which no `Reconciler` is deployed."""
 
@@ -337,7 +340,7 @@ def _find(kind: _Kind, environment: Mapping[str, str], *, function: str | None, 
     if function is None and environment.keys() >= needed and name in {None, environment[kind.name]}:
         return [Function(None, environment)]
     everyone = [one for one in functions(function) if one.variables.keys() >= needed]
-    found = [one for one in everyone if name in {None, one.variables[kind.name]}]
+    found = [one for one in everyone if name in {None, one.variables[kind.name], one.variables.get(_SERVICE)}]
     if found:
         return found
     if function is not None and not everyone:

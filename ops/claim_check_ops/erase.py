@@ -72,7 +72,7 @@ def erase(
         places = list(erasure.places(every_function(os.environ, stack=stack), identity or []))
     with (
         terminal.exit_on_sigterm(),
-        terminal.progress(Console(stderr=True), "Searching") as show,
+        terminal.progress(Console(stderr=True), "") as show,
         suppress(KeyboardInterrupt),  # what was done so far is reported
     ):
         for place, numbers in places:
@@ -84,6 +84,8 @@ def erase(
             except (ClaimCheckError, ClientError, BotoCoreError) as error:
                 erasure.not_deleted.append(f"{place}: {type(error).__name__}: {error}")
         erasure.ended_at = terminal.iso(time.time())
+    if identity and not erasure.deleted.total():
+        terminal.echo("Nothing was found. If the event has an idempotency key of its own, pass that as --id.", err=True)
     terminal.show(
         terminal.camel_case(vars(erasure)),
         terminal.table(None, ("place", ">to delete" if dry_run else ">deleted"), erasure.deleted.items()),
@@ -148,7 +150,10 @@ class Erasure:
         archives = {one.dlq_url: one.archive_bucket for one in jobs if one.archive_bucket}
         for url, consumer in {one.dlq_url: one for one in consumers if one.dlq_url}.items():
             dlq = DeadLetterQueue.of(consumer, archive_bucket=archives.get(url))
-            yield f"dead-lettered messages of {consumer.consumer}", self._dead_letters(dlq, ids)
+            yield (
+                f"dead-lettered messages of {consumer.consumer}{', with archive' if dlq.archive else ''}",
+                self._dead_letters(dlq, ids),
+            )
         buckets = {one.producer.bucket for relay in relays for one in relay.destinations.values()}
         buckets |= {one.bucket for one in consumers} | {one.bucket for one in settings_of(ProducerSettings, found)}
         for bucket in buckets:  # last: until now, messages could need them
@@ -186,7 +191,7 @@ class Erasure:
                     source.keep()
                 if unseen > 0:
                     text = f"about {unseen} dead-lettered messages of {consumer} were not searched: {WHY_UNSEEN}"
-                    (self.not_reached if self.dry_run else self.not_deleted).append(text)
+                    self.not_deleted.append(text)
 
     def _is_selected(self, message: DeadLetteredMessage) -> bool:
         return message.tenant_id == self.tenant_id and self._has(message.inbox_key or "")

@@ -260,7 +260,7 @@ def find(
         keys += [tables.inbox_key(consumer=consumer, tenant_id=tenant, idempotency_key=one) for one in own]
     found = reader.rows([*keys, tables.dead_letter_key(identity)])
     if found:
-        return list(found.values())
+        return [row for row in found.values() if tenant is None or row.tenant_id in {None, tenant}]
     open_rows: Iterator[InboxRow] = islice(reader.open_rows(consumer), max_rows)
     return [
         row for row in open_rows if identity in {row.message_id, row.sqs_message_id} and tenant in {None, row.tenant_id}

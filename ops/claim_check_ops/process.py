@@ -80,6 +80,10 @@ def in_processes(count: int, make: Callable[[Callable[[], None]], Worker], alive
     context = multiprocessing.get_context("fork")
     (closed, keep_running), seen = context.Pipe(duplex=False), context.RawArray("d", count)
 
+    def stop_when_closed(worker: Worker) -> None:
+        closed.poll(None)
+        worker.stop()
+
     def run(number: int) -> None:
         def beat() -> None:
             seen[number] = time.time()
@@ -91,7 +95,7 @@ def in_processes(count: int, make: Callable[[Callable[[], None]], Worker], alive
         try:
             with exit_codes():
                 made = make(beat)
-                threading.Thread(target=lambda: (closed.poll(None), made.stop()), daemon=True).start()
+                threading.Thread(target=stop_when_closed, args=[made], daemon=True).start()
                 with stopped_by_signals(made.stop):
                     made.run()
         except typer.Exit as end:

@@ -62,6 +62,9 @@ OWN_QUEUE: Final = re.compile(r"-[0-9A-F]{8}(\.fifo)?$")
 _PARALLEL: Final = 16
 """Components that are checked at once, each with several calls."""
 
+_QUIET_MINUTES: Final = 3
+"""If no message has left a queue in so many reported minutes, its consumer is not working."""
+
 _WATCH_SECONDS: Final = 5
 _ALARM_SECTION: Final = "#alarm-"
 """In the description of each alarm of the constructs, which ends with the address of its section of the runbook."""
@@ -335,7 +338,7 @@ def check_queue(
     received = queue.visible + queue.in_flight if queue else 0
     works = any(row.state != "FAILED" and row.lease_until > now for row in rows)
     retries = received <= len(rows) and max(ages, default=0) < WINDOW.total_seconds()
-    stands = bool(seen) and not (any(seen[_DELETED]) or works or retries)
+    stands = bool(seen) and not (any(seen[_DELETED][-_QUIET_MINUTES:]) or works or retries)
     stuck = sum(now - idle_since(row) > region.stuck_after for row in rows)
     used_up = [row for row in rows if row.state == "FAILED" and row.attempts >= settings.max_attempts]
     blocked = 0 if settings.dlq_url else len(used_up)

@@ -12,7 +12,7 @@ import sys
 import textwrap
 import time
 from collections.abc import Callable, Iterable, Iterator, Mapping
-from contextlib import contextmanager
+from contextlib import AbstractContextManager, contextmanager
 from datetime import UTC, datetime
 from typing import Annotated, Any, Final
 
@@ -44,14 +44,23 @@ _UNLIMITED: Final = 1_000_000
 _UNITS: Final = ((86_400, "d"), (3600, "h"), (60, "min"))
 _SECONDS: Final = {"s": 1, "m": 60, "h": 3600, "d": 86_400}
 _AGE: Final = re.compile(r"(?P<number>\d+(\.\d+)?)(?P<unit>[smhd])", re.ASCII)
-_SIZE: Final = re.compile(r"(?P<number>\d+(\.\d+)?) ?(?P<prefix>[kmg]?)(?P<binary>i?)b?", re.ASCII | re.IGNORECASE)
+_SIZE: Final = re.compile(r"(?P<number>\d{1,18}(\.\d+)?) ?(?P<prefix>[kmg]?)(?P<binary>i?)b?", re.ASCII | re.IGNORECASE)
+
+
+def exit_on_sigterm() -> AbstractContextManager[None]:
+    """Let SIGTERM and SIGHUP interrupt the command as Ctrl-C does, so that it releases what it holds."""
+    return _handled(signal.default_int_handler, signal.SIGTERM, signal.SIGHUP)
+
+
+def uninterrupted() -> AbstractContextManager[None]:
+    """Ignore these signals and Ctrl-C, while the command releases what it holds."""
+    return _handled(lambda *_: None, signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 
 
 @contextmanager
-def exit_on_sigterm() -> Iterator[None]:
-    """Let SIGTERM and SIGHUP interrupt the command as Ctrl-C does, so that it releases what it holds."""
-    caught = [one for one in (signal.SIGTERM, signal.SIGHUP) if signal.getsignal(one) != signal.SIG_IGN]  # by nohup
-    before = {number: signal.signal(number, signal.default_int_handler) for number in caught}
+def _handled(handle: Callable[..., object], *numbers: int) -> Iterator[None]:
+    caught = [one for one in numbers if signal.getsignal(one) != signal.SIG_IGN]  # by nohup
+    before = {number: signal.signal(number, handle) for number in caught}
     try:
         yield
     finally:
@@ -142,7 +151,8 @@ def show(document: Mapping[str, Any], *tables: Table | str, as_json: bool, in_pl
     """
     if in_place and sys.stdout.isatty():
         Console().clear()
-        tables = tables[: shutil.get_terminal_size().lines - 1]
+        if len(tables) > (room := shutil.get_terminal_size().lines - 2):
+            tables = (*tables[:room], f"… {len(tables) - room} more lines")
     if as_json:
         typer.echo(json.dumps(document, indent=2))
         return

@@ -7,9 +7,10 @@ from dataclasses import dataclass, field
 
 from claim_check import tables
 from claim_check.aws.dynamodb import BATCH_KEYS
-from claim_check.consume.inbox import InboxRow
+from claim_check.consume.inbox import Guard, InboxRow, Refused
 from claim_check.tables import InboxState
 from claim_check.testing.faults import Faults
+from claim_check.testing.inbox import InMemoryInbox
 
 PAGE_ROWS = 20
 """Rows of one page of the index; DynamoDB's pages have up to 1 MB."""
@@ -54,6 +55,11 @@ class FakeInboxReader:
             for row in page:
                 if row.consumer == consumer and row.state == "COMPLETED" and after <= row.updated_at < before:
                     yield row
+
+    def replace(self, row: InboxRow, *, guard: Guard | None) -> Refused | None:
+        """A guarded write, for the commands that change rows."""
+        assert isinstance(self.rows_by_key, dict)
+        return InMemoryInbox(self.faults, self.rows_by_key).replace(row, guard=guard)
 
     def _shard(self, shard: str, state: InboxState | None) -> list[InboxRow]:
         return [

@@ -182,6 +182,8 @@ def test_a_handler_that_is_misspelt(shop: Shop) -> None:
     assert "aws logs tail" in follow(shop, "Alarm FunctionErrors", "status")
     log = shop.aws.lambda_logs
     wait_until(lambda: "'shop:hnadle' cannot be imported" in str(log(shop.function("orders"))), what="the error")
+    QueueMetrics(shop.aws).emit()
+    named(shop, "shop/orders", "invocations failed")
     shop.deploy("handle")
     shop.settle()
     assert shop.applied() == {"o-1": 1}

@@ -109,6 +109,7 @@ def test_one_of_several_consumers_must_be_named(documents: Deployment) -> None:
     code, out = run(documents, "inbox", "list")
     assert code == 2
     assert "wallet" in out
+    assert run(documents, "inbox", "list", "--consumer", str(documents.consumer.service))[0] == 0
 
 
 @contextmanager

@@ -93,7 +93,7 @@ def test_what_could_not_be_given_back_is_1(command: Command, monkeypatch: pytest
     command.world.dead()
     monkeypatch.setattr(command.world.queue, "change_visibility", lambda _, changes: list(changes))
     monkeypatch.setattr(command.world, "all_visible", lambda: True)
-    assert "did not release them" in command.run("list", code=1)
+    assert "1 stay hidden" in command.run("list", code=1)
 
 
 @pytest.mark.parametrize("error", [Unavailable("no"), ReceiveRefused("no")], ids=["no answer", "refused"])
@@ -323,3 +323,20 @@ def test_the_number_of_a_line_selects_no_longer_one(command: Command) -> None:
     place = command.run("list", "--json")["groups"][0]["selection"]["error"]
     command.run("redrive", "--error", place)
     assert "None of 1 messages" in command.run("redrive", "--error", place[:-1], code=2)
+
+
+def test_a_deletion_closes_rows_and_reports_what_it_did_not_see(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    command = Command(world := DlqWorld(fifo=True), tmp_path, monkeypatch)
+    monkeypatch.chdir(tmp_path)
+    first, *_, last = (one.envelope for one in world.dead(15))
+    ids = ("--id", first.message_id, "--id", last.message_id)
+    assert command.run("delete", *ids, "--note", "why", "--go", "--json", code=1)["unseen"] == 5
+    (row,) = (one for one in world.table.rows.values() if one.last_code == "Deleted")
+    assert (row.message_id, row.last_message) == (first.message_id, f"deleted by {operator()}: why")
+    assert row.ttl <= world.clock.now() + 86_400
+    world.clock.sleep(301)  # SQS would drop the same event as a duplicate
+    world.send(first, group="g-0")
+    world.settle(lambda: world.consumer(documents))
+    assert world.table.rows[row.key].state == "COMPLETED"

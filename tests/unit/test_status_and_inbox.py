@@ -365,6 +365,7 @@ def test_an_event_with_a_key_of_its_own_is_found_by_either() -> None:
 
 
 def test_another_tenants_event_is_not_found() -> None:
+    assert found(row("FAILED", "a").key, row("FAILED", "a"), tenant="t-2") == []
     assert found("a", row("FAILED", "a"), tenant="t-2") == []
     assert found("a", row("COMPLETED", "a")) == []
 

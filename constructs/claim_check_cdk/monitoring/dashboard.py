@@ -334,7 +334,9 @@ class PipelineDashboard(ServiceDashboard):
             "Waiting": self._lines(queue, {MESSAGES_VISIBLE: "messages"}, "Maximum"),
             "Oldest": self._lines(queue, {"ApproximateAgeOfOldestMessage": "age"}, "Maximum"),
             title: dead,
-            "Done per minute": self._lines(queue, {"NumberOfMessagesDeleted": "messages"}, period=Duration.minutes(1)),
+            "Done per minute": self._lines(
+                queue, {"NumberOfMessagesDeleted": "completed or dead-lettered"}, period=Duration.minutes(1)
+            ),
         }
         codes = {code: code for code in [*_CODES, Metric.LOST_LEASE]}
         return [

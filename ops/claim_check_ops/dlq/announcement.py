@@ -41,7 +41,7 @@ class Running:
 
     def __str__(self) -> str:
         """In words."""
-        return f"redrive {self.run} of {self.operator}, {self.sent} or more messages sent"
+        return f"redrive {self.run} of {self.operator}; messages sent, counted every {_WRITE_SECONDS} s: {self.sent}"
 
 
 def running(sqs: SQSClient, url: str, *, now: float) -> list[Running]:

@@ -157,7 +157,7 @@ def show(
             raise typer.Exit(terminal.FAILED)
         now, retention = dlq.runtime.now(), dlq.settings.inbox_ttl_seconds
         rows = [views.details(one, now=now, retention_seconds=retention, reveal=reveal) for one in found]
-        terminal.show({"messages": rows}, *map(views.details_table, rows), as_json=as_json)
+        terminal.show({"messages": rows}, *map(views.details_table, rows), views.summary(sample), as_json=as_json)
         _exit(sample)
 
 
@@ -273,10 +273,11 @@ def delete(
     """Delete dead-lettered messages, also from the archive. Without --go, print what would be deleted.
 
     A copy of each is first written to a new file in the current folder: a line of JSON with its body and attributes.
-    Payloads in S3 stay until they expire.
+    Payloads in S3 stay until they expire. If you may write to the inbox, the row of each shows your note, and expires
+    after a day.
 
-    Exits with 0, with 1 if some were not deleted or an AWS service refuses or does not answer, with 2 if the command is
-    used wrongly and nothing was deleted, with 130 if it was interrupted.
+    Exits with 0, with 1 if some were not deleted or could not be received, or an AWS service refuses or does not
+    answer, with 2 if the command is used wrongly and nothing was deleted, with 130 if it was interrupted.
     """
     selection = Selection(reason, error, tenant, event_type, identity, older_than, newer_than)
     if selection == Selection():
@@ -292,13 +293,18 @@ def delete(
             raise
         rows = [(*kind, count) for kind, count in Counter(one.kind for one in selected).most_common()]
         table = terminal.table(None, ("reason", "tenant", "type", ">messages"), rows)
-        document = {"dryRun": dry_run, "messages": [one.id for one in selected], "notDeleted": sorted(refused)}
+        document = {
+            "dryRun": dry_run,
+            "messages": [one.id for one in selected],
+            "notDeleted": sorted(refused),
+            "unseen": sample.unseen,
+        }
         where = str(copies) if copies.exists() else None
-        done = f"{len(selected) - len(refused)} of {len(selected)} messages were deleted."
+        done = f"{views.summary(sample)} {len(selected) - len(refused)} of {len(selected)} messages were deleted."
         done += f" Their copies are in {where}." if where else ""
         todo = f"{views.summary(sample)} Nothing was deleted. To delete {len(selected)} messages, add --go."
         terminal.show({**document, "copies": where}, table, todo if dry_run else done, as_json=as_json)
-        _exit(sample, failed=bool(refused))
+        _exit(sample, failed=bool(refused or sample.unseen))
 
 
 def _plan(dlq: DeadLetterQueue, planner: RedrivePlanner, options: RedriveOptions, *, as_json: bool) -> None:
@@ -392,9 +398,5 @@ def _sample(dlq: DeadLetterQueue, limit: int | None, visit: Visit = lambda *_: N
 
 
 def _exit(sample: Sample, *, failed: bool = False) -> None:
-    if sample.hidden:
-        terminal.echo(
-            f"{len(sample.hidden)} messages stay hidden for up to 5 minutes: SQS did not release them.", err=True
-        )
     if failed or sample.hidden:
         raise typer.Exit(terminal.FAILED)

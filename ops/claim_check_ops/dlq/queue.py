@@ -6,34 +6,39 @@ import json
 import os
 import secrets
 from collections.abc import Callable, Collection, Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field, replace
 from functools import cached_property
 from itertools import islice
 from pathlib import Path
-from typing import TYPE_CHECKING, Final, Protocol, Self, TypeAlias
+from typing import TYPE_CHECKING, Final, Protocol, Self, TypeAlias, cast
 
 from claim_check.aws.archive import S3DeadLetterArchive
 from claim_check.aws.s3 import S3ObjectStore
 from claim_check.aws.session import Clients, shared
 from claim_check.aws.sqs import SqsQueue
 from claim_check.aws.wiring import inbox_table
+from claim_check.consume.inbox import Guard
 from claim_check.dead_letters.archive import ArchivedMessage, UnreadableDelivery, encode_archived
+from claim_check.dead_letters.messages import original_message_id
 from claim_check.dead_letters.reader import DeadLetterReader
 from claim_check.delivery import MessageQueue, is_fifo
-from claim_check.errors import InvalidSetting
+from claim_check.errors import ClaimCheckError, InvalidSetting
+from claim_check.limits import DAY_SECONDS
+from claim_check.parallel import ParallelCalls
 from claim_check.runtime import Runtime
 from claim_check.settings import ConsumerSettings
+from claim_check.tables import dead_letter_key
 from claim_check_ops import deployments
 from claim_check_ops.aws import Queue, get_queue
 from claim_check_ops.dlq.messages import PARALLEL, DeadLetteredMessage, MessageInspector, Selection
 from claim_check_ops.dlq.role import ConsumerRole
-from claim_check_ops.terminal import operator
+from claim_check_ops.terminal import operator, printable
 
 if TYPE_CHECKING:
     from mypy_boto3_sqs import SQSClient
 
-    from claim_check.consume.inbox import InboxReader
+    from claim_check.consume.inbox import InboxReader, InboxRow, InboxStore
     from claim_check.dead_letters.archive import DeadLetterArchive
     from claim_check.delivery import Delivery
     from claim_check.payloads.objects import ObjectStore
@@ -260,13 +265,15 @@ class Deletion:
     def __init__(self, dlq: DeadLetterQueue, selection: Selection, note: str) -> None:
         """Create no file yet."""
         self._selection, self._record = selection, {"deletedBy": operator(), "note": note}
+        self._inbox = cast("InboxStore", dlq.inbox)
         self.now = dlq.runtime.now()
         self.copies = Path(f"deleted-{dlq.url.rpartition('/')[2]}-{secrets.token_hex(4)}.jsonl")
         self.refused: set[str] = set()
 
     def visit(self, source: Source, messages: Sequence[DeadLetteredMessage]) -> None:
         """Delete the selected ones of these messages."""
-        selected = [one.delivery for one in messages if self._selection.matches(one, now=self.now)]
+        messages = [one for one in messages if self._selection.matches(one, now=self.now)]
+        selected = [one.delivery for one in messages]
         ours = [one for one in selected if not isinstance(one, UnreadableDelivery)]  # its content is not known
         if ours:
             copies = (json.loads(encode_archived(ArchivedMessage.of(one, now=self.now))) for one in ours)
@@ -276,3 +283,18 @@ class Deletion:
                 file.flush()
                 os.fsync(file.fileno())
         self.refused |= {one.sqs_message_id for one in selected if one not in ours} | set(source.remove(ours))
+        with suppress(ClaimCheckError):  # the operator need not be allowed to write to the inbox
+            self._close_rows([one for one in messages if one.id not in self.refused])
+
+    def _close_rows(self, messages: Sequence[DeadLetteredMessage]) -> None:
+        """Let their rows expire. They are not completed, so that an event that is published again is processed."""
+        ids = {original_message_id(one.delivery) for one in messages}
+        rows = [*(one.row for one in messages if one.row), *self._inbox.rows([*map(dead_letter_key, ids)]).values()]
+        text = printable("deleted by {deletedBy}: {note}".format_map(self._record))
+
+        def close(row: InboxRow) -> None:
+            closed = replace(row, last_code="Deleted", last_message=text, ttl=int(self.now) + DAY_SECONDS)
+            self._inbox.replace(closed, guard=Guard(owner=row.owner, state="DEAD_LETTERED"))
+
+        with ParallelCalls(PARALLEL) as pool:
+            pool.start(close, [row for row in rows if row.sqs_message_id in ids], wait=True)()

@@ -31,7 +31,10 @@ if TYPE_CHECKING:
 
 Document = dict[str, Any]
 
-WHY_UNSEEN: Final = "held by another process (for up to 5 minutes if it died), or behind others of their FIFO groups"
+WHY_UNSEEN: Final = (
+    "held by another process, such as a redrive that `claim-check status` lists (for up to 5 minutes if it died), "
+    "or behind others of their FIFO groups"
+)
 
 _NAMES: Final = 3
 
@@ -110,7 +113,9 @@ def group_facts(document: Document) -> Iterator[str]:
 
 def summary(sample: Sample) -> str:
     """How many messages were read, and how many were not."""
-    text = f"{len(sample.messages)} messages were read; they are visible again."
+    text = f"{len(sample.messages)} messages were read."
+    if sample.hidden:
+        text += f" {len(sample.hidden)} stay hidden for up to 5 minutes: SQS refused sqs:ChangeMessageVisibility."
     if sample.unseen:
         why = f"could not be received: {WHY_UNSEEN}" if sample.complete else "were not read; use --all"
         text += f" About {sample.unseen} more {why}."
@@ -217,6 +222,7 @@ def row_document(row: InboxRow, *, now: float) -> dict[str, Any]:
     times = {name: iso(values[name]) if values[name] else None for name in _TIMES}
     return {
         **terminal.camel_case({name: value for name, value in values.items() if name not in _NEVER_SHOWN}),
+        "attempts": row.attempts or row.attempts_spent,
         "overdue": is_overdue(row, now),
         "nextAttemptBy": iso(row.updated_at + DEFAULT_BACKOFF.cap) if row.state == "FAILED" else None,
         "lastMessage": redacted(row),

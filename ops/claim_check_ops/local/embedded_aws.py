@@ -336,7 +336,7 @@ class EmbeddedAws:
 
     def lambda_metrics(self, function_name: str) -> list[dict[str, Any]]:
         """Return every CloudWatch metric document (embedded metric format) that a function printed, oldest first."""
-        return [document for line in self.lambda_logs(function_name) for document in _metric_documents(line)]
+        return [document for line in self.lambda_logs(function_name) for document in metric_documents(line)]
 
     def hidden_until(self, queue_url: str) -> dict[str, float]:
         """Return when each message of a queue can be received, epoch seconds, by its id. Receives nothing."""
@@ -450,7 +450,8 @@ class EmbeddedAws:
             process.stdin.close()
 
 
-def _metric_documents(line: str) -> Iterator[dict[str, Any]]:
+def metric_documents(line: str) -> Iterator[dict[str, Any]]:
+    """Yield the document of a log line in CloudWatch's embedded metric format."""
     if '"_aws"' not in line:
         return
     with contextlib.suppress(json.JSONDecodeError):

@@ -1,4 +1,4 @@
-"""The pages of ``claim-check ui`` for an embedded AWS, and the metrics of SQS that it does not emit itself."""
+"""The pages of ``claim-check ui`` for an embedded AWS, and the metrics that it does not emit itself."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ import threading
 from collections import Counter
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from botocore.exceptions import BotoCoreError, ClientError
 
@@ -15,13 +15,14 @@ from claim_check.aws.session import shared
 from claim_check.errors import ClaimCheckError
 from claim_check.metrics import Metric
 from claim_check_ops.aws import find_queue
-
-if TYPE_CHECKING:
-    from claim_check_ops.local.embedded_aws import EmbeddedAws
+from claim_check_ops.local.embedded_aws import EmbeddedAws, metric_documents
 
 _EVERY_SECONDS: Final = 5
 _DELETED: Final = {Metric.NEW: 1, Metric.REDRIVEN: 1, Metric.RETRIED: -1, Metric.DEFERRED: -1}
 """Messages that a function received, less those that it returned."""
+
+_FAILED: Final = '/_worker.py", line'
+"""In the traceback of an error that has reached the runtime of MiniStack."""
 
 
 @contextmanager
@@ -49,7 +50,7 @@ def monitored(aws: EmbeddedAws) -> Iterator[str]:
 
 
 class QueueMetrics:
-    """Derives the metrics of queues from their sizes, and from what their functions count."""
+    """Derives the metrics of queues, and the errors of their functions, from sizes and logs."""
 
     def __init__(self, aws: EmbeddedAws) -> None:
         """Nothing is emitted yet."""
@@ -58,28 +59,41 @@ class QueueMetrics:
 
     def emit(self) -> None:
         """Emit what has happened since the last call."""
-        aws, values = self._aws, dict[tuple[str, str], int]()
+        aws, queues, errors = self._aws, list[Any](), list[Any]()
         for mapping in aws.lambda_.list_event_source_mappings()["EventSourceMappings"]:
-            arn = mapping["EventSourceArn"]
+            arn, function = mapping["EventSourceArn"], mapping["FunctionArn"].split(":")[6]
             if ":sqs:" not in arn or not (queue := find_queue(aws.sqs, arn.rpartition(":")[2])):
                 continue
-            counted = aws.lambda_metrics(mapping["FunctionArn"].split(":")[6])
+            lines = aws.lambda_logs(function)
+            counted = (document for line in lines for document in metric_documents(line))
             deleted = sum(sign * sum(one.get(name, [])) for one in counted for name, sign in _DELETED.items())
-            for name, total in (("NumberOfMessagesDeleted", deleted), ("NumberOfMessagesSent", deleted + queue.total)):
-                values[queue.name, name] = max(0, total - self._totals[queue.name, name])
-                self._totals[queue.name, name] += values[queue.name, name]
             dlq = find_queue(aws.sqs, queue.dlq_arn.rpartition(":")[2]) if queue.dlq_arn else None
-            values |= {(one.name, "ApproximateNumberOfMessagesVisible"): one.visible for one in (queue, dlq) if one}
-        data: list[Any] = [
-            {"MetricName": metric, "Dimensions": [{"Name": "QueueName", "Value": name}], "Value": value}
-            for (name, metric), value in values.items()
-        ]
+            errors.append(self._increase("Errors", "FunctionName", function, sum(_FAILED in line for line in lines)))
+            queues += [
+                self._increase("NumberOfMessagesDeleted", "QueueName", queue.name, deleted),
+                self._increase("NumberOfMessagesSent", "QueueName", queue.name, deleted + queue.total),
+                *(
+                    _datum("ApproximateNumberOfMessagesVisible", "QueueName", one.name, one.total)
+                    for one in (queue, dlq)
+                    if one
+                ),
+            ]
         # MiniStack would evaluate each alarm with the metrics of all queues. The status ignores those without actions.
         for page in aws.cloudwatch.get_paginator("describe_alarms").paginate():
             if names := [one["AlarmName"] for one in page["MetricAlarms"] if one["ActionsEnabled"]]:
                 aws.cloudwatch.disable_alarm_actions(AlarmNames=names)
-        if data:
-            aws.cloudwatch.put_metric_data(Namespace="AWS/SQS", MetricData=data)
+        if queues:
+            aws.cloudwatch.put_metric_data(Namespace="AWS/SQS", MetricData=queues)
+            aws.cloudwatch.put_metric_data(Namespace="AWS/Lambda", MetricData=errors)
+
+    def _increase(self, metric: str, dimension: str, name: str, total: int) -> object:
+        increase = max(0, total - self._totals[metric, name])
+        self._totals[metric, name] += increase
+        return _datum(metric, dimension, name, increase)
+
+
+def _datum(metric: str, dimension: str, name: str, value: int) -> object:
+    return {"MetricName": metric, "Dimensions": [{"Name": dimension, "Value": name}], "Value": value}
 
 
 def _use(environment: dict[str, str]) -> None:

@@ -35,6 +35,7 @@ from claim_check_ops.ui.redrives import RedriveThread
 if TYPE_CHECKING:
     from werkzeug import Response
 
+_BUSY: Final = "Another redrive is reading this queue. Fix: wait until it ends, or stop it on the page of the consumer"
 _ROWS: Final = 25
 """Unfinished rows that are listed for each state."""
 
@@ -59,7 +60,9 @@ class Pages:
 
     def close(self) -> None:
         """Stop the redrives, and wait until all messages are released."""
-        with self._receiving:
+        for one in filter(RedriveThread.is_alive, list(self._redrives.values())):
+            terminal.echo(f"Stopping redrive {one.name}, and releasing its messages.", err=True)
+        with terminal.uninterrupted(), self._receiving:
             for one in self._redrives.values():
                 one.stop()
 
@@ -138,6 +141,8 @@ class Pages:
                 started = RedriveThread(dlq, options)
                 started.start()
                 self._redrives[started.name] = started
+            elif started.options != options:
+                raise InvalidSetting(_BUSY)
         return redirect(_link("progress", run=started.name), HTTPStatus.SEE_OTHER)
 
     def stop(self) -> Response | str:
@@ -155,9 +160,11 @@ class Pages:
 
     def delete(self) -> str:
         """``claim-check dlq delete --go``."""
-        dlq = find_dlq(_function())
-        deletion = Deletion(dlq, Selection(ids=[_required("id")]), _required("note"))
-        self._sample(dlq, None, deletion.visit)
+        dlq, wanted = find_dlq(_function()), _required("id")
+        deletion = Deletion(dlq, Selection(), _required("note"))
+        self._sample(
+            dlq, None, lambda source, found: deletion.visit(source, [one for one in found if one.id == wanted])
+        )
         if deletion.refused or not deletion.copies.exists():
             return _result("Not deleted", "The message was not found, or could not be deleted. Look it up again.")
         return _result("Deleted", f"Its copy and your reason are in {deletion.copies.absolute()}.")
@@ -166,8 +173,8 @@ class Pages:
 
     def _sample(self, dlq: DeadLetterQueue, limit: int | None, visit: Visit = lambda *_: None) -> Sample:
         with self._receiving:
-            if own := self._own_redrive(dlq):
-                raise InvalidSetting(f"Redrive {own.name} is reading this queue. Fix: wait until it ends, or stop it")
+            if self._own_redrive(dlq):
+                raise InvalidSetting(_BUSY)
             return dlq.sample(limit, visit=visit)
 
     def _own_redrive(self, dlq: DeadLetterQueue) -> RedriveThread | None:

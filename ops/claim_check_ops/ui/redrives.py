@@ -23,7 +23,8 @@ class RedriveThread(threading.Thread):
 
     def __init__(self, dlq: DeadLetterQueue, options: RedriveOptions) -> None:
         """Prepare it."""
-        super().__init__(name=secrets.token_hex(6))
+        super().__init__(name=secrets.token_hex(6), daemon=False)
+        self.options = options
         self.url, self.total, self.step, self.sent = dlq.url, options.max_messages, "starting", 0
         self.report: Report | None = None
         self._tag = Announcement(dlq, self.name)
