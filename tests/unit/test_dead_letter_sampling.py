@@ -15,6 +15,7 @@ from claim_check.delivery import Delivery
 from claim_check.envelope import Claim, encode
 from claim_check.errors import AccessDenied, ErrorCode, Unavailable
 from claim_check.limits import DAY_SECONDS
+from claim_check.runtime import Runtime
 from claim_check.tables import InboxState
 from claim_check_ops.dlq import views
 from claim_check_ops.dlq.messages import COMPLETED, UNTRACED, DeadLetteredMessage, Selection
@@ -239,8 +240,9 @@ def test_a_dead_lettered_attribute_that_is_not_ours_is_no_reason(world: DlqWorld
 
 def listed(world: DlqWorld, now: float) -> list[dict[str, Any]]:
     """The groups of a list."""
-    messages, planner = sample(world).messages, RedrivePlanner(world.dlq())
-    return views.groups(messages, planner, lambda *words: " ".join(words), now=now, retention_seconds=TTL_SECONDS)
+    groups = views.Groups(replace(world.dlq(), runtime=Runtime(now=lambda: now)))
+    assert world.dlq().sample(keep=groups.add).messages == []
+    return list(groups.documents(lambda *words: " ".join(words)))
 
 
 def test_groups_have_counts_bytes_times_and_the_shortest_life_left(world: DlqWorld) -> None:

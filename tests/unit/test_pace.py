@@ -11,7 +11,7 @@ from typer import BadParameter
 
 from claim_check.publish.batching import Item
 from claim_check_ops.dlq.pace import Limit, Pace, calls
-from claim_check_ops.dlq.redrive import one_ahead
+from claim_check_ops.dlq.queue import one_ahead
 from claim_check_ops.terminal import age, iso, size, span
 
 RATES = st.floats(0.01, 1000.0)

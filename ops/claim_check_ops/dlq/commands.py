@@ -9,7 +9,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import closing, contextmanager
 from dataclasses import asdict, replace
 from functools import partial
-from typing import Annotated, Final, cast
+from typing import Annotated, Any, Final, cast
 
 import typer
 from rich.console import Console
@@ -110,13 +110,17 @@ def list_(
     Exits with 0, with 1 if an AWS service refuses or does not answer, with 2 if the command is used wrongly.
     """
     with _dlq(function, consumer, dlq_url, archive_bucket, archive=archive) as dlq:
-        sample = _sample(dlq, None if everything else limit)
-        now, retention = dlq.runtime.now(), dlq.settings.inbox_ttl_seconds
-        command = partial(_command, context)
-        groups = views.groups(sample.messages, RedrivePlanner(dlq), command, now=now, retention_seconds=retention)
-        rows = [views.message(one, now=now, retention_seconds=retention) for one in sample.messages]
+        counted, rows = views.Groups(dlq), []
+
+        def count(one: DeadLetteredMessage) -> None:
+            counted.add(one)
+            if messages or as_json:
+                rows.append(views.message(one, now=dlq.runtime.now(), retention_seconds=dlq.settings.inbox_ttl_seconds))
+
+        sample = _sample(dlq, None if everything else limit, keep=count)
+        groups = list(counted.documents(partial(_command, context)))
         document = {
-            "seen": len(sample.messages),
+            "seen": sample.seen,
             "about": sample.totals,
             "complete": sample.complete,
             "hidden": sorted(sample.hidden),
@@ -146,7 +150,7 @@ def show(
     Exits with 0, with 1 if it was not found, with 2 if the command is used wrongly.
     """
     with _dlq(function, consumer, dlq_url, archive_bucket, archive=archive) as dlq:
-        sample = _sample(dlq, None, lambda _, messages: any(identity in one.ids for one in messages))
+        sample = _sample(dlq, None, visit=lambda _, messages: any(identity in one.ids for one in messages))
         found = [one for one in sample.messages if identity in one.ids]
         if not found:
             terminal.echo(
@@ -381,18 +385,18 @@ def _selected(
     dlq: DeadLetterQueue, selection: Selection, now: float, visit: Visit = lambda *_: None
 ) -> tuple[Sample, list[DeadLetteredMessage]]:
     """All messages, and those that were selected at a time."""
-    sample = _sample(dlq, None, visit)
+    sample = _sample(dlq, None, visit=visit)
     selected = [one for one in sample.messages if selection.matches(one, now=now)]
     if sample.messages and not selected:
         raise selection.without_match(Counter(one.kind for one in sample.messages))
     return sample, selected
 
 
-def _sample(dlq: DeadLetterQueue, limit: int | None, visit: Visit = lambda *_: None) -> Sample:
+def _sample(dlq: DeadLetterQueue, limit: int | None, **options: Any) -> Sample:  # noqa: ANN401 - of `sample`
     with Console(stderr=True).status("Receiving") as status:
         return dlq.sample(
             limit,
-            visit=visit,
+            **options,
             on_progress=lambda number, total: status.update(f"Receiving: {number} of {total}"),
         )
 

@@ -5,13 +5,15 @@ from __future__ import annotations
 import json
 import os
 import secrets
-from collections.abc import Callable, Collection, Iterator, Sequence
-from contextlib import contextmanager, suppress
+import sys
+from collections.abc import Callable, Collection, Generator, Iterator, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack, closing, contextmanager, suppress
 from dataclasses import dataclass, field, replace
 from functools import cached_property
 from itertools import islice
 from pathlib import Path
-from typing import TYPE_CHECKING, Final, Protocol, Self, TypeAlias, cast
+from typing import TYPE_CHECKING, Final, Protocol, Self, TypeAlias, TypeVar, cast
 
 from claim_check.aws.archive import S3DeadLetterArchive
 from claim_check.aws.s3 import S3ObjectStore
@@ -42,6 +44,8 @@ if TYPE_CHECKING:
     from claim_check.dead_letters.archive import DeadLetterArchive
     from claim_check.delivery import Delivery
     from claim_check.payloads.objects import ObjectStore
+
+_Thing = TypeVar("_Thing")
 
 WINDOW: Final = 200
 """Messages that are read at once."""
@@ -109,11 +113,13 @@ class Sample:
     """Messages that were read.
 
     Attributes:
+        seen: Their number, also if they were not kept.
         totals: Approximate number of all messages, by source.
         hidden: Ids of messages that stay hidden until their visibility timeout is over.
     """
 
     messages: list[DeadLetteredMessage] = field(default_factory=list)
+    seen: int = 0
     totals: dict[str, int] = field(default_factory=dict)
     complete: bool = True
     hidden: set[str] = field(default_factory=set)
@@ -121,7 +127,7 @@ class Sample:
     @property
     def unseen(self) -> int:
         """Approximate number of messages that were not read."""
-        return max(0, sum(self.totals.values()) - len(self.messages))
+        return max(0, sum(self.totals.values()) - self.seen)
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -204,35 +210,56 @@ class DeadLetterQueue:
                 hidden |= reader.give_back()
                 raise
 
+    def ahead(self, source: Source, windows: Generator[_Thing, None, None]) -> Generator[_Thing, None, None]:
+        """The same windows, one ahead where that is possible: a FIFO group continues when its head is deleted."""
+        return one_ahead(windows) if self.parallel > 1 and not source.ordered else windows
+
     def sample(
         self,
         limit: int | None = None,
         *,
         visit: Visit = lambda *_: None,
+        keep: Callable[[DeadLetteredMessage], object] = lambda _: True,
         on_progress: Callable[[int, int], object] = lambda *_: None,
     ) -> Sample:
         """Read messages and release them.
 
         ``visit`` may delete those of a window; if it returns true, no more are read. ``on_progress`` is called with the
-        number so far, and the approximate number of all.
+        number so far, and the approximate number of all. ``keep`` gets each message once, and says whether the sample
+        has it.
         """
         found, seen = Sample(), set[str]()
-        with self.sources(found.hidden) as sources:
+        with self.sources(found.hidden) as sources, ExitStack() as reading:
             found.totals |= {source.name: self.count(source) for source in sources}
             for source in sources:
-                while (room := WINDOW if limit is None else min(WINDOW, limit - len(found.messages))) > 0:
-                    messages = self.inspector.read(source.take(room), source=source.name)
-                    if not messages:
-                        break
-                    found.messages += [one for one in messages if one.id not in seen]  # it can be in both
+                windows = self.ahead(source, _windows(source, (limit or sys.maxsize) - found.seen))
+                for window in reading.enter_context(closing(windows)):
+                    messages = self.inspector.read(window, source=source.name)
+                    found.messages += [one for one in messages if one.id not in seen and keep(one)]  # it can be in both
                     seen |= {one.id for one in messages}
-                    on_progress(len(found.messages), sum(found.totals.values()))
+                    found.seen = len(seen)
+                    on_progress(found.seen, sum(found.totals.values()))
                     source.keep()
                     if visit(source, messages):
                         found.complete = False
                         return found
-        found.complete = limit is None or len(found.messages) < limit
+        found.complete = limit is None or found.seen < limit
         return found
+
+
+def _windows(source: Source, most: int) -> Generator[Sequence[Delivery], None, None]:
+    while most > 0 and (window := source.take(min(WINDOW, most))):
+        most -= len(window)
+        yield window
+
+
+def one_ahead(things: Generator[_Thing, None, None]) -> Generator[_Thing, None, None]:
+    """Yield the same things, but make the next one in a thread while the caller works on the current one."""
+    with ThreadPoolExecutor(1, thread_name_prefix="ahead") as pool:
+        coming = pool.submit(next, things, None)
+        while (thing := coming.result()) is not None:
+            coming = pool.submit(next, things, None)
+            yield thing
 
 
 def find_dlq(

@@ -8,10 +8,9 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable, Generator, Sequence
-from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Final, TypeAlias, TypeVar
+from typing import TYPE_CHECKING, Final, TypeAlias
 
 from claim_check.dead_letters.messages import original_message_id, redriven_copy
 from claim_check.delivery import send_all
@@ -40,8 +39,6 @@ _RETRY: Final = Retry(attempts=4, base=0.5, cap=2.0)
 
 OnProgress: TypeAlias = Callable[[str, int, int], object]
 """Called with the current step, and the number of messages and payload bytes sent since the last call."""
-
-_Thing = TypeVar("_Thing")
 
 
 class Stopped(Exception):
@@ -127,9 +124,7 @@ class Redrive:
 
     def _drain(self, source: Source) -> None:
         self._source, left_before = source, self._left()
-        windows = self._windows(source)
-        threads = self._dlq.parallel > 1 and not source.ordered  # a FIFO group continues when its head is deleted
-        with closing(one_ahead(windows) if threads else windows) as coming:
+        with closing(self._dlq.ahead(source, self._windows(source))) as coming:
             for window in coming:
                 self._keep()
                 self._process(window)
@@ -340,12 +335,3 @@ def _queue(one: Planned) -> Queue:
     if one.destination is None:
         raise ValueError(one.message.id)
     return one.destination
-
-
-def one_ahead(things: Generator[_Thing, None, None]) -> Generator[_Thing, None, None]:
-    """Yield the same things, but make the next one in a thread while the caller works on the current one."""
-    with ThreadPoolExecutor(1, thread_name_prefix="ahead") as pool:
-        coming = pool.submit(next, things, None)
-        while (thing := coming.result()) is not None:
-            coming = pool.submit(next, things, None)
-            yield thing

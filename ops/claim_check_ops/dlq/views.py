@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from collections import Counter
+import math
+from collections import Counter, defaultdict
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from dataclasses import asdict
-from operator import attrgetter
+from dataclasses import asdict, dataclass, field
 from typing import TYPE_CHECKING, Any, Final
 
 from rich.filesize import decimal
@@ -17,6 +17,7 @@ from claim_check.object_keys import key_hash
 from claim_check.retry import DEFAULT_BACKOFF
 from claim_check_ops import terminal
 from claim_check_ops.dlq.messages import redacted
+from claim_check_ops.dlq.planner import RedrivePlanner
 from claim_check_ops.terminal import iso, span, wrapped
 
 if TYPE_CHECKING:
@@ -25,8 +26,8 @@ if TYPE_CHECKING:
     from claim_check.consume.inbox import InboxRow
     from claim_check_ops.dlq.messages import DeadLetteredMessage
     from claim_check_ops.dlq.pace import Limit
-    from claim_check_ops.dlq.planner import Planned, RedrivePlanner
-    from claim_check_ops.dlq.queue import Sample
+    from claim_check_ops.dlq.planner import Planned
+    from claim_check_ops.dlq.queue import DeadLetterQueue, Sample
     from claim_check_ops.dlq.report import Report, Stayed
 
 Document = dict[str, Any]
@@ -37,6 +38,7 @@ WHY_UNSEEN: Final = (
 )
 
 _NAMES: Final = 3
+_EXAMPLES: Final = 10
 
 _TIMES: Final = ("first_seen_at", "updated_at", "lease_until")
 _NEVER_SHOWN: Final = frozenset({"payload_key", "message", "fingerprint", "owner", "last_message", "ttl", *_TIMES})
@@ -47,48 +49,66 @@ _ACTIONS: Final = {"send": "send", "stay": "leave", "done": "delete"}
 # --- list -----------------------------------------------------------------------------------------------------------
 
 
-def groups(
-    messages: Sequence[DeadLetteredMessage],
-    planner: RedrivePlanner,
-    command: Callable[..., str],
-    *,
-    now: float,
-    retention_seconds: float,
-) -> list[Document]:
-    """Messages by error and place in the handler's code, the largest first; each group with its next command."""
-    found: dict[tuple[str, str], list[DeadLetteredMessage]] = {}
-    for one in messages:
-        found.setdefault(one.cause, []).append(one)
-    documents = []
-    for (reason, place), ones in sorted(found.items(), key=lambda item: (-len(item[1]), item[0])):
-        planned = planner.plan(ones[:10])
-        stay = {one.code for one in planned if one.action == "stay"}
-        some = any(one.action != "stay" for one in planned)
-        tenants, types = (Counter(map(attrgetter(name), ones)) for name in ("tenant_id", "event_type"))
-        ends = [end for one in ones if (end := one.expires_at(retention_seconds)) is not None]
-        selection = {"reason": reason} | ({"error": place.partition(" at ")[2].partition(",")[0]} if place else {})
-        selected = (word for name, value in selection.items() for word in (f"--{name}", value))
-        documents.append(
-            {
+@dataclass
+class _Group:
+    examples: list[DeadLetteredMessage] = field(default_factory=list)
+    tenants: Counter[str] = field(default_factory=Counter)
+    types: Counter[str] = field(default_factory=Counter)
+    moved_by_sqs: int = 0
+    payload_bytes: int = 0
+    first_at: float = math.inf
+    last_at: float = 0.0
+    expires_at: float | None = None
+
+
+class Groups:
+    """Counts messages by error and place in the handler's code, and keeps only the first ones of each group."""
+
+    def __init__(self, dlq: DeadLetterQueue) -> None:
+        """Start without messages."""
+        self._dlq = dlq
+        self._groups = defaultdict[tuple[str, str], _Group](_Group)
+
+    def add(self, one: DeadLetteredMessage) -> None:
+        """Count a message."""
+        group, at = self._groups[one.cause], one.dead_lettered_at
+        if len(group.examples) < _EXAMPLES:
+            group.examples.append(one)
+        group.tenants[one.tenant_id] += 1
+        group.types[one.event_type] += 1
+        group.moved_by_sqs += one.dead_lettered is None
+        group.payload_bytes += one.payload_bytes
+        group.first_at, group.last_at = min(group.first_at, at), max(group.last_at, at)
+        ends = group.expires_at, one.expires_at(self._dlq.settings.inbox_ttl_seconds)
+        group.expires_at = min(filter(None, ends), default=None)
+
+    def documents(self, command: Callable[..., str]) -> Iterator[Document]:
+        """The groups, the largest first; each with its next command."""
+        planner = RedrivePlanner(self._dlq)
+        for (reason, place), group in sorted(self._groups.items(), key=lambda one: (-one[1].types.total(), one[0])):
+            planned, first = planner.plan(group.examples), group.examples[0]
+            stay = {one.code for one in planned if one.action == "stay"}
+            some = any(one.action != "stay" for one in planned)
+            selection = {"reason": reason} | ({"error": place.partition(" at ")[2].partition(",")[0]} if place else {})
+            selected = (word for name, value in selection.items() for word in (f"--{name}", value))
+            yield {
                 "reason": reason,
-                "error": ones[0].error or None,
-                "messages": len(ones),
-                "movedBySqs": sum(one.dead_lettered is None for one in ones),
-                "firstAt": iso(min(one.dead_lettered_at for one in ones)),
-                "lastAt": iso(max(one.dead_lettered_at for one in ones)),
-                "tenants": len(tenants),
-                "tenantIds": [name for name, _ in tenants.most_common(_NAMES)],
-                "eventTypes": [name for name, _ in types.most_common(_NAMES)],
-                "payloadBytes": sum(one.payload_bytes for one in ones),
-                "retentionLeftDays": _days(min(ends, default=None), now),
+                "error": first.error or None,
+                "messages": group.types.total(),
+                "movedBySqs": group.moved_by_sqs,
+                "firstAt": iso(group.first_at),
+                "lastAt": iso(group.last_at),
+                "tenants": len(group.tenants),
+                "tenantIds": [name for name, _ in group.tenants.most_common(_NAMES)],
+                "eventTypes": [name for name, _ in group.types.most_common(_NAMES)],
+                "payloadBytes": group.payload_bytes,
+                "retentionLeftDays": _days(group.expires_at, self._dlq.runtime.now()),
                 "canBeSentBack": ("some" if stay else "yes") if some else "no",
                 "why": sorted(stay),
                 "selection": selection,
-                "examples": {one.id: one.event_id for one in ones[:_NAMES]},
-                "next": command("redrive", *selected) if some else command("show", ones[0].id),
+                "examples": {one.id: one.event_id for one in group.examples[:_NAMES]},
+                "next": command("redrive", *selected) if some else command("show", first.id),
             }
-        )
-    return documents
 
 
 def group_lines(document: Document) -> Iterator[str]:
@@ -113,7 +133,7 @@ def group_facts(document: Document) -> Iterator[str]:
 
 def summary(sample: Sample) -> str:
     """How many messages were read, and how many were not."""
-    text = f"{len(sample.messages)} messages were read."
+    text = f"{sample.seen} messages were read."
     if sample.hidden:
         text += f" {len(sample.hidden)} stay hidden for up to 5 minutes: SQS refused sqs:ChangeMessageVisibility."
     if sample.unseen:

@@ -61,7 +61,8 @@ _LOG_TAIL_CHARACTERS: Final = 4000
 _LAUNCHER: Final = (
     PREPARE
     + """
-import os, signal, sys, threading
+import gc, os, signal, sys, threading
+gc.set_threshold(10_000)
 def end_with_parent():
     sys.stdin.buffer.read()
     os.killpg(os.getpgrp(), signal.SIGKILL)

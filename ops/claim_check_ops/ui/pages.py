@@ -27,7 +27,7 @@ from claim_check_ops.dlq.commands import DEFAULT_RATE, DEFAULT_SAMPLE, MIN_RATE
 from claim_check_ops.dlq.messages import DeadLetteredMessage, Selection
 from claim_check_ops.dlq.pace import Limit
 from claim_check_ops.dlq.planner import RedrivePlanner
-from claim_check_ops.dlq.queue import DeadLetterQueue, Deletion, Sample, Visit, find_dlq
+from claim_check_ops.dlq.queue import DeadLetterQueue, Deletion, Sample, find_dlq
 from claim_check_ops.dlq.redrive import RedriveOptions
 from claim_check_ops.ui.logs import log_lines
 from claim_check_ops.ui.redrives import RedriveThread
@@ -83,12 +83,9 @@ class Pages:
             dlq = find_dlq(_function())
             values |= {"own": self._own_redrive(dlq), "redrives": status.redrives(dlq.sqs, dlq.url, "")}
             if not (values["own"] or values["redrives"]):  # it would miss the messages that this page receives
-                sample, command = self._sample(dlq, DEFAULT_SAMPLE), partial(self._command, "dlq")
-                retention = settings.inbox_ttl_seconds
-                groups = views.groups(
-                    sample.messages, RedrivePlanner(dlq), command, now=now, retention_seconds=retention
-                )
-                values |= {"sample": sample, "groups": groups}
+                groups = views.Groups(dlq)
+                values["sample"] = self._sample(dlq, DEFAULT_SAMPLE, keep=groups.add)
+                values["groups"] = list(groups.documents(partial(self._command, "dlq")))
         return render_template("consumer.html", settings=settings, **values)
 
     def message(self) -> str:
@@ -103,7 +100,7 @@ class Pages:
 
         dead: list[DeadLetteredMessage] = []
         if settings.dlq_url and all(row.state == "DEAD_LETTERED" for row in rows.values()):
-            sample = self._sample(find_dlq(_function()), None, lambda _, messages: any(map(matches, messages)))
+            sample = self._sample(find_dlq(_function()), None, visit=lambda _, messages: any(map(matches, messages)))
             dead = list(filter(matches, sample.messages))
             rows |= {one.row.key: one.row for one in dead if one.row}
         return render_template(
@@ -163,7 +160,7 @@ class Pages:
         dlq, wanted = find_dlq(_function()), _required("id")
         deletion = Deletion(dlq, Selection(), _required("note"))
         self._sample(
-            dlq, None, lambda source, found: deletion.visit(source, [one for one in found if one.id == wanted])
+            dlq, None, visit=lambda source, found: deletion.visit(source, [one for one in found if one.id == wanted])
         )
         if deletion.refused or not deletion.copies.exists():
             return _result("Not deleted", "The message was not found, or could not be deleted. Look it up again.")
@@ -171,11 +168,11 @@ class Pages:
 
     # --- What they share --------------------------------------------------------------------------------------------
 
-    def _sample(self, dlq: DeadLetterQueue, limit: int | None, visit: Visit = lambda *_: None) -> Sample:
+    def _sample(self, dlq: DeadLetterQueue, limit: int | None, **options: Any) -> Sample:  # noqa: ANN401 - of `sample`
         with self._receiving:
             if self._own_redrive(dlq):
                 raise InvalidSetting(_BUSY)
-            return dlq.sample(limit, visit=visit)
+            return dlq.sample(limit, **options)
 
     def _own_redrive(self, dlq: DeadLetterQueue) -> RedriveThread | None:
         return next((one for one in list(self._redrives.values()) if one.url == dlq.url and one.is_alive()), None)
