@@ -10,6 +10,7 @@ from __future__ import annotations
 import base64
 import json
 import os
+import socket
 import ssl
 import sys
 import time
@@ -18,7 +19,6 @@ from collections import deque
 from contextlib import suppress
 from functools import partialmethod
 from http import HTTPStatus
-from http.client import HTTPConnection, HTTPException, HTTPSConnection
 from typing import TYPE_CHECKING, Any, Final
 from urllib.parse import urlsplit
 
@@ -54,7 +54,7 @@ class DirectWrites:
         self._client: Any = clients.dynamodb
         self._credentials = clients.session.get_credentials()
         self._url = urlsplit(self._client.meta.endpoint_url)
-        self._idle: deque[tuple[float, HTTPConnection]] = deque()
+        self._idle: deque[tuple[float, socket.socket]] = deque()
         self._tls = None
         if self._url.scheme == "https":
             bundle = os.environ.get("AWS_CA_BUNDLE") or os.environ.get("REQUESTS_CA_BUNDLE")
@@ -67,7 +67,7 @@ class DirectWrites:
 
     def _write(self, operation: str, **request: object) -> Any:  # noqa: ANN401 - the answer
         if time.monotonic() >= self._paused_until and sys.modules.keys().isdisjoint(_INTERCEPTING):
-            with suppress(OSError, HTTPException, TypeError, ValueError):
+            with suppress(OSError, LookupError, TypeError, ValueError):
                 status, answer = self._post(self._signed(operation, request))
                 if status == HTTPStatus.OK:
                     return answer
@@ -93,34 +93,37 @@ class DirectWrites:
         return request
 
     def _post(self, request: AWSRequest) -> tuple[int, Any]:
-        connection, headers = self._connection(), dict(request.headers.items(), **{"User-Agent": USER_AGENT})
+        """One request of HTTP/1.1, whose answer must have a length. `http.client` needs much more CPU time."""
+        sent = [*request.headers.items(), ("User-Agent", USER_AGENT), ("Content-Length", len(request.data))]
+        head = "".join(f"{name}: {value}\r\n" for name, value in sent)
+        connection = self._connection()
         try:
-            connection.request("POST", self._url.path or "/", request.data, headers)
-            response = connection.getresponse()
-            body = response.read()
+            connection.sendall(f"POST {self._url.path or '/'} HTTP/1.1\r\n{head}\r\n".encode() + request.data)
+            with connection.makefile("rb") as response:
+                status, *lines = iter(lambda: response.readline().strip().lower(), b"")
+                headers = {name: value for name, _, value in (line.partition(b":") for line in lines)}
+                body = response.read(int(headers[b"content-length"]))
+            answer = int(status.split()[1]), dict(json.loads(body))
         except BaseException:
             connection.close()
             raise
-        if not response.will_close:
-            self._idle.append((time.time(), connection))
-        if response.getheader("x-amz-crc32") not in {None, str(zlib.crc32(body))}:
+        self._idle.append((0 if b"close" in headers.get(b"connection", b"") else time.time(), connection))
+        if b"x-amz-crc32" in headers and int(headers[b"x-amz-crc32"]) != zlib.crc32(body):
             raise ValueError("the answer is damaged")
-        return response.status, dict(json.loads(body))
+        return answer
 
-    def _connection(self) -> HTTPConnection:
+    def _connection(self) -> socket.socket:
         with suppress(IndexError):
             while True:
                 used_at, connection = self._idle.pop()
                 if time.time() - used_at < _IDLE_SECONDS:
                     return connection
                 connection.close()
-        connection = (
-            HTTPSConnection(self._url.netloc, context=self._tls) if self._tls else HTTPConnection(self._url.netloc)
-        )
-        connection.timeout = CONNECT_SECONDS
-        connection.connect()
-        connection.sock.settimeout(READ_SECONDS)
-        return connection
+        host, port = self._url.hostname, self._url.port or (443 if self._tls else 80)
+        connection = socket.create_connection((host, port), CONNECT_SECONDS)
+        connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        connection.settimeout(READ_SECONDS)
+        return self._tls.wrap_socket(connection, server_hostname=host) if self._tls else connection
 
     def __del__(self) -> None:
         """Close the connections."""

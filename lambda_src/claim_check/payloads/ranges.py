@@ -11,7 +11,6 @@ from typing import TYPE_CHECKING, Final
 
 from claim_check.errors import Unavailable
 from claim_check.limits import MIB
-from claim_check.payloads.verified_stream import CHUNK_BYTES
 
 if TYPE_CHECKING:
     from claim_check.payloads.objects import ByteStream
@@ -19,6 +18,7 @@ if TYPE_CHECKING:
 THRESHOLD_BYTES: Final = 64 * MIB
 """Smaller objects are read with one request."""
 
+PIECE_BYTES: Final = MIB
 RANGE_BYTES: Final = 8 * MIB
 MAX_RANGES: Final = 14
 """More connections would be faster than SHA-256."""
@@ -85,7 +85,7 @@ class _Ranges:
         with closing(self._open(start, start + left - 1) if start else self._whole) as body:
             while left:
                 self._check_open()
-                if not (piece := body.read(min(left, CHUNK_BYTES))):
+                if not (piece := body.read(min(left, PIECE_BYTES))):
                     raise Unavailable("a range of the payload was cut short")
                 pieces.append(memoryview(piece))
                 left -= len(piece)
