@@ -115,8 +115,8 @@ format: setup ## Apply the formatter and the safe fixes
 	@$(BIN)/ruff format .
 
 .PHONY: bench
-bench: setup $(VENV_BENCH)/.installed ## Measure, and print the figures beside their limits
-	@$(BIN)/python -m benchmarks
+bench: setup $(VENV_BENCH)/.installed ## Measure, print the figures beside their limits, and write docs/benchmarks.md
+	@$(BIN)/python -m benchmarks --page
 
 .PHONY: synth
 synth: setup ## Synthesize the CloudFormation templates into cdk.out

@@ -83,7 +83,7 @@ def _queue_answer(action: str, request: dict[str, Any]) -> dict[str, Any]:
     if action == "GetQueueAttributes":
         return {
             "Attributes": {
-                "QueueArn": "",
+                "QueueArn": "arn:aws:sqs:us-east-1:0:bench",
                 "MessageRetentionPeriod": "60",
                 "ApproximateNumberOfMessages": str(len(_BACKLOG)),
             }

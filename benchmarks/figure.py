@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import Self, TypeAlias
 
@@ -56,3 +57,13 @@ class Figure:
     def unmeasured(cls, name: str, why: str) -> Self:
         """A figure that could not be measured counts as a broken limit."""
         return cls(name=name, value=None, limit=None, unit="", passed=False, how=why)
+
+
+def how_notes(figures: Iterable[Figure]) -> dict[str, int]:
+    """How the figures were measured: each way once, with its number."""
+    return {how: number for number, how in enumerate(dict.fromkeys(figure.how for figure in figures), start=1)}
+
+
+def shown(value: Value, unit: str) -> str:
+    """A value with its unit; texts speak for themselves."""
+    return value if isinstance(value, str) else f"{value:g} {unit}".rstrip()

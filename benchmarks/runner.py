@@ -10,13 +10,14 @@ import platform
 import sys
 import time
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from typing import TYPE_CHECKING, Any, Final, TypeAlias
+from typing import Any, Final, TypeAlias
 
 from rich.console import Console
 from rich.progress import BarColumn, MofNCompleteColumn, Progress, SpinnerColumn, TextColumn, TimeElapsedColumn
 from rich.table import Table
 
-from benchmarks.figure import BenchmarkError, Figure
+from benchmarks import page
+from benchmarks.figure import BenchmarkError, Figure, how_notes, shown
 from benchmarks.figures import (
     batch_latency,
     dead_letters,
@@ -37,9 +38,6 @@ from benchmarks.figures import (
     worker,
 )
 from benchmarks.stand import Stand
-
-if TYPE_CHECKING:
-    from benchmarks.figure import Value
 
 Measure: TypeAlias = Callable[[Stand], Iterable[Figure]]
 
@@ -83,6 +81,8 @@ def main(arguments: Sequence[str] | None = None) -> int:
     names = [name for name in GROUPS if name in chosen.only] if chosen.only else list(GROUPS)
     began = time.monotonic()
     figures = with_progress({name: GROUPS[name] for name in names})
+    if chosen.page:
+        page.write(figures)
     if chosen.json:
         print(json.dumps(as_document(figures), indent=2))
     else:
@@ -163,16 +163,6 @@ def as_table(figures: Sequence[Figure]) -> Table:
     return table
 
 
-def how_notes(figures: Iterable[Figure]) -> dict[str, int]:
-    """How the figures were measured: each way once, with its number."""
-    return {how: number for number, how in enumerate(dict.fromkeys(figure.how for figure in figures), start=1)}
-
-
-def shown(value: Value, unit: str) -> str:
-    """A value with its unit; texts speak for themselves."""
-    return value if isinstance(value, str) else f"{value:g} {unit}".rstrip()
-
-
 def summary(figures: Sequence[Figure]) -> str:
     """One sentence about all of it."""
     limited = [figure for figure in figures if figure.limit is not None or not figure.passed]
@@ -188,4 +178,5 @@ def _parse(arguments: Sequence[str] | None) -> argparse.Namespace:
         "--only", action="append", choices=list(GROUPS), metavar="NAME", help=f"one group: {', '.join(GROUPS)}"
     )
     parser.add_argument("--json", action="store_true", help="print the figures as JSON")
+    parser.add_argument("--page", action="store_true", help="also write them into docs/benchmarks.md")
     return parser.parse_args(arguments)

@@ -5,16 +5,18 @@ from __future__ import annotations
 import json
 import time
 from collections.abc import Iterator
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from benchmarks import child
+from benchmarks.far_services import far_services
 from benchmarks.figure import Figure
-from benchmarks.pipeline import Pipeline, event
+from benchmarks.figures.peak_memory import peak_bytes
+from benchmarks.pipeline import Pipeline, event, inline_record
 from claim_check.aws.session import Clients
 from claim_check.aws.sqs import SqsQueue
 from claim_check.consume.dead_lettering import dead_letter_copy
 from claim_check.delivery import VisibilityChange
-from claim_check.limits import DAY_SECONDS, SQS_MAX_BATCH_ENTRIES
+from claim_check.limits import DAY_SECONDS, MIB, SQS_MAX_BATCH_ENTRIES
 from claim_check.settings import ConsumerSettings
 from claim_check_ops.dlq import views
 from claim_check_ops.dlq.messages import Selection
@@ -71,6 +73,48 @@ def measure(stand: Stand) -> Iterator[Figure]:
             unit="messages/s",
             how=f"{how}, {found['redriven']} moved, each payload looked at; from the first copy to the last",
         )
+    stand.say("10,000 on the embedded AWS, and 100,000 on a stand-in")
+    seconds, _, first, bare = child.run(
+        f"{__name__}:many", environment=stand.environment(), messages=10_000, emulated=True
+    )
+    how = "embedded AWS, which looks at all messages of a queue for each call"
+    how += f"; a loop that only receives and releases them takes {bare:.1f} s"
+    yield Figure.at_most("dlq list of 10,000 messages", round(seconds, 1), 20, unit="s", how=how)
+    yield Figure.at_most("a redrive of 10,000 moves the first", round(first, 1), 5, unit="s", how=how)
+    with far_services(other_seconds=0) as endpoint:
+        environment = stand.bare_environment() | {"AWS_ENDPOINT_URL": endpoint}
+        seconds, memory = child.run(f"{__name__}:many", environment=environment, messages=100_000, emulated=False)
+    how = "a stand-in that answers at once, without inbox rows; the receipt handle of each message must be kept"
+    yield Figure.at_most("dlq list of 100,000 messages", round(seconds, 1), 20, unit="s", how=how)
+    yield Figure.noted("dlq list of 100,000 adds to peak memory", round(memory / MIB), unit="MiB", how=how)
+
+
+def many(messages: int, *, emulated: bool) -> list[float]:
+    """Seconds and bytes of a list; and on the embedded AWS, seconds of a redrive of one message, and of a bare loop."""
+    clients = Clients()
+    pipeline = Pipeline.make(clients, "many") if emulated else Pipeline(clients, "many", "bench", "bench-dlq")
+    for start in range(0, messages, 10):
+        bodies = (inline_record(str(number), 200)["body"] for number in range(start, start + 10))
+        entries: Any = [{"Id": str(number), "MessageBody": body} for number, body in enumerate(bodies)]
+        clients.sqs.send_message_batch(QueueUrl=pipeline.dlq_url, Entries=entries)
+    dlq, before, began = _dlq(pipeline), peak_bytes(), time.perf_counter()
+    if _listed(dlq) != messages:
+        raise RuntimeError("not all messages were listed")
+    found = [time.perf_counter() - began, peak_bytes() - before]
+    for step in (
+        (lambda: _redriven(dlq, to="bench-many", most=1).moved, lambda: _receivable(pipeline)) if emulated else ()
+    ):
+        began = time.perf_counter()
+        if not step():
+            raise RuntimeError("no message was received")
+        found.append(time.perf_counter() - began)
+    return found
+
+
+def _listed(dlq: DeadLetterQueue) -> int:
+    groups = views.Groups(dlq)
+    dlq.sample(keep=groups.add)
+    return sum(one["messages"] for one in groups.documents(lambda *_: ""))
 
 
 def listed_and_redriven(messages: int) -> dict[str, float]:
@@ -80,14 +124,13 @@ def listed_and_redriven(messages: int) -> dict[str, float]:
     _fill(pipeline, messages)
     dlq = _dlq(pipeline)
     began = time.perf_counter()
-    sample = dlq.sample()
-    views.groups(sample.messages, RedrivePlanner(dlq), " ".join, now=time.time(), retention_seconds=_LIFE_SECONDS)
+    seen = _listed(dlq)
     list_seconds = time.perf_counter() - began
     receivable = _receivable(pipeline)
     report = _redriven(dlq)
     return {
         "list_seconds": list_seconds,
-        "seen": len(sample.messages),
+        "seen": seen,
         "receivable": receivable,
         "redriven": len(report.moved),
         "redrive_seconds": report.seconds,
@@ -142,6 +185,8 @@ def _receivable(pipeline: Pipeline) -> int:
     return len(handles)
 
 
-def _redriven(dlq: DeadLetterQueue) -> Report:
-    options = RedriveOptions(selection=Selection(), limit=Limit(rate=RATE), canary_seconds=None, settle_seconds=0.0)
-    return Redrive(dlq, RedrivePlanner(dlq), options, run="bench").run()
+def _redriven(dlq: DeadLetterQueue, *, to: str | None = None, most: int | None = None) -> Report:
+    options = RedriveOptions(
+        selection=Selection(), limit=Limit(rate=RATE), max_messages=most, canary_seconds=None, settle_seconds=0.0
+    )
+    return Redrive(dlq, RedrivePlanner(dlq, to=to), options, run="bench").run()

@@ -20,7 +20,7 @@ ROUNDS: Final = 15
 STARTS: Final = 7
 CALL_SECONDS: Final = 0.010
 _CONTEXT: Any = SimpleNamespace(get_remaining_time_in_millis=lambda: 60_000)
-_SETTINGS: Final = {
+SETTINGS: Final = {
     "CLAIM_CHECK_CONSUMER": "bench",
     "CLAIM_CHECK_BUCKET": "bench",
     "CLAIM_CHECK_QUEUE_URL": "https://sqs.us-east-1.amazonaws.com/000000000000/bench",
@@ -34,7 +34,7 @@ Entry = Callable[[Any, Any], Any]
 
 def measure(stand: Stand) -> Iterator[Figure]:
     """Ratios of CPU time and of wall time."""
-    environment = stand.bare_environment() | _SETTINGS | {"AWS_ENDPOINT_URL": "https://127.0.0.1"}
+    environment = stand.bare_environment() | SETTINGS | {"AWS_ENDPOINT_URL": "https://127.0.0.1"}
     for name, seconds, free, limit in (
         ("CPU for a record, stores that cost nothing", 0.0, True, 2.0),
         ("CPU for a record, real clients", 0.0, False, 0.7),

@@ -2,21 +2,28 @@
 
 from __future__ import annotations
 
+import subprocess
+import sys
 import threading
 import time
 from collections.abc import Callable, Iterator
 from typing import TYPE_CHECKING, Any, Final
 
+import boto3
+
 from benchmarks import child
 from benchmarks.far_services import far_services
 from benchmarks.figure import Figure
-from benchmarks.pipeline import Pipeline, small_event
+from benchmarks.figures.peers import SETTINGS
+from benchmarks.pipeline import Pipeline, inline_record, small_event
 from claim_check.aws import wiring as claim_check_aws
 from claim_check.aws.session import Clients
 from claim_check.limits import KIB, SQS_MAX_BATCH_ENTRIES
 from claim_check.metrics import Metric
 from claim_check.runtime import Runtime, Silent
 from claim_check.settings import ConsumerSettings
+from claim_check_ops.aws import get_queue
+from demo.waiting import wait_until
 
 if TYPE_CHECKING:
     from benchmarks.stand import Stand
@@ -63,6 +70,48 @@ def measure(stand: Stand) -> Iterator[Figure]:
         how=f"{how} : {batched:.0f}/s of a loop of receive_message (ten) and delete_message_batch; what remains is "
         "the CPU of boto3's two requests to DynamoDB, which the loop does not make",
     )
+    stand.say("the command, with services that answer at once")
+    how = (
+        "`claim-check worker` on a backlog of inline messages, from a tenth to nine tenths of it; the stand-in answers "
+    )
+    how += "at once, shares the processors, and does not hold back the messages of a group"
+    one = of_the_command(stand, 5000, _QUEUE)
+    yield Figure.at_least("one worker process", round(one), 800, unit="messages/s", how=how)
+    two = of_the_command(stand, 5000, _QUEUE, "--processes", "2")
+    yield Figure.noted("two worker processes : one", round(two / one, 2), unit="x", how=how)
+    ordered = of_the_command(stand, 1000, f"{_QUEUE}.fifo", "--concurrency", "1")
+    yield Figure.at_least("one FIFO group, one thread", round(ordered), 100, unit="messages/s", how=how)
+
+
+def of_the_command(stand: Stand, messages: int, queue_url: str, *options: str) -> float:
+    """Messages a second that ``claim-check worker`` takes from a backlog."""
+    with far_services(other_seconds=0) as endpoint:
+        sqs: Any = boto3.Session("test", "test", region_name="us-east-1").client("sqs", endpoint_url=endpoint)
+        for start in range(0, messages, 10):
+            names = map(str, range(start, start + 10))
+            entries = [
+                {"Id": one, "MessageBody": inline_record(one, KIB)["body"], "MessageGroupId": "g"} for one in names
+            ]
+            sqs.send_message_batch(QueueUrl=queue_url, Entries=entries)
+
+        def reached(share: float) -> float:
+            wait_until(lambda: get_queue(sqs, queue_url).total <= share * messages, what="the worker", interval=0.05)
+            return time.perf_counter()
+
+        queues = ConsumerSettings.to_environment(queue_url=queue_url, dlq_url=queue_url.replace("bench", "dlq"))
+        environment = stand.bare_environment() | SETTINGS | queues | {"AWS_ENDPOINT_URL": endpoint}
+        command = [sys.executable, "-m", "claim_check_ops", "worker", "--handler", f"{__name__}:handle", *options]
+        with subprocess.Popen(command, env=environment, cwd=child.ROOT, stdout=subprocess.DEVNULL) as process:  # noqa: S603 - ours
+            try:
+                began = reached(0.9)
+                return 0.8 * messages / (reached(0.1) - began)
+            finally:
+                process.terminate()
+
+
+def handle(message: Message, _: Transaction) -> None:
+    """Read the payload."""
+    message.read()
 
 
 def best_rates(messages: int, rounds: int) -> dict[str, float]:
@@ -132,9 +181,6 @@ def through_worker(pipeline: Pipeline, messages: int) -> None:
         handler="",
         concurrency=CONCURRENCY,
     )
-
-    def handle(message: Message, _: Transaction) -> None:
-        message.read()
 
     telemetry = _Counting(messages)
     worker = claim_check_aws.worker(

@@ -12,6 +12,7 @@ from rich.console import Console
 from benchmarks import runner
 from benchmarks.figure import BenchmarkError, Figure
 from benchmarks.figures.request_counts import as_text
+from benchmarks.page import write
 from benchmarks.stand import Stand
 
 HOLDS = Figure.at_most("size", 4.0, 4.0, unit="MiB", how="by hand")
@@ -95,3 +96,11 @@ def test_the_table_shows_value_limit_and_verdict() -> None:
 def test_requests_are_told_in_one_order() -> None:
     assert as_text({"PutObject": 10, "GetObject": 1}) == as_text({"GetObject": 1, "PutObject": 10})
     assert as_text({"PutObject": 10, "GetObject": 1}) == "1 GetObject + 10 PutObject"
+
+
+def test_the_page_shows_goals_that_are_missed(tmp_path: Path) -> None:
+    (tmp_path / "images").mkdir()
+    write([BROKEN, Figure.at_most("CPU : Powertools", 0.5, 0.7, unit="x", how="in turn")], tmp_path)
+    rows = "| size | 4.01 MiB | 4 MiB, **missed** | 1 |\n| CPU : Powertools | 0.5 x | 0.7 x | 2 |"
+    assert rows in (tmp_path / "benchmarks.md").read_text()
+    assert "CPU: 0.5 x" in (tmp_path / "images" / "benchmarks.svg").read_text()

@@ -137,7 +137,7 @@ def test_after_a_failure_the_client_is_used(server: Server, answer: tuple[int, b
 def test_a_consumer_writes_directly_unless_it_is_switched_off_or_traced(
     server: Server, monkeypatch: pytest.MonkeyPatch, setting: str, module: str, sender: str
 ) -> None:
-    for name, value in (peers._SETTINGS | {"CLAIM_CHECK_DIRECT_WRITES": setting}).items():
+    for name, value in (peers.SETTINGS | {"CLAIM_CHECK_DIRECT_WRITES": setting}).items():
         monkeypatch.setenv(name, value)
     monkeypatch.setitem(sys.modules, module, sys)
     lambda_handler(lambda *_: None)({"Records": [inline_record("1", 10)]}, peers._CONTEXT)
