@@ -28,10 +28,10 @@ KEY_MAX_LENGTH: Final = 1024
 
 CONTENT_TYPE_MAX_LENGTH: Final = 255
 DOMAIN_REF_MAX_BYTES: Final = 4 * KIB
+"""The domain reference is for a few ids, as JSON."""
+
 _WEBHOOK_REF_BYTES: Final = 200
 """Room for the references that webhooks add to those of an event."""
-
-"""The domain reference is for a few ids, as JSON."""
 
 EVENT_VERSION_MAX: Final = 2**31 - 1
 DOMAIN_INTEGER_MAX: Final = 2**53 - 1

@@ -26,6 +26,8 @@ if TYPE_CHECKING:
     from claim_check.worker.loop import Worker
 
 _ALIVE_SECONDS: Final = 60
+_STOP_SECONDS: Final = 30
+"""A worker stops within ten seconds, unless its handler is still being imported."""
 
 
 @contextlib.contextmanager
@@ -59,6 +61,8 @@ def stopped_by_signals(stop: Callable[[], object]) -> Iterator[None]:
     def on_signal(number: int, _frame: FrameType | None) -> None:
         nonlocal stopping
         if stopping:
+            for child in multiprocessing.active_children():
+                child.kill()
             os._exit(128 + number)
         stopping = True
         stop()
@@ -91,6 +95,7 @@ def in_processes(count: int, make: Callable[[Callable[[], None]], Worker], alive
                 alive()
 
         keep_running.close()
+        signal.signal(signal.SIGTERM, signal.SIG_DFL)  # until the worker exists
         cast("TextIOWrapper", sys.stdout).reconfigure(line_buffering=True, write_through=False)  # whole lines
         try:
             with exit_codes():
@@ -105,8 +110,10 @@ def in_processes(count: int, make: Callable[[Callable[[], None]], Worker], alive
     with stopped_by_signals(keep_running.close):
         for one in processes:
             one.start()
-        wait([one.sentinel for one in processes])
+        wait([closed, *(one.sentinel for one in processes)])
         keep_running.close()
+        ends = time.monotonic() + _STOP_SECONDS
         for one in processes:
-            one.join()
+            one.join(max(0, ends - time.monotonic()))
+            one.kill()
     return max(FAILED if one.exitcode is None or one.exitcode < 0 else one.exitcode for one in processes)

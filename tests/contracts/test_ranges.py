@@ -8,7 +8,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from claim_check import ChecksumMismatch, MissingPayload, PayloadStore
+from claim_check import ChecksumMismatch, PayloadStore, Unavailable
 from claim_check.aws.s3 import S3ObjectStore
 from claim_check.aws.session import Clients
 from claim_check.payloads import ranges
@@ -53,7 +53,7 @@ def test_one_payload_at_a_time_has_the_memory(store: PayloadStore, s3: Mock) -> 
 
 def test_an_object_that_is_replaced_is_never_accepted(store: PayloadStore, s3: Mock) -> None:
     claim = store.put(bytes(10_000))
-    with pytest.raises(MissingPayload, match="PreconditionFailed"), store.open(claim):
+    with pytest.raises(Unavailable, match="replaced"), store.open(claim):
         s3.put_object(Bucket=claim.bucket, Key=claim.key, Body=bytes(9999) + b"x")
     with pytest.raises(ChecksumMismatch), store.open(claim):
         pass

@@ -104,10 +104,9 @@ def test_two_pipelines_share_a_bucket_with_all_options(tmp_path: Path) -> None:
 def test_a_watched_pipeline_has_a_topic_and_a_dashboard_with_a_row_of_its_own(tmp_path: Path) -> None:
     template = synthesize(EXAMPLES / "watched" / "app.py", tmp_path)
     assert {"AWS::SNS::Topic", "AWS::SNS::TopicPolicy", "AWS::SNS::Subscription"} <= set(kinds(template))
-    (dashboard,) = (one for one in template["Resources"].values() if one["Type"] == "AWS::CloudWatch::Dashboard")
+    _, dashboard = (one for one in template["Resources"].values() if one["Type"] == "AWS::CloudWatch::Dashboard")
     titles = [one["properties"].get("title") for one in body_of(dashboard["Properties"])["widgets"]]
-    assert titles[0] == "Alarms"
-    assert titles[-1] == "Invoices paid"
+    assert titles[-2:] == ["Invoices paid", "All alarms"]
     assert all(emits(*one.kind) for one in watched(template) if one.namespace != "Shop")
 
 

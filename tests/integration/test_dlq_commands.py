@@ -172,7 +172,7 @@ def test_a_list_groups_and_tells_the_retention_left(dlq: Dlq) -> None:
     table = dlq.run("list", "--messages")
     assert "HandlerFailed" in table
     assert TENANT in table
-    assert "3 messages were read; they are visible again." in table
+    assert "3 messages were read." in table
     (group,) = dlq.run("list", "--json")["groups"]
     days = dlq.documents.consumer.inbox_ttl_seconds / 86_400
     assert group["retentionLeftDays"] == pytest.approx(days, abs=0.01)

@@ -6,7 +6,7 @@ import io
 import json
 import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, nullcontext
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -120,6 +120,7 @@ def run(monkeypatch: pytest.MonkeyPatch, folder: Path, scenarios: list[Scenario]
         yield None, []
 
     monkeypatch.setattr(command, "_deployed", deployed)
+    monkeypatch.setattr(command, "monitored", lambda _: nullcontext("its address"))
     makers = {str(number): partial(scenarios.__getitem__, number) for number in range(len(scenarios))}
     monkeypatch.setattr(command, "_scenarios", lambda *_: makers)
     monkeypatch.setattr(command, "REPORT", folder / "new" / "run.html")

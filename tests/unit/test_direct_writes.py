@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import json
+import socket
 import sys
 import threading
 from collections.abc import Iterator
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
-from typing import Any
+from typing import Any, cast
 
 import pytest
 from botocore.auth import SigV4Auth
@@ -33,6 +34,7 @@ class Server(ThreadingHTTPServer):
 
     answers: list[tuple[int, bytes, str | None]]
     requests: list[tuple[Any, bytes]]
+    connection: socket.socket
 
     def senders(self) -> list[str]:
         """Who sent each request."""
@@ -49,7 +51,7 @@ class Answers(BaseHTTPRequestHandler):
         """Answer."""
         self.server.requests.append((self.headers, self.rfile.read(int(self.headers["Content-Length"]))))
         status, body, crc = self.server.answers.pop(0) if self.server.answers else (200, b"{}", None)
-        self.close_connection = not status
+        self.close_connection, self.server.connection = not status, self.connection
         if status:
             head = f"HTTP/1.1 {status} -\r\nContent-Length: {len(body)}\r\n" + (
                 f"x-amz-crc32: {crc}\r\n" if crc else ""
@@ -151,4 +153,19 @@ def test_the_certificate_of_the_endpoint_is_verified(tmp_path: Path, monkeypatch
         with pytest.raises(OSError, match="CERTIFICATE_VERIFY_FAILED"):
             DirectWrites(Clients())._connection()
         monkeypatch.setenv("AWS_CA_BUNDLE", str(certificate))
-        DirectWrites(Clients())._connection().close()
+        secure.RequestHandlerClass, answering = Answers, cast("Server", secure)
+        answering.answers, direct = [], DirectWrites(Clients())
+        assert [direct.put_item(**PUT), direct.put_item(**PUT)] == [{}, {}]
+        assert Server.senders(answering) == ["direct"] * 2
+        del direct
+
+
+def test_a_connection_is_used_again_until_the_server_closes_it(server: Server) -> None:
+    direct = DirectWrites(shared())
+    direct.put_item(**PUT)
+    first = server.connection
+    direct.put_item(**PUT)
+    assert server.connection is first
+    first.shutdown(socket.SHUT_RDWR)
+    direct.put_item(**PUT)
+    assert server.senders() == ["direct"] * 3

@@ -299,7 +299,7 @@ def test_a_redrive_that_may_not_tag_its_queue_warns_once(command: Command, monke
     "simulated, operator_may, sent, text",
     [
         ({"EvalDecision": "implicitDeny"}, True, False, "the consumer's role may not read"),
-        ({"EvalDecision": "allowed"}, False, True, "policies of the consumer's role"),
+        ({"EvalDecision": "allowed"}, False, True, "NotChecked"),
         ({"EvalDecision": "explicitDeny", "MissingContextValues": ["aws:SourceVpc"]}, True, True, "have conditions"),
         (None, True, True, "iam:SimulatePrincipalPolicy failed with AccessDenied"),
         (None, False, False, "S3 denies you access"),

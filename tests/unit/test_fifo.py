@@ -339,10 +339,11 @@ def test_a_handler_that_does_not_end_in_time_keeps_its_group_in_order(
     fifo: World, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Threads cannot be killed: nothing of the group is answered for, nothing behind it starts."""
-    go_on = threading.Event()
+    go_on, threads = threading.Event(), []
     sent = send(fifo, "slow", "b")
 
     def handler(message: Message, tx: Transaction) -> None:
+        threads.append(threading.current_thread())
         go_on.wait(60)
         documents(message, tx)
 
@@ -352,9 +353,7 @@ def test_a_handler_that_does_not_end_in_time_keeps_its_group_in_order(
     go_on.set()
     assert failed == [one.sqs_message_id for one in sent]
     assert fifo.queue.visibility_changes == [], "both keep the visibility that they had"
-    for thread in threading.enumerate():
-        if thread.name.startswith("group"):
-            thread.join()
+    threads[0].join()  # it is not kept for the next batch
     assert applied(fifo) == [], "what returned late found everything closed"
     fifo.clock.advance(VISIBILITY_SECONDS)
     fifo.settle()

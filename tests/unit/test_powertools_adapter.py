@@ -152,7 +152,7 @@ def imported_by(statement: str) -> set[str]:
 # FIELD: awslabs/amazon-sqs-python-extended-client-lib#27 (no side effect of an import)
 def test_importing_the_library_imports_neither_boto3_nor_powertools() -> None:
     modules = imported_by("import claim_check")
-    assert "claim_check.publish.producer" in modules
+    assert "claim_check.consume.batch" in modules
     assert not modules & {"boto3", "botocore", "aws_lambda_powertools", "urllib3", "aws_cdk"}
 
 

@@ -19,7 +19,7 @@ from collections import deque
 from contextlib import suppress
 from functools import partialmethod
 from http import HTTPStatus
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, cast
 from urllib.parse import urlsplit
 
 from botocore import xform_name
@@ -28,6 +28,7 @@ from botocore.awsrequest import AWSRequest
 from botocore.exceptions import ClientError
 from botocore.httpsession import get_cert_path
 from botocore.utils import get_environ_proxies
+from urllib3.util import wait_for_read
 
 from claim_check.aws.session import CONNECT_SECONDS, READ_SECONDS, USER_AGENT
 
@@ -94,11 +95,12 @@ class DirectWrites:
 
     def _post(self, request: AWSRequest) -> tuple[int, Any]:
         """One request of HTTP/1.1, whose answer must have a length. `http.client` needs much more CPU time."""
-        sent = [*request.headers.items(), ("User-Agent", USER_AGENT), ("Content-Length", len(request.data))]
+        content = cast("bytes", request.data)
+        sent = [*request.headers.items(), ("User-Agent", USER_AGENT), ("Content-Length", len(content))]
         head = "".join(f"{name}: {value}\r\n" for name, value in sent)
         connection = self._connection()
         try:
-            connection.sendall(f"POST {self._url.path or '/'} HTTP/1.1\r\n{head}\r\n".encode() + request.data)
+            connection.sendall(f"POST {self._url.path or '/'} HTTP/1.1\r\n{head}\r\n".encode() + content)
             with connection.makefile("rb") as response:
                 status, *lines = iter(lambda: response.readline().strip().lower(), b"")
                 headers = {name: value for name, _, value in (line.partition(b":") for line in lines)}
@@ -116,7 +118,9 @@ class DirectWrites:
         with suppress(IndexError):
             while True:
                 used_at, connection = self._idle.pop()
-                if time.time() - used_at < _IDLE_SECONDS:
+                if time.time() - used_at < _IDLE_SECONDS and not wait_for_read(
+                    connection, timeout=0
+                ):  # or it was closed
                     return connection
                 connection.close()
         host, port = self._url.hostname, self._url.port or (443 if self._tls else 80)

@@ -135,7 +135,10 @@ class S3ObjectStore:
 
         def open_range(first: int, last: int) -> S3Body:
             same = _place(bucket, key, version_id, info.etag, checksum=False)
-            return S3Body(self._get(**same, Range=f"bytes={first}-{last}")["Body"])
+            try:
+                return S3Body(self._get(**same, Range=f"bytes={first}-{last}")["Body"])
+            except MissingPayload as error:  # the next attempt finds out what has happened
+                raise Unavailable("the object was replaced or deleted while it was read") from error
 
         return OpenedObject(info, self._read_ahead.of(body, info.content_length, open_range))
 

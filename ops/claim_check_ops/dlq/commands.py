@@ -308,7 +308,8 @@ def delete(
         done += f" Their copies are in {where}." if where else ""
         todo = f"{views.summary(sample)} Nothing was deleted. To delete {len(selected)} messages, add --go."
         terminal.show({**document, "copies": where}, table, todo if dry_run else done, as_json=as_json)
-        _exit(sample, failed=bool(refused or sample.unseen))
+        found_all = identity and set(identity) <= {one.id for one in selected}
+        _exit(sample, failed=bool(refused or (sample.unseen and not found_all)))
 
 
 def _plan(dlq: DeadLetterQueue, planner: RedrivePlanner, options: RedriveOptions, *, as_json: bool) -> None:

@@ -50,7 +50,16 @@ class Unreadable(PermanentError):
 
 
 PayloadState = Literal[
-    "readable", "missing", "denied", "role denied", "size differs", "hash differs", "unknown", "untrusted", "-"
+    "readable",
+    "missing",
+    "denied",
+    "role denied",
+    "not checked",
+    "size differs",
+    "hash differs",
+    "unknown",
+    "untrusted",
+    "-",
 ]
 """``unknown``: S3 did not answer. ``untrusted``: the consumer does not read from there, so S3 was not asked. ``-``: the
 message is no envelope."""

@@ -78,7 +78,9 @@ class RedrivePlanner:
         if message.claim is None or payload.state not in {"readable", "denied"}:
             return payload
         allowed = self._dlq.role.may_read(message.claim)
-        return payload if allowed is None else replace(payload, state="readable" if allowed else "role denied")
+        if allowed is None or (allowed and payload.state == "readable"):
+            return payload
+        return replace(payload, state="not checked" if allowed else "role denied")
 
     def _decide(self, message: DeadLetteredMessage, payload: PayloadCheck) -> Planned:
         destination = self._destination(message)
@@ -86,6 +88,9 @@ class RedrivePlanner:
             text = "the inbox has it as completed"
             return Planned(message, "done", destination, "AlreadyCompleted", text)
         problem = self._problem(message, payload, destination)
+        if problem is None and payload.state == "not checked":
+            text = "S3 denies you access to its payload, so it can be missing, changed, or denied to everyone"
+            return Planned(message, "send", destination, "NotChecked", text)
         if problem is None:
             return Planned(message, "send", destination)
         return Planned(message, "stay", destination, *problem)

@@ -114,12 +114,14 @@ class Sample:
 
     Attributes:
         seen: Their number, also if they were not kept.
+        received: The same, but a message that is in both queue and archive counts twice.
         totals: Approximate number of all messages, by source.
         hidden: Ids of messages that stay hidden until their visibility timeout is over.
     """
 
     messages: list[DeadLetteredMessage] = field(default_factory=list)
     seen: int = 0
+    received: int = 0
     totals: dict[str, int] = field(default_factory=dict)
     complete: bool = True
     hidden: set[str] = field(default_factory=set)
@@ -127,7 +129,7 @@ class Sample:
     @property
     def unseen(self) -> int:
         """Approximate number of messages that were not read."""
-        return max(0, sum(self.totals.values()) - self.seen)
+        return max(0, sum(self.totals.values()) - self.received)
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -232,18 +234,18 @@ class DeadLetterQueue:
         with self.sources(found.hidden) as sources, ExitStack() as reading:
             found.totals |= {source.name: self.count(source) for source in sources}
             for source in sources:
-                windows = self.ahead(source, _windows(source, (limit or sys.maxsize) - found.seen))
+                windows = self.ahead(source, _windows(source, (limit or sys.maxsize) - found.received))
                 for window in reading.enter_context(closing(windows)):
                     messages = self.inspector.read(window, source=source.name)
                     found.messages += [one for one in messages if one.id not in seen and keep(one)]  # it can be in both
                     seen |= {one.id for one in messages}
-                    found.seen = len(seen)
+                    found.seen, found.received = len(seen), found.received + len(messages)
                     on_progress(found.seen, sum(found.totals.values()))
                     source.keep()
                     if visit(source, messages):
                         found.complete = False
                         return found
-        found.complete = limit is None or found.seen < limit
+        found.complete = limit is None or found.received < limit
         return found
 
 

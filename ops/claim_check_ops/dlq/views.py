@@ -34,7 +34,7 @@ Document = dict[str, Any]
 
 WHY_UNSEEN: Final = (
     "held by another process, such as a redrive that `claim-check status` lists (for up to 5 minutes if it died), "
-    "or behind others of their FIFO groups"
+    "behind others of their FIFO groups, or deleted within the last minute"
 )
 
 _NAMES: Final = 3

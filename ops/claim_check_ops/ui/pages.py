@@ -6,6 +6,7 @@ import os
 import shlex
 import threading
 import time
+from collections.abc import Sequence
 from functools import partial
 from http import HTTPStatus
 from itertools import islice
@@ -27,7 +28,7 @@ from claim_check_ops.dlq.commands import DEFAULT_RATE, DEFAULT_SAMPLE, MIN_RATE
 from claim_check_ops.dlq.messages import DeadLetteredMessage, Selection
 from claim_check_ops.dlq.pace import Limit
 from claim_check_ops.dlq.planner import RedrivePlanner
-from claim_check_ops.dlq.queue import DeadLetterQueue, Deletion, Sample, find_dlq
+from claim_check_ops.dlq.queue import DeadLetterQueue, Deletion, Sample, Source, find_dlq
 from claim_check_ops.dlq.redrive import RedriveOptions
 from claim_check_ops.ui.logs import log_lines
 from claim_check_ops.ui.redrives import RedriveThread
@@ -100,8 +101,10 @@ class Pages:
 
         dead: list[DeadLetteredMessage] = []
         if settings.dlq_url and all(row.state == "DEAD_LETTERED" for row in rows.values()):
-            sample = self._sample(find_dlq(_function()), None, visit=lambda _, messages: any(map(matches, messages)))
-            dead = list(filter(matches, sample.messages))
+            sample = self._sample(
+                find_dlq(_function()), None, keep=matches, visit=lambda _, messages: any(map(matches, messages))
+            )
+            dead = sample.messages
             rows |= {one.row.key: one.row for one in dead if one.row}
         return render_template(
             "message.html",
@@ -159,9 +162,12 @@ class Pages:
         """``claim-check dlq delete --go``."""
         dlq, wanted = find_dlq(_function()), _required("id")
         deletion = Deletion(dlq, Selection(), _required("note"))
-        self._sample(
-            dlq, None, visit=lambda source, found: deletion.visit(source, [one for one in found if one.id == wanted])
-        )
+
+        def visit(source: Source, messages: Sequence[DeadLetteredMessage]) -> bool:
+            deletion.visit(source, found := [one for one in messages if one.id == wanted])
+            return bool(found) and source.name == "queue"  # an archived one can be in the queue, too
+
+        self._sample(dlq, None, visit=visit, keep=lambda _: False)
         if deletion.refused or not deletion.copies.exists():
             return _result("Not deleted", "The message was not found, or could not be deleted. Look it up again.")
         return _result("Deleted", f"Its copy and your reason are in {deletion.copies.absolute()}.")
@@ -170,7 +176,7 @@ class Pages:
 
     def _sample(self, dlq: DeadLetterQueue, limit: int | None, **options: Any) -> Sample:  # noqa: ANN401 - of `sample`
         with self._receiving:
-            if self._own_redrive(dlq):
+            if self._own_redrive(dlq) or status.redrives(dlq.sqs, dlq.url, ""):
                 raise InvalidSetting(_BUSY)
             return dlq.sample(limit, **options)
 
