@@ -14,7 +14,7 @@ from benchmarks import child
 from benchmarks.figure import Figure
 from benchmarks.pipeline import Pipeline, event, handle, record
 from claim_check.aws import wiring
-from claim_check.aws.session import Clients
+from claim_check.aws.session import Clients, shared
 from claim_check.consume.transaction import Table
 from claim_check.limits import KIB
 from claim_check.settings import IngestSettings
@@ -41,7 +41,7 @@ def measure(stand: Stand) -> Iterator[Figure]:
 
 def trace() -> dict[str, list[str]]:
     """Names of the files that each call passes through."""
-    clients = Clients()
+    clients = shared()  # as in a function
     pipeline = Pipeline.make(clients, "files")
     producer, consumer = pipeline.producer(inline="never"), pipeline.consumer()
     published = passed_by(lambda: producer.publish(event(b"x" * KIB, "one")))

@@ -21,7 +21,9 @@ if TYPE_CHECKING:
 SMALL_BYTES: Final = 1 * MIB
 LARGE_BYTES: Final = 1 * GIB
 LIMIT_MIB: Final = 4.0
-HOW: Final = "peak resident memory of a fresh process after 1 GiB, less its peak after 1 MiB; real S3 server, TLS"
+HOW: Final = (
+    "peak resident memory of a fresh process after 1 GiB, less its peak after 1 MiB; real S3 server, TLS; no ranges"
+)
 
 
 def measure(stand: Stand) -> Iterator[Figure]:

@@ -25,7 +25,8 @@ def s3(clients: Clients) -> Mock:
 @pytest.fixture
 def store(s3: Mock, monkeypatch: pytest.MonkeyPatch) -> PayloadStore:
     """From 4,000 bytes, it reads three ranges of 1,000 ahead."""
-    for name, value in (("THRESHOLD_BYTES", 4000), ("RANGE_BYTES", 1000), ("PIECE_BYTES", 300)):
+    monkeypatch.setattr("claim_check.aws.s3.RANGES_FROM_BYTES", 4000)
+    for name, value in (("RANGE_BYTES", 1000), ("PIECE_BYTES", 300)):
         monkeypatch.setattr(ranges, name, value)
     s3.create_bucket(Bucket=(bucket := f"ranges-{uuid.uuid4()}"))
     return PayloadStore(bucket, objects=S3ObjectStore(s3, read_ahead=ranges.ReadAhead(3000)))

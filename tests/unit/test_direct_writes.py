@@ -20,8 +20,7 @@ from botocore.exceptions import ClientError
 from benchmarks.figures import peers
 from benchmarks.pipeline import inline_record
 from claim_check import lambda_handler
-from claim_check.aws.direct_writes import DirectWrites
-from claim_check.aws.dynamodb import to_dynamodb
+from claim_check.aws.dynamodb import DirectWrites, to_dynamodb
 from claim_check.aws.session import USER_AGENT, Clients, shared
 from tests.https_server import https_server
 

@@ -31,6 +31,7 @@ from claim_check.errors import (
     ReadRefused,
     Unavailable,
 )
+from claim_check.limits import MIB
 from claim_check.payloads.checksums import ALGORITHMS, Checksum
 from claim_check.payloads.objects import (
     ListedObject,
@@ -48,6 +49,9 @@ if TYPE_CHECKING:
     from mypy_boto3_s3 import S3Client
 
     from claim_check.payloads.ranges import ReadAhead
+
+RANGES_FROM_BYTES: Final = 64 * MIB
+"""Smaller objects are read with one request."""
 
 _LOG: Final = logging.getLogger(__name__)
 _EXPIRY_DATE: Final = re.compile(r'expiry-date="([^"]+)"')
@@ -101,6 +105,10 @@ class S3ObjectStore:
         self._client = client
         self._signer = signer or client
 
+    def of_tenant(self, _: str) -> S3ObjectStore:
+        """The store of each tenant, if tenants are not isolated."""
+        return self
+
     # --- Reads ------------------------------------------------------------------------------------------------------
 
     def head(
@@ -130,7 +138,7 @@ class S3ObjectStore:
     ) -> OpenedObject:
         answer = self._get(**_place(bucket, key, version_id, etag, checksum=checksum))
         info, body = _stored(answer), S3Body(answer["Body"])
-        if self._read_ahead is None:
+        if self._read_ahead is None or info.content_length < RANGES_FROM_BYTES:
             return OpenedObject(info, body)
 
         def open_range(first: int, last: int) -> S3Body:

@@ -89,7 +89,7 @@ def inbox_table(
         from claim_check.sql import PostgresInbox
 
         return PostgresInbox(database(table))
-    from claim_check.aws.direct_writes import DirectWrites
+    from claim_check.aws.dynamodb import DirectWrites
     from claim_check.aws.inbox_table import DynamoDbInbox
 
     clients = clients or shared()
@@ -254,7 +254,7 @@ def consumer(
     each = settings.max_payload_bytes * settings.expansion if settings.payload_access == "memory" else 0
     read_ahead = ReadAhead(int(settings.memory_budget_bytes - settings.concurrency * each) // _READ_AHEAD_SHARE)
     queue, own = SqsQueue(clients.sqs), S3ObjectStore(clients.s3, read_ahead=read_ahead)
-    objects_of = None
+    objects_of: Callable[[str], ObjectStore] = own.of_tenant
     if settings.payload_role:
         from claim_check.aws.tenants import tenant_objects
 
@@ -272,7 +272,7 @@ def consumer(
         handler or load(settings.handler or ""),
         settings,
         inbox=inbox,
-        objects=objects_of or (lambda _: own),
+        objects=objects_of,
         dead_lettering=dead_lettering,
         runtime=runtime,
     )

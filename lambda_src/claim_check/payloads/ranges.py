@@ -15,9 +15,6 @@ from claim_check.limits import MIB
 if TYPE_CHECKING:
     from claim_check.payloads.objects import ByteStream
 
-THRESHOLD_BYTES: Final = 64 * MIB
-"""Smaller objects are read with one request."""
-
 PIECE_BYTES: Final = MIB
 RANGE_BYTES: Final = 8 * MIB
 MAX_RANGES: Final = 14
@@ -32,11 +29,11 @@ class ReadAhead:
         self._in_use = threading.Lock()
 
     def of(self, whole: ByteStream, length: int, open_range: Callable[[int, int], ByteStream]) -> ByteStream:
-        """The same bytes, faster if the object is large and no other one has the memory.
+        """The same bytes, faster unless another object has the memory.
 
         ``open_range`` takes the positions of the first and the last byte.
         """
-        if length < THRESHOLD_BYTES or self.ranges <= 1 or not self._in_use.acquire(blocking=False):
+        if self.ranges <= 1 or not self._in_use.acquire(blocking=False):
             return whole
         return _Ranges(whole, length, open_range, self.ranges, self._in_use.release)
 
