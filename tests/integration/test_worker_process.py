@@ -66,7 +66,6 @@ def handle(message: Message, tx: Transaction) -> None:
     while not (MARKS / "go").exists() and message.remaining_seconds() > 0:
         time.sleep(0.01)
     tx.put(EFFECTS, {"pk": message.message_id, "pid": os.getpid()})
-    mark(f"returned-{message.message_id}")
 
 
 def deaf(message: Message, tx: Transaction) -> None:
@@ -198,6 +197,11 @@ def ended(process: subprocess.Popen[str]) -> str:
     return process.communicate()[0]
 
 
+def logs(process: subprocess.Popen[str], text: str) -> bool:
+    """Wait for a line with this text; False if the process ends without it."""
+    return any(text in line for line in process.stdout or ())
+
+
 def lines(printed: str) -> list[dict[str, Any]]:
     """Log lines and metrics: every one is JSON."""
     return [json.loads(line) for line in printed.splitlines()]
@@ -292,13 +296,11 @@ def test_a_zombie_loses_its_lease_and_commits_nothing(make: Callable[..., Place]
             place.go()
             place.drained()
         zombie.send_signal(signal.SIGCONT)
-        wait_until(lambda: place.marks("returned-m0").count(str(zombie.pid)), what="the zombie's handler returns")
+        assert logs(zombie, "LostLease"), "whether its heartbeat or its commit is first"
         zombie.terminate()
-        printed = ended(zombie)
+        ended(zombie)
     assert place.effects() == {"m0": second.pid}
     assert place.row("m0").state == "COMPLETED"
-    codes = {line.get("errorCode") for line in lines(printed)}
-    assert codes & {"LostLease"}, printed
 
 
 def test_a_second_signal_ends_it_at_once(make: Callable[..., Place]) -> None:
@@ -307,7 +309,7 @@ def test_a_second_signal_ends_it_at_once(make: Callable[..., Place]) -> None:
     with place.worker(handler="deaf") as process:
         place.started("m0")
         process.terminate()
-        wait_until(lambda: "asked to stop" in (process.stdout.readline() if process.stdout else ""), what="the log")
+        assert logs(process, "asked to stop")
         process.terminate()
         ended(process)
     assert process.returncode == 128 + signal.SIGTERM
