@@ -37,6 +37,9 @@ class Metric:
     GROUP_BLOCKED: Final = "GroupBlocked"
     """A message that cannot succeed blocks its group, because dead-lettering would break the order."""
 
+    SELF_TRIGGERED: Final = "SelfTriggered"
+    """Processed by a handler that published to its own queue."""
+
     FOREIGN_POINTER: Final = "ForeignPointer"
     FOREIGN_OBJECT: Final = "ForeignObjectPointer"
     FOREIGN_INLINE: Final = "ForeignInline"

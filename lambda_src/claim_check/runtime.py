@@ -7,6 +7,7 @@ import time
 import uuid
 from collections.abc import Callable, Mapping
 from contextlib import AbstractContextManager, nullcontext
+from contextvars import ContextVar
 from dataclasses import dataclass, field
 from random import SystemRandom
 from typing import TYPE_CHECKING, Final, Literal, Protocol
@@ -18,6 +19,9 @@ if TYPE_CHECKING:
     from claim_check.delivery import Delivery
 
 Level = Literal["debug", "info", "warning", "error"]
+
+published_to: Final[ContextVar[set[str]]] = ContextVar("published_to")
+"""Destinations of the events that the running handler has published or staged; not set outside of handlers."""
 
 
 class Telemetry(Protocol):

@@ -20,10 +20,11 @@ import typer
 from botocore.exceptions import BotoCoreError, ClientError
 
 from claim_check.aws import wiring
-from claim_check.aws.webhooks import DynamoDbEndpoints
+from claim_check.aws.webhooks import DynamoDbEndpoints, deliver
 from claim_check.dead_letters.archive_job import idle_since
 from claim_check.errors import ClaimCheckError, ErrorCode, ReadRefused
 from claim_check.limits import DEFAULT_STUCK_SECONDS
+from claim_check.metrics import METRIC_DIMENSION, METRIC_NAMESPACE, Metric
 from claim_check.settings import ConsumerSettings, DeadLetterSettings, IngestSettings, RelaySettings, WebhookSettings
 from claim_check.webhooks.endpoints import FAILURES
 from claim_check_ops import aws, terminal
@@ -64,6 +65,9 @@ _PARALLEL: Final = 16
 
 _QUIET_MINUTES: Final = 3
 """If no message has left a queue in so many reported minutes, its consumer is not working."""
+
+_LOOP_MESSAGES, _LOOP_SHARE = 16, 0.75
+"""A handler triggers itself if it publishes to its own queue for so many messages, and this share of all."""
 
 _WATCH_SECONDS: Final = 5
 _ALARM_SECTION: Final = "#alarm-"
@@ -111,10 +115,10 @@ def status(
 
     Exits with 0 if everything is healthy. Exits with 1 if something needs attention: messages wait and none is
     completed, the oldest one is too old, invocations fail, a dead-letter queue has messages, work is stuck, a handler
-    hangs or crashes, a message group is blocked, nothing polls a queue, the queue of a removed pipeline has messages,
-    an outbox does not send, an endpoint of webhooks fails, a session of PostgreSQL blocks handlers, or an alarm is in
-    ALARM. Exits with 2 if nothing is known to be wrong, but something could not be read, or if the command is used
-    wrongly.
+    hangs, crashes or triggers itself, a message group is blocked, nothing polls a queue, the queue of a removed
+    pipeline has messages, an outbox does not send, an endpoint of webhooks fails, a session of PostgreSQL blocks
+    handlers, or an alarm is in ALARM. Exits with 2 if nothing is known to be wrong, but something could not be read, or
+    if the command is used wrongly.
     """
     local = bool(context.find_root().params.get("local"))
     while True:
@@ -325,7 +329,9 @@ def check_queue(
             lambda state: wiring.inbox_table(table).open_rows(name, state=state),
         )
         calls["redrives"] = partial(redrives, region.sqs, settings.dlq_url, option)
-    answers, found = ask(calls, functions, region, queue=_name(settings.queue_url), dlq=_name(settings.dlq_url))
+    source = _name(settings.queue_url)
+    calls["metrics"] = partial(metrics, region.cloudwatch, functions, source, _name(settings.dlq_url), made.name)
+    answers, found = ask(calls, functions, region, source=source)
     yield from found + answers.get("redrives", [])
     now, queue, dlq = time.time(), answers.get("queue"), answers.get("dead-letter queue")
     rows, seen = answers.get("inbox", []), answers.get("metrics", {})
@@ -344,7 +350,11 @@ def check_queue(
     blocked = 0 if settings.dlq_url else len(used_up)
     unended = sum(row.last_code in _UNENDED or is_overdue(row, now) for row in rows)
     late = (made.oldest_seconds or 0) > region.stuck_after
+    dispatches = isinstance(settings, ConsumerSettings) and str(settings.handler).startswith(deliver.__module__)
+    again = sum(seen.get(Metric.SELF_TRIGGERED, []))
+    loops = not dispatches and again >= max(_LOOP_MESSAGES, _LOOP_SHARE * sum(seen.get(_DELETED, [])))
     yield from _problems(
+        (loops and again, "the handler triggers itself; messages for which it published to its own queue", log),
         (stands and received, "messages wait, and none is completed", log),
         (stuck, "messages are stuck", f"claim-check inbox list --stuck{option}"),
         (not stuck and unended, "the handler hangs or crashes, for messages", f"claim-check inbox list{option}"),
@@ -369,7 +379,7 @@ def check_outbox(
     store, listing = wiring.outbox_table(settings.table), f"claim-check outbox list{_option(functions[0])}"
     stream = "" if "://" in settings.table else settings.table
     calls = {"rows": partial(rows_in, _UNSENT, store.open_rows)}
-    answers, found = ask(calls, functions, region, table=stream)
+    answers, found = ask(calls, functions, region, source=stream)
     yield from found
     if (rows := answers.get("rows")) is not None:
         ages = [time.time() - row.staged_at for row in rows if row.state == "PENDING"]
@@ -466,17 +476,10 @@ def former_consumers(consumers: Sequence[ConsumerSettings]) -> list[Component]:
 
 
 def ask(
-    calls: Mapping[str, Callable[[], Any]],
-    functions: Sequence[Function],
-    region: Region,
-    *,
-    queue: str = "",
-    dlq: str = "",
-    table: str = "",
+    calls: Mapping[str, Callable[[], Any]], functions: Sequence[Function], region: Region, *, source: str = ""
 ) -> tuple[dict[str, Any], list[Finding]]:
     """The answers of calls and the metrics; and whether the functions fail, or do not poll their queue or stream."""
-    source = queue or table
-    answers, found = side_by_side({"metrics": partial(metrics, region.cloudwatch, functions, queue, dlq), **calls})
+    answers, found = side_by_side({"metrics": partial(metrics, region.cloudwatch, functions), **calls})
     names = {one.name for one in functions if one.name}
     mappings = [
         one
@@ -515,7 +518,7 @@ def rows_in(states: Sequence[_State], read: Callable[[_State], Iterable[_Row]]) 
 
 
 def metrics(
-    cloudwatch: CloudWatchClient, functions: Iterable[Function], queue: str = "", dlq: str = ""
+    cloudwatch: CloudWatchClient, functions: Iterable[Function], queue: str = "", dlq: str = "", service: str = ""
 ) -> dict[str, list[float]]:
     """Metrics of functions and queues, for each minute from the start of the `WINDOW` to the last one with data."""
     wanted = {
@@ -527,6 +530,8 @@ def metrics(
     if queue:
         wanted |= {name: ("AWS/SQS", name, "Sum", "QueueName", queue) for name in (_SENT, _DELETED)}
         wanted |= {name: ("AWS/SQS", name, "Maximum", "QueueName", queue) for name in (_AGE, _VISIBLE)}
+    if service:
+        wanted[Metric.SELF_TRIGGERED] = (METRIC_NAMESPACE, Metric.SELF_TRIGGERED, "Sum", METRIC_DIMENSION, service)
     if dlq:
         wanted[_DEAD] = ("AWS/SQS", _VISIBLE, "Maximum", "QueueName", dlq)
     queries: Any = [

@@ -89,11 +89,7 @@ def test_reference_and_snippets_are_current(reference: ModuleType) -> None:
 
 @pytest.mark.parametrize("code", sorted(ERROR_CODES | {errors.LostLease.code}))
 def test_every_error_code_has_a_section_in_the_runbook(code: str) -> None:
-    text = (DOCS / "runbook.md").read_text()
-    section = re.search(rf"^## {code}$(.*?)(?=^#)", text, re.DOTALL | re.MULTILINE)
-    assert section is not None
-    for part in ("**Meaning:**", "**Check:**", "**Fix:**"):
-        assert part in section[1], f"{code}: {part}"
+    assert code.lower() in anchors(DOCS / "runbook.md")
 
 
 def test_every_environment_setting_is_named() -> None:
@@ -162,32 +158,24 @@ def test_every_claim_check_command_exists() -> None:
 GLOBAL_OPTIONS = {"query", "output", "endpoint-url", "region", "profile", "cli-binary-format", "cli-read-timeout"}
 
 
-def aws_commands() -> Iterator[tuple[Block, str]]:
-    """Every call of the AWS CLI, its lines joined."""
-    for block in blocks():
-        if block.language:
-            continue
-        for line in block.text.replace("\\\n", " ").splitlines():
-            if line.strip().startswith("aws "):
-                yield block, line.strip()
-
-
 def test_every_aws_command_exists_and_has_its_options() -> None:
     session = botocore.session.get_session()
     seen = 0
-    for where, line in aws_commands():
+    for line in re.findall(
+        r"^ *(aws (?!logs tail|s3 |cloudformation deploy).*)$", spoken().replace("\\\n", " "), re.MULTILINE
+    ):
         words = shlex.split(re.sub(r"\$\(\(.*?\)\)", "0", line))
         service = {"s3api": "s3"}.get(words[1], words[1])
         model = session.get_service_model(service)
         operations = {xform_name(name, "-"): name for name in model.operation_names}
-        assert words[2] in operations, f"{where}: {line}"
+        assert words[2] in operations, line
         shape = model.operation_model(operations[words[2]]).input_shape
         options = {xform_name(name, "-") for name in (shape.members if shape else ())}
         options |= {f"no-{name}" for name in options} | GLOBAL_OPTIONS
         given = {word[2:] for word in words if word.startswith("--")}
-        assert given <= options, f"{where}: {line}: {sorted(given - options)}"
+        assert given <= options, f"{line}: {sorted(given - options)}"
         required = {xform_name(name, "-") for name in (shape.required_members if shape else ())}
-        assert required <= given, f"{where}: {line}: {sorted(required - given)} missing"
+        assert required <= given, f"{line}: {sorted(required - given)} missing"
         seen += 1
     assert seen > 20
 

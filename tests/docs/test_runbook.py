@@ -73,8 +73,8 @@ def test_a_command_that_is_not_there_does_not_parse(line: str) -> None:
 
 
 def test_the_reason_of_a_dead_letter_is_read_from_its_attribute() -> None:
-    names = re.findall(r"--message-attribute-names (\S+)|MessageAttributes\.(\w+)", RUNBOOK)
-    assert {name for pair in names for name in pair if name} == {ATTRIBUTE_DEAD_LETTERED}
+    names = re.findall(r"--message-attribute-names (\w+)|MessageAttributes\.(\w+)", RUNBOOK)
+    assert {name for pair in names for name in pair if name} == {ATTRIBUTE_DEAD_LETTERED, "All"}
 
 
 def test_the_procedure_has_its_nine_steps_in_order() -> None:
@@ -96,6 +96,20 @@ def test_the_index_names_every_section(part: str) -> None:
     index = RUNBOOK.partition("\n# ")[0]
     assert sections
     assert [name for name in sections if f"](#{name.lower().replace(' ', '-')})" not in index] == []
+
+
+def test_each_section_has_a_meaning_one_command_to_check_and_one_to_fix() -> None:
+    names = re.findall(r"^## (.+)$", RUNBOOK.partition("\n# Tasks\n")[2], re.MULTILINE)
+    described = [name for name in names if not section(name).startswith("\nSee ")]
+    assert all(section(name).startswith("\n**Meaning:** ") for name in described)
+    counts = {name: (len(commands(name, "Check")), len(commands(name, "Fix"))) for name in described}
+    assert {name: found for name, found in counts.items() if found != (1, 1)} == {"LostLease": (1, 0)}
+
+
+def commands(name: str, part: str) -> list[str]:
+    """The commands in one part of a section, such as ``Check`` or the step ``6.``."""
+    text = section(name).partition(f"\n**{part}")[2].partition("\n**")[0]
+    return re.findall(r"`((?:claim-check|aws|cdk) [^`]+)`", text)
 
 
 def section(name: str) -> str:

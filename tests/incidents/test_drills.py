@@ -17,25 +17,32 @@ from claim_check.settings import OutboxSettings, ReconciliationSettings
 from claim_check_ops.local.monitoring import QueueMetrics
 from demo.waiting import wait_until
 from tests.deployed import run_command
-from tests.docs.test_runbook import section, typed
+from tests.docs.test_runbook import commands
 from tests.incidents.conftest import Shop, order
 
 pytestmark = pytest.mark.integration
 
 
-def follow(shop: Shop, heading: str, part: str, **names: str) -> str:
-    """Run the first command of a section that contains a text, with its words in capitals replaced."""
-    line = next(one for one in typed(section(heading)) if part in one)
-    words = [{"NAME": "orders", **names}.get(word, word) for word in shlex.split(line)[1:]]
-    done = run_command(shop.aws, *words)
-    assert done.returncode == 0 or words[0] == "status", done.stdout + done.stderr
-    return done.stdout
+def follow(shop: Shop, heading: str, part: str, consumer: str = "orders", **names: str) -> str:
+    """Run the command in a part of a section, with its words in capitals replaced; returns its output.
 
-
-def set_polling(shop: Shop, heading: str, function: str, *, enabled: bool) -> None:
-    """Make the call of a section's command for the AWS CLI."""
-    assert f"aws lambda update-event-source-mapping --uuid UUID --{'' if enabled else 'no-'}enabled" in section(heading)
-    shop.aws.lambda_.update_event_source_mapping(UUID=mapping_of(shop, function), Enabled=enabled)
+    Commands of the AWS CLI and of the CDK are translated to the calls that they make.
+    """
+    (line,) = commands(heading, part)
+    match [names.get(word, word) for word in shlex.split(line)]:
+        case ["claim-check", *words]:
+            chosen = ["--consumer", consumer] if words[0] in {"dlq", "inbox"} else []
+            done = run_command(shop.aws, *words, *chosen)
+            assert done.returncode == 0 or words[0] == "status", done.stdout + done.stderr
+            return done.stdout
+        case ["aws", "lambda", "update-event-source-mapping", "--uuid", uuid, "--enabled" | "--no-enabled" as state]:
+            shop.aws.lambda_.update_event_source_mapping(UUID=uuid, Enabled=state == "--enabled")
+        case ["aws", "logs", "tail", "LOG_GROUP", "--since", "1h"]:
+            return str(shop.aws.lambda_logs(shop.function(consumer)))
+        case words:
+            assert words == ["cdk", "deploy"]
+            shop.deploy("handle")
+    return ""
 
 
 def mapping_of(shop: Shop, function: str) -> str:
@@ -62,14 +69,14 @@ def test_a_thousand_dead_lettered_messages_with_four_causes(shop: Shop) -> None:
     shop.publish(*(order(f"o-{at}", cause, tenant=f"t-{at % 50}") for at, cause in enumerate(causes)))
     shop.settle()
     assert named(shop, "shop/orders", "dead-lettered messages: 1000").startswith("claim-check dlq list")
-    listed = follow(shop, "Alarm DeadLetters", "dlq list")
+    listed = follow(shop, "Alarm DeadLetters", "Check")
     assert re.findall(r"^(\d+) \w+: \S+ at __init__.py:\d+$", listed, re.MULTILINE) == ["800", "150", "40", "10"]
     assert len(listed.splitlines()) < 24
 
-    follow(shop, "Delete a dead letter", "--go", CODE="Cancelled")
+    follow(shop, "Delete a dead letter", "Fix", CODE="Cancelled")
     shop.deploy("handle")
-    follow(shop, "Send messages back", "--tenant t-1 --go")
-    follow(shop, "Send messages back", "--rate 20")
+    follow(shop, "Send messages back", "6.", CODE="HandlerFailed", TENANT="t-1")
+    follow(shop, "Send messages back", "8.", CODE="HandlerFailed")
     shop.settle()
     assert shop.applied() == {f"o-{at}": 1 for at in range(200)}
     assert shop.status()["healthy"]
@@ -78,9 +85,9 @@ def test_a_thousand_dead_lettered_messages_with_four_causes(shop: Shop) -> None:
 def test_a_blocked_group(shop: Shop) -> None:
     shop.publish(order("head", "cancelled", group_id="ann"), order("behind", group_id="ann"), to="payments")
     named(shop, "shop/payments", "message groups are blocked: 1")
-    assert "head" in follow(shop, "Alarm GroupBlocked", "inbox list", NAME="payments")
+    assert "head" in follow(shop, "Alarm GroupBlocked", "Check", "payments")
     assert shop.applied() == {}
-    follow(shop, "Alarm GroupBlocked", "--go", NAME="payments", ID="head")
+    follow(shop, "Alarm GroupBlocked", "Fix", "payments", ID="head")
     shop.settle("payments")
     assert shop.applied() == {"behind": 1}
     assert shop.status()["healthy"]
@@ -98,8 +105,8 @@ def test_an_outbox_that_lags(shop: Shop) -> None:
             outbox.stage(order(f"o-{number}"), tx)
     named(shop, "shop/outbox", "committed messages are not sent: 40")
     assert mapping_of(shop, "outboxRelay") in named(shop, "shop/outbox", "polling is off")
-    assert follow(shop, "Alarm OutboxLag", "outbox list").count("PENDING") == 40
-    set_polling(shop, "Alarm OutboxLag", "outboxRelay", enabled=True)
+    assert follow(shop, "Alarm OutboxLag", "Check").count("PENDING") == 40
+    follow(shop, "Alarm OutboxLag", "Fix", UUID=mapping_of(shop, "outboxRelay"))
     wait_until(lambda: len(shop.applied()) == 40, what="the orders", interval=1)
     assert set(shop.applied().values()) == {1}
     wait_until(lambda: shop.status()["healthy"], what="a healthy status", interval=2)
@@ -111,7 +118,7 @@ def test_events_of_s3_that_were_missed(shop: Shop) -> None:
     bucket = ReconciliationSettings.from_environment(variables).bucket
     aws.s3.put_bucket_notification_configuration(Bucket=bucket, NotificationConfiguration={})
     aws.s3.put_object(Bucket=bucket, Key="first", Body=b"1")
-    assert "1 are younger than 900 s" in follow(shop, "Alarm IngestDifferences", "--show-keys", NAME="files")
+    assert "1 are younger than 900 s" in follow(shop, "Alarm IngestDifferences", "Check")
 
     aws.lambda_.update_function_configuration(FunctionName=function, Environment={"Variables": variables})
     aws.lambda_.invoke(FunctionName=function, Payload=b"{}")  # the daily run
@@ -126,9 +133,9 @@ def test_events_of_s3_that_were_missed(shop: Shop) -> None:
 
     shop.settle("filesIngester")
     aws.s3.put_object(Bucket=bucket, Key="second", Body=b"2")
-    assert "1 events were queued" in follow(shop, "Alarm IngestDifferences", "--queue", NAME="files")
+    assert "1 events were queued" in follow(shop, "Alarm IngestDifferences", "Fix")
     shop.settle("filesIngester")
-    assert "2 objects. 0 new" in follow(shop, "Alarm IngestDifferences", "--show-keys", NAME="files")
+    assert "2 objects. 0 new" in follow(shop, "Alarm IngestDifferences", "Check")
 
 
 def test_a_tenant_that_must_be_erased(shop: Shop) -> None:
@@ -137,8 +144,8 @@ def test_a_tenant_that_must_be_erased(shop: Shop) -> None:
     )
     shop.settle()
     named(shop, "shop/orders", "dead-lettered messages: 1")
-    assert "Nothing was deleted" in follow(shop, "Erase a tenant", "erase", TENANT="acme")
-    follow(shop, "Erase a tenant", "--go", TENANT="acme")
+    assert "Nothing was deleted" in follow(shop, "Erase a tenant", "Check", TENANT="acme")
+    follow(shop, "Erase a tenant", "Fix", TENANT="acme")
     (left,) = shop.aws.s3.list_objects_v2(Bucket=shop.variables("orders")["CLAIM_CHECK_BUCKET"])["Contents"]
     assert "/other/" in left["Key"]
     assert shop.status()["healthy"]
@@ -148,10 +155,10 @@ def test_a_handler_that_hangs(shop: Shop) -> None:
     shop.deploy("hangs", timeout=4, max_attempts=2)
     shop.publish(order("o-1"))
     named(shop, "shop/orders", "the handler hangs or crashes")
-    assert "o-1" in follow(shop, "HandlerCrashed", "inbox list")
+    assert "o-1" in follow(shop, "HandlerCrashed", "Check")
     shop.settle()
     shop.deploy("handle")
-    follow(shop, "Send messages back", "--rate 20", HandlerFailed="HandlerCrashed")
+    follow(shop, "HandlerCrashed", "Fix")
     shop.settle()
     assert shop.applied() == {"o-1": 1}
     assert [one for one in shop.status()["findings"] if "invocations failed" not in one["what"]] == []
@@ -163,14 +170,15 @@ def test_a_handler_that_triggers_itself(shop: Shop) -> None:
     shop.publish(order("o-1"))
     wait_until(lambda: len(shop.aws.lambda_metrics(function)) > 40, what="the loop", interval=1)
     QueueMetrics(shop.aws).emit()
-    (rates,) = re.findall(r"([\d.]+)/min in, ([\d.]+)/min out", follow(shop, heading, "status"))
+    named(shop, "shop/orders", "the handler triggers itself")
+    rates, *_ = re.findall(r"([\d.]+)/min in, ([\d.]+)/min out", follow(shop, heading, "Check"))
     assert min(map(float, rates)) >= 2, "the one message that was published would be 0.1"
 
-    set_polling(shop, heading, "orders", enabled=False)
+    follow(shop, heading, "Fix", UUID=mapping_of(shop, "orders"))
     url = shop.variables("orders")["CLAIM_CHECK_QUEUE_URL"]
     wait_until(lambda: max(shop.aws.hidden_until(url).values()) <= time.time(), what="the last invocation")
     shop.deploy("handle")
-    set_polling(shop, heading, "orders", enabled=True)
+    follow(shop, "Alarm QueueAge", "Fix", UUID=mapping_of(shop, "orders"))
     shop.settle()
     assert list(shop.applied().values()) == [1]
 
@@ -178,12 +186,11 @@ def test_a_handler_that_triggers_itself(shop: Shop) -> None:
 def test_a_handler_that_is_misspelt(shop: Shop) -> None:
     shop.deploy("hnadle")
     shop.publish(order("o-1"))
-    named(shop, "shop/orders", "messages wait, and none is completed")
-    assert "aws logs tail" in follow(shop, "Alarm FunctionErrors", "status")
-    log = shop.aws.lambda_logs
-    wait_until(lambda: "'shop:hnadle' cannot be imported" in str(log(shop.function("orders"))), what="the error")
+    assert named(shop, "shop/orders", "messages wait, and none is completed").startswith("aws logs tail")
+    heading = "Alarm FunctionErrors"
+    wait_until(lambda: "'shop:hnadle' cannot be imported" in follow(shop, heading, "Check"), what="the error")
     QueueMetrics(shop.aws).emit()
     named(shop, "shop/orders", "invocations failed")
-    shop.deploy("handle")
+    follow(shop, heading, "Fix")
     shop.settle()
     assert shop.applied() == {"o-1": 1}

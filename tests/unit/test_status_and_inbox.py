@@ -204,6 +204,21 @@ def test_a_loop_that_lambda_stopped_needs_attention() -> None:
     assert problems(found) == ["the handler triggers itself; invocations that Lambda stopped: 2"]
 
 
+@pytest.mark.parametrize(
+    "again,deleted,handler,state",
+    [
+        (40, 41, "a:b", "unhealthy"),
+        (40, 80, "a:b", "healthy"),
+        (5, 5, "a:b", "healthy"),
+        (40, 41, "claim_check.aws.webhooks:deliver", "healthy"),
+    ],
+    ids=["loop", "two steps", "few", "webhooks"],
+)
+def test_a_handler_that_publishes_to_its_own_queue(again: float, deleted: float, handler: str, state: str) -> None:
+    metrics = {("documents", "SelfTriggered"): [again], ("documents", "NumberOfMessagesDeleted"): [deleted]}
+    assert seen(metrics=metrics, variables={"CLAIM_CHECK_HANDLER": handler}).state == state
+
+
 def test_one_missing_queue_hides_nothing_else() -> None:
     found = seen(row("FAILED", "a", updated_at=START - 3601), queues={DLQ: VISIBLE}, missing=QUEUE)
     assert [(one.severity, one.what.partition(":")[0]) for one in found.findings] == [

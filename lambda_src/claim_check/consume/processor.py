@@ -25,7 +25,7 @@ from claim_check.metrics import METRIC_DIMENSION, Metric
 from claim_check.object_keys import is_name
 from claim_check.payloads.verified_stream import verified
 from claim_check.retry import DEFAULT_BACKOFF
-from claim_check.runtime import Runtime, span, trace_error
+from claim_check.runtime import Runtime, published_to, span, trace_error
 from claim_check.wire_format import TEST_PREFIX
 
 if TYPE_CHECKING:
@@ -205,6 +205,7 @@ class Processor:
             self._telemetry.count(Metric.GROUP_BLOCKED)
             self._telemetry.flush()  # this attempt may crash the process, too, and lose the metrics
         held = HeldLease(self._inbox, lease)
+        published_to.set(set())
 
         def run() -> None:
             try:
@@ -223,6 +224,8 @@ class Processor:
         except Exception as error:  # noqa: BLE001 - the boundary: whatever a handler raises becomes an outcome
             return self._failed(held.close(), task, error)
         self._telemetry.count(Metric.PAYLOAD_BYTES, envelope.payload.content_length)
+        if self._settings.queue_url in published_to.get():
+            self._telemetry.count(Metric.SELF_TRIGGERED)
         if not envelope.payload.verified:
             self._telemetry.count(Metric.UNVERIFIED)
             self._telemetry.log("info", "processed, unverified", **task.log_fields)

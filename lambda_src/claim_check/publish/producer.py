@@ -44,7 +44,7 @@ from claim_check.payloads.source import OnProgress, PayloadSource, Step
 from claim_check.payloads.writer import PayloadWriter
 from claim_check.publish import batching
 from claim_check.retry import Retry
-from claim_check.runtime import Runtime, span, trace_context, trace_error
+from claim_check.runtime import Runtime, published_to, span, trace_context, trace_error
 from claim_check.settings import InlineMode, ProducerSettings, WireFormat
 from claim_check.wire_format import ATTRIBUTE_EVENT_TYPE, ATTRIBUTE_TENANT_ID, ATTRIBUTE_TRACEPARENT
 
@@ -453,6 +453,7 @@ class Producer:
                 limit="no attributes",
                 fix="use domain_ref, which rules can match, too",
             )
+        published_to.get(set()).add(self._queue_url)
         message_id = event.message_id or self._runtime.new_id()
         key = event.idempotency_key or message_id
         group_id = object_keys.message_group(event.tenant_id, event.group_id) if event.group_id else None

@@ -13,7 +13,7 @@ from botocore.exceptions import BotoCoreError, ClientError
 
 from claim_check.aws.session import shared
 from claim_check.errors import ClaimCheckError
-from claim_check.metrics import Metric
+from claim_check.metrics import METRIC_DIMENSION, METRIC_NAMESPACE, Metric
 from claim_check_ops.aws import find_queue
 from claim_check_ops.local.embedded_aws import EmbeddedAws, metric_documents
 
@@ -59,13 +59,16 @@ class QueueMetrics:
 
     def emit(self) -> None:
         """Emit what has happened since the last call."""
-        aws, queues, errors = self._aws, list[Any](), list[Any]()
+        aws, queues, errors, loops = self._aws, list[Any](), list[Any](), list[Any]()
         for mapping in aws.lambda_.list_event_source_mappings()["EventSourceMappings"]:
             arn, function = mapping["EventSourceArn"], mapping["FunctionArn"].split(":")[6]
             if ":sqs:" not in arn or not (queue := find_queue(aws.sqs, arn.rpartition(":")[2])):
                 continue
             lines = aws.lambda_logs(function)
-            counted = (document for line in lines for document in metric_documents(line))
+            counted = [document for line in lines for document in metric_documents(line)]
+            if again := sum(sum(one.get(Metric.SELF_TRIGGERED, [])) for one in counted):
+                service = counted[-1][METRIC_DIMENSION]
+                loops.append(self._increase(Metric.SELF_TRIGGERED, METRIC_DIMENSION, service, again))
             deleted = sum(sign * sum(one.get(name, [])) for one in counted for name, sign in _DELETED.items())
             dlq = find_queue(aws.sqs, queue.dlq_arn.rpartition(":")[2]) if queue.dlq_arn else None
             errors.append(self._increase("Errors", "FunctionName", function, sum(_FAILED in line for line in lines)))
@@ -82,9 +85,9 @@ class QueueMetrics:
         for page in aws.cloudwatch.get_paginator("describe_alarms").paginate():
             if names := [one["AlarmName"] for one in page["MetricAlarms"] if one["ActionsEnabled"]]:
                 aws.cloudwatch.disable_alarm_actions(AlarmNames=names)
-        if queues:
-            aws.cloudwatch.put_metric_data(Namespace="AWS/SQS", MetricData=queues)
-            aws.cloudwatch.put_metric_data(Namespace="AWS/Lambda", MetricData=errors)
+        for namespace, data in (("AWS/SQS", queues), ("AWS/Lambda", errors), (METRIC_NAMESPACE, loops)):
+            if data:
+                aws.cloudwatch.put_metric_data(Namespace=namespace, MetricData=data)
 
     def _increase(self, metric: str, dimension: str, name: str, total: int) -> object:
         increase = max(0, total - self._totals[metric, name])
