@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import dataclass
+from functools import cache
 from typing import Final
 
 from aws_cdk import Aws, Duration, Stack
@@ -33,6 +34,8 @@ RUNBOOK_CONTEXT: Final = "claim-check:runbook"
 RUNBOOK: Final = "docs/runbook.md"
 """The runbook unless the context names another; it has a section for each alarm, named after the alarm."""
 
+_seconds = cache(Duration.seconds)  # each call to the CDK is a round trip to Node.js
+
 
 @dataclass(frozen=True, slots=True)
 class Metrics:
@@ -50,7 +53,7 @@ class Metrics:
             metric_name=name,
             dimensions_map=dict(self.dimensions),
             statistic=statistic,
-            period=period or Duration.seconds(PERIOD_SECONDS),
+            period=period or _seconds(PERIOD_SECONDS),
             label=label,
         )
 
@@ -173,9 +176,10 @@ class AlarmSet:
         """Start without alarms; the topic is notified when one goes into ALARM and when it returns to OK."""
         self._scope = scope
         self._service = service
-        self._topic = topic
+        self._action = actions.SnsAction(topic) if topic else None
         self._runbook = runbook(scope)
-        self._path = scope.node.path.removeprefix(Stack.of(scope).node.path)
+        path = scope.node.path.removeprefix(Stack.of(scope).node.path)
+        self._place = f"{Aws.STACK_NAME}{path}" if len(path) <= _MAX_PATH else None
         self.alarms: dict[str, cloudwatch.Alarm] = {}
 
     def add(self, rules: Mapping[str, Rule], metrics: Metrics | None = None, *, prefix: str = "") -> None:
@@ -189,9 +193,9 @@ class AlarmSet:
             alarm = cloudwatch.Alarm(
                 self._scope,
                 f"{prefix}{name}",
-                alarm_name=f"{prefix}{name} {Aws.STACK_NAME}{self._path}" if len(self._path) <= _MAX_PATH else None,
+                alarm_name=self._place and f"{prefix}{name} {self._place}",
                 alarm_description=f"{self._service}: {rule.what_to_do} Runbook: {self._runbook}#alarm-{name.lower()}",
-                metric=watched.metric(rule.metric, rule.statistic, period=Duration.seconds(rule.period_seconds)),
+                metric=watched.metric(rule.metric, rule.statistic, period=_seconds(rule.period_seconds)),
                 threshold=rule.threshold,
                 actions_enabled=rule.notifies,  # `claim-check status` reports only these
                 comparison_operator=(
@@ -207,9 +211,9 @@ class AlarmSet:
                     else cloudwatch.TreatMissingData.NOT_BREACHING
                 ),
             )
-            if self._topic is not None and rule.notifies:
-                alarm.add_alarm_action(actions.SnsAction(self._topic))
-                alarm.add_ok_action(actions.SnsAction(self._topic))
+            if self._action is not None and rule.notifies:
+                alarm.add_alarm_action(self._action)
+                alarm.add_ok_action(self._action)
             self.alarms[f"{prefix}{name}"] = alarm
 
 
