@@ -2,6 +2,11 @@
 
 from __future__ import annotations
 
+import os
+
+# The CDK's validation of templates is more than a third of a synth, so only CI runs it. The import below reads this.
+os.environ.setdefault("CDK_VALIDATION", "true" if "CI" in os.environ else "false")
+
 import aws_cdk as cdk
 from cdk_nag import AwsSolutionsChecks, ServerlessChecks
 

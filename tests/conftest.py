@@ -27,6 +27,7 @@ if TYPE_CHECKING:
 os.environ.setdefault("CDK_VALIDATION", "false")  # seconds in each process that synthesizes; one test switches it on
 # A deployment finds the Lambda asset where it was built. Hundreds of apps need no copy of it.
 os.environ.setdefault("CDK_CONTEXT_JSON", '{"aws:cdk:disable-asset-staging": true}')
+os.environ["UV_PYTHON_DOWNLOADS"] = "never"  # one test allows it, from a folder
 os.environ.pop("COLUMNS", None)  # set by readline in the process that started this one; commands would wrap lines
 if "PYTEST_XDIST_WORKER" not in os.environ:
     # Child processes leave files behind, such as the output of each CDK app. They are removed with this folder.

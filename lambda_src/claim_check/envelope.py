@@ -220,7 +220,12 @@ def parse_time(text: str) -> datetime:
 
 def encode(envelope: Envelope) -> str:
     """Encode an envelope as compact JSON that SQS takes: no lone surrogate, no non-character, no control character."""
-    return dump({**header(envelope), **_encode_payload(envelope.payload)})
+    return dump(to_document(envelope))
+
+
+def to_document(envelope: Envelope) -> dict[str, Any]:
+    """The inverse of `from_document`."""
+    return header(envelope) | _encode_payload(envelope.payload)
 
 
 def header(envelope: Envelope) -> dict[str, Any]:
@@ -250,7 +255,7 @@ _JSON: Final = json.JSONEncoder(ensure_ascii=False, separators=(",", ":"), allow
 def dump(document: Any) -> str:  # noqa: ANN401 - JSON
     """Compact JSON that SQS takes as a body and as the value of an attribute."""
     text = _JSON.encode(document)
-    return NOT_XML.sub(lambda match: f"\\u{ord(match[0]):04x}", text)
+    return text if text.isascii() else NOT_XML.sub(lambda match: f"\\u{ord(match[0]):04x}", text)
 
 
 NOT_XML: Final = re.compile("[\ud800-\udfff\ufffe\uffff]")

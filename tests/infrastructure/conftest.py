@@ -16,6 +16,7 @@ def production(once_for_all: OnceForAll) -> Path:
     def synthesize(folder: Path) -> None:
         with pytest.MonkeyPatch.context() as patch:
             patch.delenv("CDK_VALIDATION")
+            patch.setenv("CI", "true")
             done = run_app(folder, **{ENVIRONMENT_CONTEXT: "production"})
         assert done.returncode == 0, done.stderr
 

@@ -9,7 +9,9 @@ from __future__ import annotations
 import base64
 import hashlib
 import io
+import json
 import os
+import platform
 import shutil
 import subprocess
 import sys
@@ -299,6 +301,39 @@ def test_without_the_runtimes_python_there_is_no_byte_code(tmp_path: Path, monke
     assert not without.has_byte_code
     assert without.digest != with_it.digest
     assert list(without.path.rglob("*.pyc")) == []
+
+
+@pytest.mark.usefixtures("runtime")
+def test_a_python_that_is_missing_is_downloaded(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """The real uv may use only its own Pythons. It has none, and its list of downloads names a link to this one."""
+    home = tmp_path / "python"
+    for folder in ("bin", f"lib/python{HERE}"):
+        (home / folder).mkdir(parents=True)
+    (home / f"lib/python{HERE}/_sysconfigdata__test.py").write_text(
+        "# system configuration generated and used by the sysconfig module\nbuild_time_vars = {}\n"
+    )
+    (home / f"bin/python{HERE}").write_text(f'#!/bin/sh\nexec "{Path(sys.executable).resolve()}" "$@"\n')
+    (home / f"bin/python{HERE}").chmod(0o755)
+    with tarfile.open(tmp_path / "python.tar.gz", "w:gz") as archive:
+        archive.add(home, "python")
+    download = dict(zip(("major", "minor", "patch"), sys.version_info, strict=False)) | {
+        "name": "cpython",
+        "arch": {"family": platform.machine().replace("arm64", "aarch64")},
+        "os": sys.platform,
+        "libc": "gnu" if sys.platform == "linux" else "none",
+        "url": (tmp_path / "python.tar.gz").as_uri(),
+    }
+    (tmp_path / "downloads.json").write_text(json.dumps({"only": download}))
+    monkeypatch.setenv("UV_PYTHON_DOWNLOADS_JSON_URL", str(tmp_path / "downloads.json"))
+    monkeypatch.setenv("UV_PYTHON_INSTALL_DIR", str(tmp_path / "installed"))
+    monkeypatch.setenv("UV_MANAGED_PYTHON", "1")
+    monkeypatch.setenv("PATH", os.defpath)
+    monkeypatch.delenv("VIRTUAL_ENV", raising=False)
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setattr(bundling, "_find_python", bundling._find_python.__wrapped__)
+    assert not bundle(python_version=HERE).has_byte_code, "downloads are switched off"
+    monkeypatch.delenv("UV_PYTHON_DOWNLOADS")
+    assert list(bundle(python_version=HERE).path.rglob("*.pyc"))
 
 
 # --- Compiled wheels ------------------------------------------------------------------------------------------------

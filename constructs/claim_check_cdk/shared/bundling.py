@@ -44,8 +44,8 @@ class Bundle:
     """A built asset.
 
     Attributes:
-        has_byte_code: Whether it holds ``.pyc`` files. They are made if this machine has the Python version of the
-            Lambda runtime; without them each cold start compiles the sources and takes about twice as long.
+        has_byte_code: Whether it holds ``.pyc`` files. They need the Python version of the Lambda runtime, installed
+            or downloaded; without them each cold start compiles the sources and takes about twice as long.
     """
 
     path: Path
@@ -244,11 +244,19 @@ def _compile(folder: Path, python: str) -> None:
 
 @functools.cache
 def _find_python(version: str) -> str | None:
-    """The CPython of this version that uv finds: on PATH, among its own, or among pyenv's."""
+    """The CPython of this version on PATH, among uv's, or among pyenv's. Otherwise uv downloads it, if it may."""
     pyenv = Path(os.environ.get("PYENV_ROOT", Path.home() / ".pyenv")) / "versions"
     path = os.pathsep.join([*map(str, pyenv.glob(f"{version}.*/bin")), os.environ.get("PATH", "")])
-    options = ["--offline", "--no-python-downloads", "--no-project"]
-    done = _run([_find_uv(), "python", "find", *options, f"cpython@{version}"], PATH=path)
+    command = [
+        "run",
+        "--no-project",
+        "--python",
+        f"cpython@{version}",
+        "python",
+        "-Ic",
+        "import sys; print(sys.executable)",
+    ]
+    done = _run([_find_uv(), *command], PATH=path, UV_HTTP_RETRIES="0")  # without a network, each synth would wait
     return done.stdout.strip() if done.returncode == 0 else None
 
 

@@ -191,8 +191,8 @@ class ClaimCheckFunction(Construct):
         if not made.has_byte_code:
             # CDK reports the same text about the same construct once, so it is reported about the stack.
             cdk.Annotations.of(cdk.Stack.of(self)).add_info(
-                f"The Lambda asset has no .pyc files, since {runtime.name} is not installed here: each cold start "
-                f"compiles the sources. Fix: uv python install {runtime.name.removeprefix('python')}."
+                f"The Lambda asset has no .pyc files, since {runtime.name} is not installed and was not downloaded: "
+                f"each cold start compiles the sources. Fix: uv python install {runtime.name.removeprefix('python')}."
             )
         return made
 

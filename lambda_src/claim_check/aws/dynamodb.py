@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import base64
+import hashlib
 import json
 import os
 import re
@@ -327,6 +328,12 @@ _REFUSALS: Final = frozenset({"ConditionalCheckFailedException", "TransactionCan
 _JSON: Final = json.JSONEncoder(separators=(",", ":"), default=lambda binary: base64.b64encode(binary).decode())
 
 
+class _Signer(SigV4Auth):
+    def payload(self, request: AWSRequest) -> str:
+        """The hash of the body, for which botocore would prepare the whole request."""
+        return hashlib.sha256(cast("bytes", request.data)).hexdigest()
+
+
 class DirectWrites:
     """A client of DynamoDB whose writes need a fraction of the CPU time of boto3.
 
@@ -375,7 +382,7 @@ class DirectWrites:
         }
         request = AWSRequest("POST", self._url.geturl(), headers, _JSON.encode(parameters).encode())
         credentials: Any = self._credentials and self._credentials.get_frozen_credentials()
-        SigV4Auth(credentials, "dynamodb", self._client.meta.region_name).add_auth(request)
+        _Signer(credentials, "dynamodb", self._client.meta.region_name).add_auth(request)
         return request
 
     def _post(self, request: AWSRequest) -> tuple[int, Any]:
@@ -403,9 +410,8 @@ class DirectWrites:
         with suppress(IndexError):
             while True:
                 used_at, connection = self._idle.pop()
-                if time.time() - used_at < _IDLE_SECONDS and not wait_for_read(
-                    connection, timeout=0
-                ):  # or it was closed
+                # An idle connection is readable only if the server has closed it.
+                if time.time() - used_at < _IDLE_SECONDS and not wait_for_read(connection, timeout=0):
                     return connection
                 connection.close()
         host, port = self._url.hostname, self._url.port or (443 if self._tls else 80)

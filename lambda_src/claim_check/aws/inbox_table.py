@@ -5,7 +5,7 @@ from __future__ import annotations
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, nullcontext
-from dataclasses import replace
+from functools import cache, partial
 from typing import TYPE_CHECKING, Any, Final
 
 from claim_check import tables
@@ -42,6 +42,12 @@ _HISTORY: Final = (PARTITION_KEY, "attempts", "attemptsSpent", "lastCode", "last
 _KEPT: Final = frozenset({*_HISTORY, "redriven"})
 """What it does not remove either: a row that was redriven once stays marked."""
 
+STEADY_SECONDS: Final = 120
+"""A process that has taken messages for so long, without a pause of half as long, does not index first attempts.
+
+See docs/explanation/decisions.md#a-busy-process-does-not-index-first-attempts.
+"""
+
 
 def inbox_item(row: InboxRow) -> dict[str, Any]:
     """The item of a row. ``redriven`` is absent on work that was never redriven."""
@@ -66,6 +72,7 @@ class DynamoDbInbox:
         self._client = client
         self._table = table
         self._sleep = sleep
+        self._busy_since = self._taken_at = 0.0
 
     # --- InboxTable -------------------------------------------------------------------------------------------------
 
@@ -74,12 +81,13 @@ class DynamoDbInbox:
 
     def take(self, wanted: InboxRow, *, now: float, max_attempts: int) -> Taken | Refused:
         item = inbox_item(wanted)
+        if now - self._taken_at > STEADY_SECONDS / 2:
+            self._busy_since = now
+        self._taken_at = now
+        if now - self._busy_since > STEADY_SECONDS:
+            del item[OPEN_SHARD]  # a row that is in the index stays there
         assigned = {name: value for name, value in item.items() if name not in _HISTORY}
-        absent = [name for name in tables.attribute_names(InboxRow).values() if name not in item and name not in _KEPT]
-        sets = [f"#{name} = :{name}" for name in assigned]
-        sets.append("attempts = if_not_exists(attempts, :zero) + :one")
-        sets.append("attemptsSpent = if_not_exists(attemptsSpent, :zero)")
-        sets.append("firstSeenAt = if_not_exists(firstSeenAt, :firstSeenAt)")
+        update, names = _take_expression(*assigned)
         numbers = {":zero": 0, ":one": 1, ":now": plain(now), ":maxAttempts": max_attempts}
         before = write(
             self._client,
@@ -87,11 +95,9 @@ class DynamoDbInbox:
                 action="Update",
                 table=self._table,
                 key={PARTITION_KEY: wanted.key},
-                update="SET "
-                + ", ".join(sets)
-                + (" REMOVE " + ", ".join(f"#{name}" for name in absent) if absent else ""),
+                update=update,
                 condition=_TAKE_CONDITION,
-                names={f"#{name}": name for name in [*assigned, *absent]},
+                names=names,
                 values={
                     **{f":{name}": value for name, value in assigned.items()},
                     **_STATES,
@@ -125,15 +131,15 @@ class DynamoDbInbox:
 
     def _guarded_put(self, row: InboxRow, guard: Guard | None) -> TableWrite:
         item = inbox_item(row)
-        put = TableWrite(action="Put", table=self._table, key={PARTITION_KEY: row.key}, item=item)
+        put = partial(TableWrite, action="Put", table=self._table, key={PARTITION_KEY: row.key}, item=item)
         if guard is None:
-            return replace(put, condition="attribute_not_exists(pk)")
+            return put(condition="attribute_not_exists(pk)")
         condition = "#owner = :owner AND #state = :state"
         values: dict[str, Any] = {":owner": guard.owner, ":state": guard.state}
         if guard.lease_until is not None:
             condition += " AND leaseUntil = :leaseUntil"
             values[":leaseUntil"] = plain(guard.lease_until)
-        return replace(put, condition=condition, names={"#owner": "owner", "#state": "state"}, values=values)
+        return put(condition=condition, names={"#owner": "owner", "#state": "state"}, values=values)
 
     # --- InboxReader ------------------------------------------------------------------------------------------------
 
@@ -162,6 +168,18 @@ class DynamoDbInbox:
 
     def consumers(self, *, rows: int) -> set[str]:
         return {item["consumer"] for item in sample(self._client, self._table, rows) if "sqsMessageId" in item}
+
+
+@cache
+def _take_expression(*assigned: str) -> tuple[str, Mapping[str, str]]:
+    """The gate's update that assigns these attributes, and its names."""
+    absent = [name for name in tables.attribute_names(InboxRow).values() if name not in {*assigned, *_KEPT}]
+    sets = [f"#{name} = :{name}" for name in assigned]
+    sets.append("attempts = if_not_exists(attempts, :zero) + :one")
+    sets.append("attemptsSpent = if_not_exists(attemptsSpent, :zero)")
+    sets.append("firstSeenAt = if_not_exists(firstSeenAt, :firstSeenAt)")
+    update = "SET " + ", ".join(sets) + (" REMOVE " + ", ".join(f"#{name}" for name in absent) if absent else "")
+    return update, {f"#{name}": name for name in [*assigned, *absent]}
 
 
 def _refused(failed: ConditionFailed) -> Refused:

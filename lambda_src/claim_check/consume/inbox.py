@@ -7,6 +7,7 @@ Every write after the gate is guarded by the owner's token (fencing): a worker t
 from __future__ import annotations
 
 import dataclasses
+import json
 import threading
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager
@@ -15,7 +16,7 @@ from enum import Enum, auto
 from typing import TYPE_CHECKING, Any, Final, Protocol
 
 from claim_check import tables
-from claim_check.envelope import Claim, Inline, encode
+from claim_check.envelope import Inline, dump, encode, from_document, to_document
 from claim_check.errors import ConsumeError, ErrorCode, LostLease, Unavailable
 from claim_check.limits import DEFAULT_MAX_ATTEMPTS, KIB
 from claim_check.runtime import Runtime
@@ -173,7 +174,10 @@ class InboxReader(Protocol):
         """Rows by their keys, in any number; missing rows are left out."""
 
     def open_rows(self, consumer: str, *, state: InboxState | None = None) -> Iterator[InboxRow]:
-        """Rows of a consumer that are not completed, oldest change first within each shard; lazily, page by page."""
+        """Rows of a consumer that are not completed, oldest change first within each shard; lazily, page by page.
+
+        The first attempts of a busy process can be missing until they fail, or their leases are extended.
+        """
 
     def completed_rows(self, consumer: str, *, after: float, before: float) -> Iterator[InboxRow]:
         """Rows of a consumer that were completed between two times, in no order; lazily. Reads the whole table."""
@@ -374,13 +378,14 @@ class Inbox:
             return Lease(reply.row, possibly_crashing=reply.row.attempts > 1)  # what was there before is unknown
         verdict = judge(reply.row, wanted, now=now, max_attempts=self.max_attempts)
         if verdict is Verdict.DUPLICATE and self._expiry(delivery.sent_at) > reply.row.ttl:
-            self._remember_longer(reply.row, wanted, kept_message(envelope, delivery))
+            self._remember_longer(reply.row, wanted, envelope)
         return NotTaken(verdict, reply.row)
 
-    def _remember_longer(self, row: InboxRow, newest: InboxRow, kept: dict[str, str | None]) -> None:
+    def _remember_longer(self, row: InboxRow, newest: InboxRow, envelope: Envelope) -> None:
         """Keep a completed row as long as its newest message can come again, and point it at that one's payload."""
-        fields = ("ttl", "payload_bucket", "payload_key", "payload_version")
-        changed = dataclasses.replace(row, **{name: getattr(newest, name) for name in fields} | kept)
+        fields = ("ttl", "payload_bucket", "payload_key", "payload_version", "group_id")
+        changed = dataclasses.replace(row, **{name: getattr(newest, name) for name in fields})
+        changed = dataclasses.replace(changed, message=kept_message(envelope, changed))
         if self._table.replace(changed, guard=Guard(owner=row.owner, state="COMPLETED")) is not None:
             raise Unavailable("the inbox row changed while the gate looked at it")
 
@@ -390,15 +395,16 @@ class Inbox:
         """See `InboxTable.transaction`."""
         return self._table.transaction(deadline, end_reading)
 
-    def complete(self, lease: Lease, writes: Any, *, at: float, **kept: str | None) -> int | None:  # noqa: ANN401 - see `HandlerTransaction`
+    def complete(self, lease: Lease, writes: Any, *, at: float, message: str | None = None) -> int | None:  # noqa: ANN401 - see `HandlerTransaction`
         """Commit the handler's writes with the completed row. Returns the number of a refused write.
 
-        The row keeps what `kept_message` returns, so that `rerun` can have the event processed again.
+        The row keeps ``message``, from `kept_message`, so that `rerun` can have the event processed again.
         The time of completion ``at`` is the same whenever this is repeated, since one client token means one request.
         Raises `CommitFailed` where repeating cannot help.
         """
-        kept |= {"last_code": None, "last_message": None}
-        row = self._changed(lease.row, at=at, state="COMPLETED", lease_until=0.0, **kept)
+        row = self._changed(
+            lease.row, at=at, state="COMPLETED", lease_until=0.0, message=message, last_code=None, last_message=None
+        )
         guard = Guard(owner=row.owner, state="IN_PROGRESS")
         reply = self._table.complete(row, guard=guard, writes=writes, token=row.owner)
         if reply is None or (isinstance(reply, Refused) and _is(reply.row, row.owner, "COMPLETED")):
@@ -550,13 +556,52 @@ class Inbox:
         return int(now) + self.ttl_seconds
 
 
-def kept_message(envelope: Envelope, delivery: Delivery) -> dict[str, str | None]:
-    """Fields of a completed row; without the message if it is too long, or its content cannot be verified."""
+def kept_message(envelope: Envelope, row: InboxRow) -> str | None:
+    """What `message_of` needs beside the other fields of a row; None if it is too long, or cannot be verified.
+
+    Nothing is stored twice, so that the row of a claim fits into one write unit.
+    """
     payload = envelope.payload
-    short = isinstance(payload, Claim) or (payload.verified and payload.content_length <= KEPT_MESSAGE_BYTES)
-    message = encode(envelope) if short else ""
-    kept = 0 < len(message.encode()) <= KEPT_MESSAGE_BYTES
-    return {"message": message if kept else None, "group_id": delivery.group_id}
+    if not payload.verified or (isinstance(payload, Inline) and payload.content_length > KEPT_MESSAGE_BYTES):
+        return None
+    fields, reference = _known(row)
+    rest = _without(to_document(envelope), fields)
+    if "payloadRef" in rest:
+        rest["payloadRef"] = _without(rest["payloadRef"], reference)
+    message = dump(rest)
+    return message if len(message.encode()) <= KEPT_MESSAGE_BYTES else None
+
+
+def message_of(row: InboxRow) -> str:
+    """The body of the message that a row has kept; empty if it has none."""
+    if row.message is None:
+        return ""
+    fields, reference = _known(row)
+    document = fields | json.loads(row.message)
+    if "payloadRef" in document:
+        document["payloadRef"] = reference | document["payloadRef"]
+    return encode(from_document(document))
+
+
+def _known(row: InboxRow) -> tuple[dict[str, Any], dict[str, Any]]:
+    """The fields of an envelope and of its claim that a row has, too."""
+    return {
+        "messageId": row.message_id,
+        "idempotencyKey": row.message_id,
+        "eventType": row.event_type,
+        "tenantId": row.tenant_id,
+        "correlationId": row.correlation_id,
+    }, {
+        "bucket": row.payload_bucket,
+        "key": row.payload_key,
+        "versionId": row.payload_version,
+        "contentLength": row.payload_bytes,
+        "sha256": row.fingerprint.partition(":")[0],
+    }
+
+
+def _without(document: Mapping[str, Any], known: Mapping[str, Any]) -> dict[str, Any]:
+    return {name: value for name, value in document.items() if value != known.get(name)}
 
 
 def can_be_rerun(row: InboxRow) -> bool:

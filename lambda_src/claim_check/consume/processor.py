@@ -254,8 +254,8 @@ class Processor:
                 handler(message, transaction)
             self._log_step(task, "handled")
             writes, at = transaction.end(), self._runtime.now()
-            kept = kept_message(envelope, task.delivery)
-            refused = commit(lambda: self._inbox.complete(lease, writes, at=at, **kept), deadline, self._runtime)
+            kept = kept_message(envelope, lease.row)
+            refused = commit(lambda: self._inbox.complete(lease, writes, at=at, message=kept), deadline, self._runtime)
             if refused is not None:
                 raise transaction.refusal(refused)
         self._log_step(task, "committed")

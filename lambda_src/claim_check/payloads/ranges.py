@@ -52,8 +52,8 @@ class _Ranges:
         self._whole, self._length, self._open, self._ranges, self._release = whole, length, open_range, ranges, release
         self._starts = iter(range(0, length, RANGE_BYTES))
         self._pool = ThreadPoolExecutor(ranges, thread_name_prefix="range")
-        self._coming: deque[Future[deque[memoryview]]] = deque()
-        self._pieces: deque[memoryview] = deque()
+        self._coming: deque[Future[deque[bytes | memoryview]]] = deque()
+        self._pieces: deque[bytes | memoryview] = deque()
         self._closed = threading.Lock()
 
     def read(self, size: int, /) -> bytes:
@@ -66,7 +66,7 @@ class _Ranges:
             self._pieces = self._coming.popleft().result()
         piece = self._pieces.popleft()
         if len(piece) > size:
-            self._pieces.appendleft(piece[size:])
+            self._pieces.appendleft(memoryview(piece)[size:])
         return bytes(piece[:size])
 
     def close(self) -> None:
@@ -77,14 +77,14 @@ class _Ranges:
             self._whole.close()
             self._release()
 
-    def _fetch(self, start: int) -> deque[memoryview]:
-        left, pieces = min(RANGE_BYTES, self._length - start), deque[memoryview]()
+    def _fetch(self, start: int) -> deque[bytes | memoryview]:
+        left, pieces = min(RANGE_BYTES, self._length - start), deque[bytes | memoryview]()
         with closing(self._open(start, start + left - 1) if start else self._whole) as body:
             while left:
                 self._check_open()
                 if not (piece := body.read(min(left, PIECE_BYTES))):
                     raise Unavailable("a range of the payload was cut short")
-                pieces.append(memoryview(piece))
+                pieces.append(piece)
                 left -= len(piece)
         return pieces
 

@@ -44,7 +44,7 @@ from claim_check.payloads.source import OnProgress, PayloadSource, Step
 from claim_check.payloads.writer import PayloadWriter
 from claim_check.publish import batching
 from claim_check.retry import Retry
-from claim_check.runtime import Runtime, published_to, span, trace_context, trace_error
+from claim_check.runtime import Level, Runtime, published_to, span, trace_context, trace_error
 from claim_check.settings import InlineMode, ProducerSettings, WireFormat
 from claim_check.wire_format import ATTRIBUTE_EVENT_TYPE, ATTRIBUTE_TENANT_ID, ATTRIBUTE_TRACEPARENT
 
@@ -371,6 +371,8 @@ class Producer:
         with ParallelCalls(self._parallel) as threads:
             for one_round in batching.rounds(items):
                 self._publish_round([drafts[item.index] for item in one_round], stopped, results, threads)
+        failed = sum(isinstance(one, Unpublished) for one in results.values())
+        self._telemetry.log("info", "batch published", queue=self._queue_name, batchSize=len(events), failed=failed)
         return [results[index] for index in range(len(events))]
 
     def _publish_round(
@@ -410,7 +412,7 @@ class Producer:
         for call in wave.answers():
             for prepared, answer in call:
                 if isinstance(answer, str):
-                    results[prepared.draft.index] = self._succeeded(prepared, answer)
+                    results[prepared.draft.index] = self._succeeded(prepared, answer, "debug")
                 else:
                     failed.append((prepared.draft, answer))
         for draft, error in failed:
@@ -619,7 +621,7 @@ class Producer:
     def _send_one(self, prepared: Prepared) -> Published:
         ((_, answer),) = self._send([prepared])
         if isinstance(answer, str):
-            return self._succeeded(prepared, answer)
+            return self._succeeded(prepared, answer, "info")
         raise self._failed(prepared.draft.event, prepared.draft.message_id, answer).error
 
     def _send(self, call: Sequence[Prepared]) -> list[tuple[Prepared, _Answer]]:
@@ -630,14 +632,14 @@ class Producer:
 
     # --- Results ----------------------------------------------------------------------------------------------------
 
-    def _succeeded(self, prepared: Prepared, sqs_message_id: str) -> Published:
+    def _succeeded(self, prepared: Prepared, sqs_message_id: str, level: Level) -> Published:
         payload = prepared.payload
         self._telemetry.count(Metric.PUBLISHED)
         self._telemetry.count(Metric.PUBLISHED_BYTES, payload.content_length)
         if isinstance(payload, Claim):
             self._telemetry.count(Metric.PUBLISHED_CLAIMS)
         fields = prepared.envelope.log_fields
-        self._telemetry.log("info", "published", sqsMessageId=sqs_message_id, queue=self._queue_name, **fields)
+        self._telemetry.log(level, "published", sqsMessageId=sqs_message_id, queue=self._queue_name, **fields)
         return Published(
             message_id=prepared.envelope.message_id,
             idempotency_key=prepared.envelope.idempotency_key,

@@ -5,7 +5,7 @@ from __future__ import annotations
 import threading
 from collections import deque
 from collections.abc import Iterable
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 from claim_check.limits import SQS_MAX_BATCH_ENTRIES
 
@@ -13,6 +13,9 @@ if TYPE_CHECKING:
     from claim_check.consume.batch import Outcome, Reading
     from claim_check.consume.inbox import HeldLease
     from claim_check.runtime import Deadline
+
+_FILL_SECONDS: Final = 0.02
+"""How long a receive waits for room for ten messages, which cost the same as one."""
 
 
 class Batch:
@@ -101,6 +104,8 @@ class Schedule:
     def wait_for_room(self) -> int:
         """Wait until something may be received; how many messages, ten at most. 0 once closed."""
         with self._changed:
+            whole = min(self._concurrency, SQS_MAX_BATCH_ENTRIES)
+            self._changed.wait_for(lambda: self._closed or self._room() >= whole, timeout=_FILL_SECONDS)
             self._changed.wait_for(lambda: self._closed or self._room() > 0)
             return 0 if self._closed else min(self._room(), SQS_MAX_BATCH_ENTRIES)
 

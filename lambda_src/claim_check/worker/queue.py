@@ -120,7 +120,8 @@ class QueueUpdates:
         """Have a message deleted: its result is durable."""
         with self._changed:
             self._deletes.append(receipt_handle)
-            self._changed.notify_all()
+            if len(self._deletes) == 1 or self._urgent():
+                self._changed.notify_all()
 
     def hide(self, receipt_handle: str, seconds: int) -> None:
         """Have a message hidden for so many seconds from now."""

@@ -13,7 +13,7 @@ from itertools import chain, islice
 from typing import TYPE_CHECKING, Final, cast
 
 from claim_check import tables
-from claim_check.consume.inbox import Inbox, InboxRow, can_be_rerun
+from claim_check.consume.inbox import Inbox, InboxRow, can_be_rerun, message_of
 from claim_check.delivery import Delivery, MessageAttribute
 from claim_check.errors import LostLease
 from claim_check.object_keys import id_hash
@@ -153,7 +153,7 @@ def _delivery(row: InboxRow, queue: str) -> Delivery:
     return Delivery(
         sqs_message_id=row.sqs_message_id,
         receipt_handle="",
-        body=row.message or "",
+        body=message_of(row),
         attributes={name: MessageAttribute(data_type="String", value=text or "") for name, text in texts.items()},
         queue=queue,
         sent_at=row.first_seen_at,

@@ -92,6 +92,7 @@ class CdkCli:
         variables["CDK_DISABLE_VERSION_CHECK"] = "1"
         variables["CDK_VALIDATION"] = "false"  # half of the time of a synth; what is deployed here shows its mistakes
         variables["CDK_DISABLE_STACK_TRACE"] = "true"  # of an app in Python, it names only the CDK's own runtime
+        variables["UV_PYTHON_DOWNLOADS"] = "never"  # functions run on this Python, and need no byte code of Lambda's
         # Node 20 works but is announced to end; the variable's value is the major version it silences.
         variables["JSII_SILENCE_WARNING_END_OF_LIFE_NODE_VERSION"] = "20"
         return variables
