@@ -26,6 +26,7 @@ if TYPE_CHECKING:
     from claim_check.aws.session import Clients
     from claim_check.consume.message import Message
     from claim_check.consume.transaction import Transaction
+    from claim_check.runtime import Runtime
 
 MAX_PAYLOAD_BYTES: Final = 2 * GIB
 HANDLING_SECONDS: Final = 280.0
@@ -98,7 +99,9 @@ class Pipeline:
         )
         return claim_check_aws.producer(settings, clients=self.clients)
 
-    def consumer(self, *, payload_role: str | None = None) -> Consumer:
+    def consumer(
+        self, *, payload_role: str | None = None, runtime: Runtime | None = None, writes: bool = True
+    ) -> Consumer:
         """A consumer as the Lambda function has it, whose handler streams the payload and writes one row."""
         settings = ConsumerSettings(
             consumer="bench",
@@ -117,9 +120,10 @@ class Pipeline:
             stream, size = message.open(), 0
             while piece := stream.read(_READ_BYTES):
                 size += len(piece)
-            transaction.put(effects, {"pk": message.message_id, "size": size})
+            if writes:
+                transaction.put(effects, {"pk": message.message_id, "size": size})
 
-        return claim_check_aws.consumer(settings, handler=handle, clients=self.clients)
+        return claim_check_aws.consumer(settings, handler=handle, clients=self.clients, runtime=runtime)
 
     def receive(self, count: int) -> list[dict[str, Any]]:
         """Receive exactly so many messages, as records of a Lambda event."""

@@ -20,10 +20,13 @@ from benchmarks import page
 from benchmarks.figure import BenchmarkError, Figure, how_notes, shown
 from benchmarks.figures import (
     batch_latency,
+    cost,
     dead_letters,
+    fanferro,
     files_per_call,
     huge_file,
     ingest,
+    instructions,
     lambda_asset,
     peak_memory,
     peers,
@@ -33,6 +36,7 @@ from benchmarks.figures import (
     ranged_read,
     reconcile,
     request_counts,
+    synth,
     throughput,
     webhooks,
     worker,
@@ -43,6 +47,10 @@ Measure: TypeAlias = Callable[[Stand], Iterable[Figure]]
 
 GROUPS: Final[Mapping[str, Measure]] = {
     "peers": peers.measure,
+    "fanferro": fanferro.measure,
+    "cost": cost.measure,
+    "instructions": instructions.measure,
+    "synth": synth.measure,
     "ranges": ranged_read.measure,
     "files": files_per_call.measure,
     "requests": request_counts.measure,

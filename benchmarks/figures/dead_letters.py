@@ -83,32 +83,38 @@ def measure(stand: Stand) -> Iterator[Figure]:
     yield Figure.at_most("a redrive of 10,000 moves the first", round(first, 1), 5, unit="s", how=how)
     with far_services(other_seconds=0) as endpoint:
         environment = stand.bare_environment() | {"AWS_ENDPOINT_URL": endpoint}
-        seconds, memory = child.run(f"{__name__}:many", environment=environment, messages=100_000, emulated=False)
+        seconds, memory, bare = child.run(f"{__name__}:many", environment=environment, messages=100_000, emulated=False)
     how = "a stand-in that answers at once, without inbox rows; the receipt handle of each message must be kept"
+    how += f"; a loop of boto3 that only receives and releases them takes {bare:.1f} s"
     yield Figure.at_most("dlq list of 100,000 messages", round(seconds, 1), 20, unit="s", how=how)
     yield Figure.noted("dlq list of 100,000 adds to peak memory", round(memory / MIB), unit="MiB", how=how)
 
 
 def many(messages: int, *, emulated: bool) -> list[float]:
-    """Seconds and bytes of a list; and on the embedded AWS, seconds of a redrive of one message, and of a bare loop."""
+    """Seconds and bytes of a list; on the embedded AWS, seconds of a redrive of one message; seconds of a bare loop."""
     clients = Clients()
     pipeline = Pipeline.make(clients, "many") if emulated else Pipeline(clients, "many", "bench", "bench-dlq")
-    for start in range(0, messages, 10):
-        bodies = (inline_record(str(number), 200)["body"] for number in range(start, start + 10))
-        entries: Any = [{"Id": str(number), "MessageBody": body} for number, body in enumerate(bodies)]
-        clients.sqs.send_message_batch(QueueUrl=pipeline.dlq_url, Entries=entries)
+    _send(pipeline, messages)
     dlq, before, began = _dlq(pipeline), peak_bytes(), time.perf_counter()
     if _listed(dlq) != messages:
         raise RuntimeError("not all messages were listed")
     found = [time.perf_counter() - began, peak_bytes() - before]
-    for step in (
-        (lambda: _redriven(dlq, to="bench-many", most=1).moved, lambda: _receivable(pipeline)) if emulated else ()
-    ):
+    if not emulated:  # the stand-in delivers each message once
+        _send(pipeline, messages)
+    steps = (lambda: len(_redriven(dlq, to="bench-many", most=1).moved), lambda: _receivable(pipeline))
+    for step in steps if emulated else steps[1:]:
         began = time.perf_counter()
         if not step():
             raise RuntimeError("no message was received")
         found.append(time.perf_counter() - began)
     return found
+
+
+def _send(pipeline: Pipeline, messages: int) -> None:
+    for start in range(0, messages, 10):
+        bodies = (inline_record(str(number), 200)["body"] for number in range(start, start + 10))
+        entries: Any = [{"Id": str(number), "MessageBody": body} for number, body in enumerate(bodies)]
+        pipeline.clients.sqs.send_message_batch(QueueUrl=pipeline.dlq_url, Entries=entries)
 
 
 def _listed(dlq: DeadLetterQueue) -> int:

@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from benchmarks.stand import Stand
 
 ROUNDS: Final = 15
-STARTS: Final = 7
+STARTS: Final = 15
 CALL_SECONDS: Final = 0.010
 _CONTEXT: Any = SimpleNamespace(get_remaining_time_in_millis=lambda: 60_000)
 SETTINGS: Final = {
@@ -48,15 +48,19 @@ def measure(stand: Stand) -> Iterator[Figure]:
         how += f": {mine * 1000:.1f} ms : {theirs * 1000:.1f} ms for a batch"
         yield Figure.at_most(f"{name} : Powertools", round(mine / theirs, 3), limit, unit="x", how=how)
     stand.say("cold starts")
+    environment["AWS_LAMBDA_FUNCTION_NAME"] = "bench"
+    names = ("ours", "powertools", "boto3_alone")
     starts = [
-        [child.run(f"{__name__}:start", environment=environment, name=name) for name in ("ours", "powertools")]
-        for _ in range(STARTS)
+        [child.run(f"{__name__}:start", environment=environment, name=name) for name in names] for _ in range(STARTS)
     ]
-    mine, theirs = map(statistics.median, zip(*starts, strict=True))
+    mine, theirs, least = map(min, zip(*starts, strict=True))
     how = "imports and clients, with byte code; ours also reads the CA certificates, which boto3 does in its first call"
-    how += f"; median of {STARTS} processes: {mine:.2f} s : {theirs:.2f} s"
+    how += f"; the best of {STARTS} processes in turn: {mine:.2f} s : {theirs:.2f} s"
     yield Figure.at_most(
         "CPU until ready for the first batch : Powertools", round(mine / theirs, 2), 0.75, unit="x", how=how
+    )
+    yield Figure.noted(
+        "the same for boto3's three clients alone : Powertools", round(least / theirs, 2), unit="x", how=how
     )
 
 
@@ -95,6 +99,14 @@ def ours(*, free: bool = False) -> Entry:
         store: Any = DynamoDbInbox
         store.take, store.complete = lambda _, row, **__: Taken(row, interrupted=False), lambda *_, **__: None
     return claim_check.lambda_handler(lambda message, _: message.json())
+
+
+def boto3_alone() -> None:
+    """What a consumer needs before any code of this library."""
+    import boto3
+
+    for service in ("s3", "sqs", "dynamodb"):
+        boto3.client(service)
 
 
 def powertools(*, free: bool = False) -> Entry:

@@ -46,7 +46,7 @@ def measure(stand: Stand) -> Iterator[Figure]:
             round(ours / usual, 1),
             SMALL_LIMIT,
             unit="x",
-            how=_how(ours, usual, f"JSON of {SMALL_BYTES} bytes, publish_batch of {SMALL_EVENTS:,} with its log lines"),
+            how=_how(ours, usual, f"JSON of {SMALL_BYTES} bytes, publish_batch of {SMALL_EVENTS:,}"),
         )
         stand.say("payloads of 256 KB in a batch and one by one in turn")
         ours, usual = child.run(f"{__name__}:payloads", environment=environment, rounds=ROUNDS)

@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import json
 import time
+from collections import defaultdict
 from collections.abc import Iterator
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
-from benchmarks.figure import Figure
+from benchmarks.figure import BenchmarkError, Figure
 from claim_check import Event
 from claim_check.aws import wiring
 from claim_check.aws.session import Clients
@@ -24,71 +25,71 @@ from tests.https_server import https_server
 if TYPE_CHECKING:
     from benchmarks.stand import Stand
 
-EVENTS: Final = 100
+EVENTS: Final = 500
 FUNCTIONS: Final = 10
 PAUSE_SECONDS: Final = 0.4
+_STACKS: Final = ("Alone", "Beside")
 _TENANT: Final = "bench"
 
 
 def measure(stand: Stand) -> Iterator[Figure]:
-    """The 99th percentile of the time from publishing to arrival, beside that of the endpoint alone."""
+    """The 99th percentile of the time from publishing to arrival, beside that of an endpoint alone.
+
+    Functions share the processors of this machine, which they do not in Lambda. So the endpoint alone is in a second
+    deployment that gets the same events at the same time: a busy machine delays both, a busy pipeline only one.
+    """
     stand.say("deploying webhooks")
     with https_server(stand.folder) as (server, certificate):
         server.requests = arrivals = _Arrivals()
-        deployed = deploy_assembly(stand.aws, _synthesize(stand.folder / "webhooks", certificate))["Bench"]
-        (settings,) = (json.loads(value) for name, value in deployed.outputs.items() if PRODUCER_OUTPUT in name)
-        (table,) = (value for name, value in deployed.resources.items() if name.startswith("WebhooksEndpoints"))
-        clients = Clients(stand.aws.session)
-        endpoints = DynamoDbEndpoints(clients.dynamodb, table)
-        producer = wiring.producer(ProducerSettings.from_environment(settings), clients=clients, runtime=Runtime())
+        stacks = deploy_assembly(stand.aws, _synthesize(stand.folder / "webhooks", certificate))
+        clients, producers, endpoints = Clients(stand.aws.session), {}, {}
+        for stack, deployed in stacks.items():
+            (settings,) = (json.loads(value) for name, value in deployed.outputs.items() if PRODUCER_OUTPUT in name)
+            (table,) = (value for name, value in deployed.resources.items() if name.startswith("WebhooksEndpoints"))
+            producers[stack] = wiring.producer(
+                ProducerSettings.from_environment(settings), clients=clients, runtime=Runtime()
+            )
+            endpoints[stack] = DynamoDbEndpoints(clients.dynamodb, table)
+            endpoints[stack].add(Endpoint(key=_TENANT, endpoint_id="works", url=server.url("204")))
 
-        def p99(step: str, pause: float = PAUSE_SECONDS) -> float:
+        def p99(step: str, events: int, pause: float = PAUSE_SECONDS) -> list[float]:
             stand.say(step)
-            arrivals.clear()
-            for _ in range(EVENTS):
-                producer.publish(Event.json(time.time(), event_type="Measured", tenant_id=_TENANT))
+            arrivals.seconds.clear()
+            for number in range(events):
+                for stack in sorted(_STACKS, reverse=bool(number % 2)):
+                    producers[stack].publish(Event.json([stack, time.time()], event_type="Measured", tenant_id=_TENANT))
                 time.sleep(pause)
-            wait_until(lambda: len(arrivals.seconds) >= EVENTS, what="the events")
-            return sorted(arrivals.seconds)[EVENTS * 99 // 100 - 1]
+            wait_until(lambda: all(len(arrivals.seconds[one]) >= events for one in _STACKS), what="the events")
+            return [sorted(arrivals.seconds[one])[events * 99 // 100 - 1] for one in _STACKS]
 
-        endpoints.add(Endpoint(key=_TENANT, endpoint_id="works", url=server.url("204")))
-        p99("starting functions", pause=0.0)
-        alone = p99("the endpoint alone")
-        endpoints.add(Endpoint(key=_TENANT, endpoint_id="other", url=server.url("200")))
-        beside = p99("beside another that works")
-        endpoints.remove(_TENANT, "other")
-        endpoints.add(Endpoint(key=_TENANT, endpoint_id="hangs", url=server.url("slow")))
-        opening = p99("beside an endpoint that does not answer")
-        wait_until(lambda: next(endpoints.every(failures=FAILURES), None), what="its breaker")
-        afterwards = p99("beside an endpoint whose breaker is open")
-    for name, seconds in (
-        ("that works", beside),
-        ("that hangs, before its breaker opens", opening),
-        ("that hangs, after its breaker has opened", afterwards),
-    ):
-        yield Figure.noted(
-            f"time to an endpoint beside another {name} : alone",
-            round(seconds / alone, 2),
-            unit="x",
-            how=f"embedded AWS, whose {FUNCTIONS} running functions share the processors of this machine; {EVENTS} "
-            f"events, one each {PAUSE_SECONDS} s; 99th percentile from publishing to arrival, alone {alone:.2f} s",
-        )
+        p99("starting functions", 100, pause=0.0)
+        idle, _ = p99("both endpoints alone", 100)
+        endpoints["Beside"].add(Endpoint(key=_TENANT, endpoint_id="hangs", url=server.url("slow")))
+        alone, beside = p99("beside an endpoint that does not answer", EVENTS)
+        if not any(endpoints["Beside"].every(failures=FAILURES)):
+            raise BenchmarkError("the breaker of the endpoint has not opened")
+    name = "time to an endpoint beside one that hangs : alone"
+    how = (
+        f"embedded AWS; {EVENTS} events, one each {PAUSE_SECONDS} s, before and after the breaker opens; 99th "
+        f"percentile from publishing to arrival: {beside:.3f} s. Alone, in a second deployment on the same processors: "
+        f"{alone:.3f} s at the same time, {idle:.3f} s before"
+    )
+    yield Figure.at_most(f"{name}, at the same time", round(beside / alone, 2), 1.2, unit="x", how=how)
+    yield Figure.noted(f"{name}, on the less busy machine before", round(beside / idle, 2), unit="x", how=how)
 
 
 class _Arrivals(list[Any]):
-    """Requests, and the seconds since the events were published that the endpoint which works has received."""
+    """Takes the requests of the server, and keeps for each stack how long those to the working endpoint took."""
 
     def __init__(self) -> None:
         super().__init__()
-        self.seconds: list[float] = []
+        self.seconds = defaultdict[str, list[float]](list)
 
     def append(self, request: Any) -> None:  # noqa: ANN401 - as the server keeps it
         kind, _, body = request
         if kind == "204":
-            self.seconds.append(time.time() - json.loads(body)["data"])
-
-    def clear(self) -> None:
-        self.seconds = []
+            stack, published = json.loads(body)["data"]
+            self.seconds[stack].append(time.time() - published)
 
 
 def _synthesize(folder: Path, certificate: Path) -> Path:
@@ -97,8 +98,9 @@ def _synthesize(folder: Path, certificate: Path) -> Path:
     from claim_check_cdk import WebhookDelivery  # noqa: PLC0415 - the same
 
     app = App(outdir=str(folder))
-    stack = Stack(app, "Bench", env=Environment(account=ACCOUNT_ID, region=REGION))
     trust = {"environment": {"SSL_CERT_FILE": str(certificate)}}
-    WebhookDelivery(stack, "Webhooks", allow_private=True, max_concurrency=FUNCTIONS, function_options=trust)
+    for name in _STACKS:
+        stack = Stack(app, name, env=Environment(account=ACCOUNT_ID, region=REGION))
+        WebhookDelivery(stack, "Webhooks", allow_private=True, max_concurrency=FUNCTIONS, function_options=trust)
     app.synth()
     return folder

@@ -85,6 +85,12 @@ def measure(stand: Stand) -> Iterator[Figure]:
 
 def of_the_command(stand: Stand, messages: int, queue_url: str, *options: str) -> float:
     """Messages a second that ``claim-check worker`` takes from a backlog."""
+    command = [sys.executable, "-m", "claim_check_ops", "worker", "--handler", f"{__name__}:handle", *options]
+    return of_a_program(stand, messages, queue_url, command)
+
+
+def of_a_program(stand: Stand, messages: int, queue_url: str, command: list[str]) -> float:
+    """The same of any program."""
     with far_services(other_seconds=0) as endpoint:
         sqs: Any = boto3.Session("test", "test", region_name="us-east-1").client("sqs", endpoint_url=endpoint)
         for start in range(0, messages, 10):
@@ -100,7 +106,6 @@ def of_the_command(stand: Stand, messages: int, queue_url: str, *options: str) -
 
         queues = ConsumerSettings.to_environment(queue_url=queue_url, dlq_url=queue_url.replace("bench", "dlq"))
         environment = stand.bare_environment() | SETTINGS | queues | {"AWS_ENDPOINT_URL": endpoint}
-        command = [sys.executable, "-m", "claim_check_ops", "worker", "--handler", f"{__name__}:handle", *options]
         with subprocess.Popen(command, env=environment, cwd=child.ROOT, stdout=subprocess.DEVNULL) as process:  # noqa: S603 - ours
             try:
                 began = reached(0.9)

@@ -7,8 +7,9 @@ is imported and wired from the environment variables. This happens in Lambda's i
 from __future__ import annotations
 
 import contextlib
+import gc
 import os
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from dataclasses import asdict
 from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
@@ -22,11 +23,26 @@ if TYPE_CHECKING:
 _Handler: TypeAlias = "Callable[[Any, LambdaContext], Any]"
 
 
+@contextlib.contextmanager
+def _cold_start() -> Iterator[None]:
+    """Skip garbage collections, a tenth of a cold start: what is made here lives as long as the function."""
+    if "AWS_LAMBDA_FUNCTION_NAME" not in os.environ or not gc.isenabled():
+        yield
+        return
+    gc.disable()
+    try:
+        yield
+    finally:
+        gc.freeze()
+        gc.enable()
+
+
 def __getattr__(name: str) -> _Handler:
     """The entry point of this name, wired."""
     if name not in _WIRED_BY:
         raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
-    handler = globals()[name] = _WIRED_BY[name]()
+    with _cold_start():
+        handler = globals()[name] = _WIRED_BY[name]()
     return handler
 
 
@@ -79,7 +95,7 @@ def of_queue(make: Callable[[], Any], queue_url: str | None) -> _Handler:
             raise
         return made.handle_lambda(event, remaining_seconds=_seconds(context))
 
-    with contextlib.suppress(Exception):  # the first invocation reports it
+    with contextlib.suppress(Exception), _cold_start():  # the first invocation reports it
         made = make()
     return handler
 

@@ -45,14 +45,17 @@ RETENTION_DAYS: Final = 39
 TOPIC_RETENTION_DAYS: Final = 113
 """The same if SNS delivers the messages, since it retries for weeks."""
 
-ROW_BYTES: Final = 1300
+ROW_BYTES: Final = 950
 """Size of the inbox row of a completed message."""
 
-ROW_WRITES: Final = 1 + 2 * 2
-"""Write units of that row: a small one at the gate, then two KiB in a transaction, which counts twice."""
+ROW_WRITES: Final = 1 + 2
+"""Write units of that row: one at the gate, then one in a transaction, which counts twice."""
 
 INDEX_WRITES: Final = 2
 """Write units of its entry in the index of unfinished rows, which is written and deleted."""
+
+STEADY_RATE: Final = 1
+"""Messages per second that keep all functions busy enough to leave first attempts out of that index."""
 
 HANDLER_WRITES: Final = 2
 """Write units of a row that the handler writes in the same transaction."""
@@ -88,7 +91,7 @@ def costs(work: Workload) -> dict[str, float]:
     publish = usd[f"SQS{fifo} request"] if work.consumers == 1 else usd[f"SNS{fifo} request"]
     batch = min(SQS_MAX_BATCH_ENTRIES, max(1, work.rate * work.seconds / MAX_CONCURRENCY))
     function = usd["Lambda request"] + work.invocation_seconds(batch) * MEMORY_MIB / KIB * usd["Lambda GB-second"]
-    writes = (ROW_WRITES + INDEX_WRITES + HANDLER_WRITES) * usd["DynamoDB write"]
+    writes = (ROW_WRITES + INDEX_WRITES * (work.rate < STEADY_RATE) + HANDLER_WRITES) * usd["DynamoDB write"]
     gb_months = work.retention_days * DAY_SECONDS / MONTH_SECONDS / GIB  # of a byte
     return {
         "S3 storage": (1 - work.inline) * work.payload * gb_months * usd["S3 GB-month"],
@@ -121,9 +124,9 @@ def limits(work: Workload) -> list[tuple[str, float, str]]:
             "raise the rate slowly, or set the warm throughput",
         ),
         (
-            "writes to the index of unfinished messages",
+            "writes of new functions to the index",
             OPEN_SHARDS * quotas["DynamoDB writes to a partition"] / INDEX_WRITES,
-            "divide the messages between pipelines",
+            "raise the rate slowly",
         ),
     ]
     if work.inline < 1:

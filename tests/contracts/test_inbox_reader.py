@@ -15,7 +15,7 @@ from claim_check import tables
 from claim_check.aws.dynamodb import BATCH_KEYS, to_dynamodb
 from claim_check.aws.inbox_table import DynamoDbInbox, inbox_item
 from claim_check.aws.session import Clients
-from claim_check.consume.inbox import InboxReader, InboxRow
+from claim_check.consume.inbox import Guard, InboxReader, InboxRow
 from claim_check.errors import ReadRefused, Unavailable
 from claim_check.sql import Database, PostgresInbox
 from claim_check.tables import InboxState
@@ -114,6 +114,24 @@ def test_one_state_is_found_alone(case: Case, consumer: str, state: InboxState) 
     found = list(case.reader.open_rows(consumer, state=state))
     assert sorted(row.key for row in found) == sorted(row.key for row in rows if row.state == state)
     assert {row.state for row in found} == {state}
+
+
+def test_a_busy_process_indexes_a_row_only_after_its_first_attempt(clients: Clients) -> None:
+    table = DynamoDbInbox(clients.dynamodb, create_table(clients))
+    first = row_of("IN_PROGRESS")
+
+    def indexed() -> set[str]:
+        return {row.key for row in table.open_rows(first.consumer, state="IN_PROGRESS")}
+
+    for seconds in (0, 50, 100, 150, 151, 152):
+        table.take(replace(first, key=str(seconds)), now=NOW + seconds, max_attempts=5)
+    assert indexed() == {"0", "50", "100"}
+    guard = Guard(owner=first.owner, state="IN_PROGRESS")
+    table.replace(replace(first, key="150"), guard=guard)  # its lease is extended
+    table.replace(replace(first, key="151", state="FAILED"), guard=guard)
+    table.take(replace(first, key="151"), now=NOW + 153, max_attempts=5)
+    table.take(replace(first, key="after a pause"), now=NOW + 214, max_attempts=5)
+    assert indexed() == {"0", "50", "100", "150", "151", "after a pause"}
 
 
 def test_nothing_is_completed_that_is_not_there(case: Case, consumer: str) -> None:

@@ -8,6 +8,7 @@ from typing import Any
 import boto3
 import pytest
 
+from benchmarks.figures.cost import size
 from benchmarks.figures.request_counts import CLAIM_BYTES, RequestCounter
 from benchmarks.pipeline import Pipeline, event, handle
 from claim_check.aws.session import Clients
@@ -19,7 +20,7 @@ from claim_check_ops.local import EmbeddedAws
 pytestmark = pytest.mark.integration
 
 ALONE = plan.Workload(
-    rate=1,
+    rate=0.1,
     payload=CLAIM_BYTES,
     inline=0,
     consumers=1,
@@ -34,11 +35,6 @@ def billed(price: str, monkeypatch: pytest.MonkeyPatch) -> float:
     """How often a message incurs a price: its cost if this price is 1 and all others are 0."""
     monkeypatch.setitem(plan.AWS, "usd", dict.fromkeys(plan.AWS["usd"], 0.0) | {price: 1.0})
     return sum(plan.costs(ALONE).values())
-
-
-def size(item: dict[str, dict[str, str]]) -> int:
-    """Bytes of an item: its names and values."""
-    return sum(len(name) + len(next(iter(value.values()))) for name, value in item.items())
 
 
 def test_a_message_is_billed_for_what_the_library_does(

@@ -678,7 +678,7 @@ def test_waves_on_their_way_are_bounded(monkeypatch: pytest.MonkeyPatch) -> None
 
     monkeypatch.setattr(setup.producer, "_stage_all", counted)
     setup.producer.publish_batch(document(message_id=f"m-{number}") for number in range(8 * WAVE))
-    assert len(setup.telemetry.lines) == 8 * WAVE
+    assert [line.level for line in setup.telemetry.lines] == ["debug"] * 8 * WAVE + ["info"]
     assert most == (WAVES_AHEAD + 1) * WAVE
 
 

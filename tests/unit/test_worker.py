@@ -799,7 +799,7 @@ def test_a_poll_that_brings_messages_after_the_stop_hands_them_back(world: World
 def test_what_is_released_into_a_poll_of_our_own_is_handed_back_again(world: World) -> None:
     """Found with real processes: the dying worker's long poll took its own message back, and kept it hidden."""
     sent = world.send()
-    running, polling = Gate(), threading.Event()
+    running, polling, waiting = Gate(), threading.Event(), threading.Event()
 
     def handle(message: Message, tx: Transaction) -> None:
         running.wait()
@@ -811,6 +811,7 @@ def test_what_is_released_into_a_poll_of_our_own_is_handed_back_again(world: Wor
     def long_poll(*where: Any, **how: Any) -> Any:  # noqa: ANN401 - the port's
         found = receive(*where, **how)
         while not found and polling.is_set():
+            waiting.set()
             found = receive(*where, **how)
         return found
 
@@ -818,6 +819,7 @@ def test_what_is_released_into_a_poll_of_our_own_is_handed_back_again(world: Wor
     polling.set()
     started.start()
     running.reached()
+    assert waiting.wait(PATIENCE_SECONDS)
     started.worker.stop()
     started.join()
     assert world.queued()[0].receive_count == 2

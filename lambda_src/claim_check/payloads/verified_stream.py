@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
     from claim_check.payloads.checksums import Checksum
 
-CHUNK_BYTES: Final = 256 * 1024
+CHUNK_BYTES: Final = 1024 * 1024
 """Largest read of the body, which limits the memory that a reader needs."""
 
 

@@ -1,0 +1,86 @@
+"""Instructions that the library executes for one claim. Callgrind counts the same on a busy machine.
+
+Counts depend on how Python was built, so they are divided by those of a fixed task in the same process.
+"""
+
+from __future__ import annotations
+
+import copy
+import gc
+import io
+import json
+import os
+import re
+import shutil
+import subprocess
+import sys
+import tempfile
+from collections.abc import Iterator
+from pathlib import Path
+from types import SimpleNamespace
+from typing import Any, Final
+
+from benchmarks import child
+from benchmarks.figure import BenchmarkError, Figure
+from benchmarks.pipeline import Pipeline, claim_record, event, handle
+
+EXPECTED: Final = {"publish": 2.22, "consume": 3.75}
+"""Measured with Python 3.11. If a change is worth its instructions, or saves some, enter the new values."""
+
+TOLERANCE: Final = 1.15
+ROUNDS: Final = 10
+_BYTES: Final = 1024
+
+
+def measure(_: object = None) -> Iterator[Figure]:
+    """Both steps beside their limits."""
+    if shutil.which("valgrind") is None:
+        raise BenchmarkError("valgrind is not installed.")
+    with tempfile.TemporaryDirectory() as name:
+        folder = Path(name)
+        command = ["valgrind", "--tool=callgrind", "--instr-atstart=no", "--dump-before=getppid"]
+        command += [f"--callgrind-out-file={folder}/counts", sys.executable, "-m", __name__]
+        environment = {"PATH": os.environ["PATH"], "PYTHONHASHSEED": "0", "TMPDIR": name}
+        child.execute(command, environment=environment, timeout=300, what="callgrind", given="", log=folder)
+        dumps = "".join(path.read_text(encoding="utf-8") for path in sorted(folder.glob("counts.*")))
+    _, task, *steps = map(int, re.findall(r"^totals: (\d+)", dumps, re.MULTILINE))
+    for (step, expected), count in zip(EXPECTED.items(), steps, strict=True):
+        how = f"callgrind; the real adapters, logs and metrics on made-up clients: {count // ROUNDS:,} instructions"
+        name, limit = f"instructions to {step} a claim : a fixed task", round(expected * TOLERANCE, 2)
+        yield Figure.at_most(name, round(count / task, 2), limit, unit="x", how=how)
+
+
+def main() -> None:
+    """Run the fixed task and the steps. Callgrind writes its counts at each call of ``getppid``."""
+    gc.disable()
+    client = SimpleNamespace(
+        put_object=lambda **_: {},
+        get_object=lambda **_: {"Body": io.BytesIO(bytes(_BYTES)), "ContentLength": _BYTES},
+        send_message_batch=lambda **_: {"Successful": [{"Id": "0", "MessageId": "0"}]},
+        update_item=lambda **_: {},
+        transact_write_items=lambda **_: {},
+    )
+    clients: Any = SimpleNamespace(s3=client, sqs=client, dynamodb=client)
+    pipeline = Pipeline(clients, "counted", "queue", "dlq")
+    producer, consumer, record = pipeline.producer(), pipeline.consumer(), claim_record(pipeline.bucket, "id", _BYTES)
+    steps = (
+        lambda: [json.loads(json.dumps(copy.deepcopy(record))) for _ in range(4)],
+        lambda: producer.publish(event(bytes(_BYTES), "id")),
+        lambda: handle(consumer, [record]),
+    )
+    for step in steps * 2 * ROUNDS:  # Python specializes the code that runs often
+        step()
+    command = ["vgdb", f"--pid={os.getpid()}", "--max-invoke-ms=0", "instrumentation", "on"]
+    with subprocess.Popen(command) as switch:  # noqa: S603 - part of Valgrind
+        while switch.poll() is None:
+            pass  # Valgrind reads the command only while this process computes
+    os.getppid()
+    for step in steps:
+        for _ in range(ROUNDS):
+            step()
+        os.getppid()
+    os._exit(0)
+
+
+if __name__ == "__main__":
+    main()
