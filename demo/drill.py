@@ -102,7 +102,6 @@ class DrillRun:
         with CountingProxy(self.deployment.aws.endpoint_url) as s3:
             switch = ConsumerSwitch(self.deployment, s3_endpoint=s3.url)
             filler = Filler(self.deployment, self.mix, show)
-            wait_until(self._source_is_empty, what="earlier messages")  # new settings end running invocations
             dead_before = self._dead()
             try:
                 switch.fail()

@@ -29,7 +29,7 @@ class Misbehaving(Accepting):
                 time.sleep(0.05)
         else:
             self.send_response(int(kind))
-            self.send_header("Retry-After", "17")
+            self.send_header("Retry-After", "2")
             self.send_header("Location", f"https://localhost:{self.connection.getsockname()[1]}/204")
             self.end_headers()
             self.wfile.write(b"x" * 100_000)

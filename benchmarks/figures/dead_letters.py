@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from typing import TYPE_CHECKING, Any, Final
 
 from benchmarks import child
@@ -101,7 +101,10 @@ def many(messages: int, *, emulated: bool) -> list[float]:
     found = [time.perf_counter() - began, peak_bytes() - before]
     if not emulated:  # the stand-in delivers each message once
         _send(pipeline, messages)
-    steps = (lambda: len(_redriven(dlq, to="bench-many", most=1).moved), lambda: _receivable(pipeline))
+    steps: tuple[Callable[[], int], ...] = (
+        lambda: len(_redriven(dlq, to="bench-many", most=1).moved),
+        lambda: _receivable(pipeline),
+    )
     for step in steps if emulated else steps[1:]:
         began = time.perf_counter()
         if not step():

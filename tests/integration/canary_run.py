@@ -187,6 +187,7 @@ class CanaryRun:
         name = f"canary-{uuid.uuid4().hex}"
         again = self._event(self.content.payload(), message_id=name)
         self._producer.publish(again)
+        wait_until(self._idle, what="the first copy")  # a copy that arrives during a lease waits for all of it
         self._producer.publish(again)
         self._producer.publish(self._event(self.content.payload(), message_id=name))
         self._producer.publish(self._event(self.content.payload() + b"\xff\xfe", "text/csv"))

@@ -16,7 +16,7 @@ from typing import Any, Final
 
 import pytest
 
-from claim_check.consume.inbox import Inbox
+from claim_check.consume.inbox import Inbox, message_of
 from claim_check.consume.message import Message
 from claim_check.consume.transaction import Transaction
 from claim_check.envelope import Envelope, decode
@@ -167,7 +167,7 @@ class History:
             row = self.random.choice(rows)
             if self.objects.content(BUCKET, row.payload_key or "") is not None:
                 one.inbox().rerun(row)
-                one.send_body(row.message or "")
+                one.send_body(message_of(row))
                 SEEN["rerun"] += 1
 
     def wait(self) -> None:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import dataclasses
 import functools
+import gc
 import json
 import os
 import subprocess
@@ -396,3 +397,20 @@ def test_tracebacks_are_printed_only_on_the_embedded_aws(
     monkeypatch.setenv("CLAIM_CHECK_TRACEBACKS", "true")
     run(in_the_standard_library, max_attempts=1)
     assert "KeyError: 'NOT_SET'" in capsys.readouterr().err
+
+
+@pytest.mark.parametrize("in_lambda", [False, True])
+def test_only_a_cold_start_of_lambda_pauses_garbage_collection(
+    *, in_lambda: bool, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    if in_lambda:
+        monkeypatch.setenv("AWS_LAMBDA_FUNCTION_NAME", "function")
+    monkeypatch.setattr(gc, "freeze", lambda: None)
+    enabled = list[bool]()
+
+    def make() -> None:
+        enabled.append(gc.isenabled())
+        raise ImportError
+
+    handlers.of_queue(make, None)
+    assert [*enabled, gc.isenabled()] == [not in_lambda, True]

@@ -11,10 +11,10 @@ import pytest
 from typer.testing import CliRunner
 
 from claim_check.aws import wiring
-from claim_check.consume.inbox import RERUN, Guard, InboxRow, Refused
+from claim_check.consume.inbox import RERUN, Guard, InboxRow, Refused, message_of
 from claim_check.consume.message import Message
 from claim_check.consume.transaction import Transaction
-from claim_check.envelope import Claim
+from claim_check.envelope import Claim, decode, encode
 from claim_check.errors import Unavailable
 from claim_check.testing.clock import START
 from claim_check_ops.cli import app
@@ -22,7 +22,7 @@ from claim_check_ops.dlq.rerun import CompletedEvents, KeptMessages
 from claim_check_ops.terminal import iso
 from tests.dlq_world import DlqWorld, broken
 from tests.fakes.inbox_reader import FakeInboxReader
-from tests.harness import BUCKET, CONSUMER, TENANT, TTL_SECONDS, Sent, documents
+from tests.harness import BUCKET, CONSUMER, TENANT, TTL_SECONDS, Sent, World, documents
 
 DEPLOYED = START + 60
 
@@ -102,6 +102,20 @@ def test_completed_events_are_processed_again_once(command: Command) -> None:
     assert [world.effects(one) for one in sent] == [1] * 12
     assert world.row(sent[0]).key == token
     assert command.run("--go", "--json")["moved"] == [], "completed after the deployment"
+
+
+@pytest.mark.parametrize("inline", [False, True])
+@pytest.mark.parametrize("changes", [{}, {"message_id": "not its key", "correlation_id": None, "event_version": 3}])
+def test_a_row_keeps_its_whole_message_and_nothing_twice(*, inline: bool, changes: dict[str, Any]) -> None:
+    world = World()
+    sent = world.send(replace(world.envelope(b"[]", inline=inline), **changes))
+    world.settle(lambda: world.consumer(lazy))
+    row = world.row(sent)
+    assert decode(message_of(row)) == sent.envelope
+    assert TENANT not in str(row.message)
+    assert message_of(replace(row, message=encode(sent.envelope))) == encode(sent.envelope), (
+        "as earlier versions wrote it"
+    )
 
 
 def test_the_handler_receives_the_same_event(command: Command) -> None:

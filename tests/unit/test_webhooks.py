@@ -94,6 +94,7 @@ def test_an_event_reaches_each_endpoint_that_wants_it(monkeypatch: pytest.Monkey
         ("https://b", "DocumentUploaded"),
     ]
     assert len({headers["webhook-id"] for *_, headers in deliveries.requests}) == 4
+    assert deliveries.world.telemetry.counts["SelfTriggered"] == 2, "the events, but not their deliveries"
     bodies = [body for _, _, body, _ in deliveries.requests]
     assert [body["data"] for body in bodies if "data" in body] == [{"total": 7}] * 2
     assert all(body["domainRef"] == {"documentId": "doc-789"} for body in bodies)
@@ -363,11 +364,11 @@ def request(
 @pytest.mark.parametrize(
     "path, answer, accepted, is_final",
     [
-        ("204", Answer("204", 204, 17.0), True, False),
-        ("503", Answer("503", 503, 17.0), False, False),
-        ("429", Answer("429", 429, 17.0), False, False),
-        ("302", Answer("302", 302, 17.0), False, True),
-        ("404", Answer("404", 404, 17.0), False, True),
+        ("204", Answer("204", 204, 2.0), True, False),
+        ("503", Answer("503", 503, 2.0), False, False),
+        ("429", Answer("429", 429, 2.0), False, False),
+        ("302", Answer("302", 302, 2.0), False, True),
+        ("404", Answer("404", 404, 2.0), False, True),
         ("reset", Answer("RemoteDisconnected"), False, False),
         ("slow", Answer("timeout"), False, False),
         ("drip", Answer("timeout"), False, False),
