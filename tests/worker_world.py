@@ -119,11 +119,7 @@ class Polled:
             time.sleep(0.001)
             return
         wait_for(
-            lambda: (
-                self.process.died
-                or worker._stopping.is_set()
-                or (worker._updates.wait_until_idle(0) and not worker._schedule._groups)
-            ),
+            lambda: self.process.died or worker._stopping.is_set() or _is_idle(worker),
             "the worker is idle",
         )
         self.rounds -= 1
@@ -137,7 +133,7 @@ class Polled:
 
 
 def _is_idle(worker: Worker) -> bool:
-    return worker._updates.wait_until_idle(0) and not worker._schedule._groups
+    return not worker._schedule._groups and worker._updates.wait_until_idle(0)  # groups add updates before they end
 
 
 @dataclass

@@ -37,7 +37,7 @@ def test_the_bytes_are_those_of_the_object(store: PayloadStore, s3: Mock, length
     content = os.urandom(length)
     with store.open(store.put(content)) as stream:
         assert stream.read(7) + stream.read(1500) + stream.read() == content
-    assert s3.get_object.call_count == requests
+    assert len(s3.get_object.call_args_list) == requests
 
 
 def test_one_payload_at_a_time_has_the_memory(store: PayloadStore, s3: Mock) -> None:
@@ -48,8 +48,8 @@ def test_one_payload_at_a_time_has_the_memory(store: PayloadStore, s3: Mock) -> 
             first.read(1)
             with store.open(claim):
                 pass
-            assert s3.get_object.call_count <= 3 + 1
-        assert s3.get_object.call_count == 10 + 1
+            assert len(s3.get_object.call_args_list) <= 3 + 1
+        assert len(s3.get_object.call_args_list) == 10 + 1
 
 
 def test_an_object_that_is_replaced_is_never_accepted(store: PayloadStore, s3: Mock) -> None:

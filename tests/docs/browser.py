@@ -6,6 +6,7 @@ import base64
 import fcntl
 import json
 import os
+import re
 import subprocess
 import tarfile
 import time
@@ -142,11 +143,19 @@ class Browser:
     def wait(self, expression: str, meanwhile: Callable[[], None] = lambda: None) -> Any:  # noqa: ANN401 - the same
         """The value of an expression as soon as it is true."""
         deadline = time.monotonic() + DEADLINE_SECONDS
-        while not (value := self.evaluate(expression)):
+        while not (value := self._unless_navigating(expression)):
             assert time.monotonic() < deadline, f"never true: {expression}"
             meanwhile()
             time.sleep(0.05)
         return value
+
+    def _unless_navigating(self, expression: str) -> object:
+        try:
+            return self.evaluate(expression)
+        except AssertionError as error:
+            if re.search("navigated or closed|context was destroyed|Cannot find .*context", str(error)):
+                return None
+            raise
 
     def _call(self, method: str, **parameters: object) -> dict[str, Any]:
         self._calls += 1

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import json
+import time
 from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
@@ -75,6 +77,20 @@ class Shop:
         """Wait until the queue of a function is empty."""
         (url,) = (value for key, value in self.variables(name).items() if key.endswith("_QUEUE_URL"))
         wait_until(lambda: is_empty(self.aws, url), what=f"the queue of {name}", interval=0.5)
+
+    def mapping(self, name: str) -> str:
+        """The UUID of a function's event source mapping."""
+        (found,) = self.aws.lambda_.list_event_source_mappings(FunctionName=self.function(name))["EventSourceMappings"]
+        return found["UUID"]
+
+    @contextmanager
+    def between_attempts(self, name: str) -> Iterator[None]:
+        """Keep the waiting messages of a consumer from being received. Here, a deployment ends running invocations."""
+        url = self.variables(name)["CLAIM_CHECK_QUEUE_URL"]
+        self.aws.lambda_.update_event_source_mapping(UUID=self.mapping(name), Enabled=False)
+        wait_until(lambda: max(self.aws.hidden_until(url).values()) <= time.time(), what="the last invocation")
+        yield
+        self.aws.lambda_.update_event_source_mapping(UUID=self.mapping(name), Enabled=True)
 
     def applied(self) -> dict[str, int]:
         """How often each event took effect."""

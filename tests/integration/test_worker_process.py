@@ -266,13 +266,11 @@ def test_sigkill_in_a_handler_brings_the_message_back(make: Callable[..., Place]
 def test_a_long_handler_outlives_its_visibility_and_is_received_once(make: Callable[..., Place]) -> None:
     place = make()
     place.send()
-    options = ("--visibility", VISIBILITY, "--grace", "0.2")
+    options = ("--visibility", "10", "--grace", "0.2")
     with place.worker(*options) as process, place.worker(*options) as other:
         place.started("m0")
         lease = place.row("m0").lease_until
-        wait_until(
-            lambda: place.row("m0").lease_until > lease + int(VISIBILITY), what="extensions beyond the first visibility"
-        )
+        wait_until(lambda: place.row("m0").lease_until > lease + 10, what="extensions beyond the first visibility")
         place.go()
         place.drained()
         process.terminate()

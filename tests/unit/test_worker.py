@@ -948,6 +948,7 @@ def test_a_handler_that_never_returns_holds_up_no_other_message(*, fifo: bool) -
     started = make_worker(world, handle, concurrency=3, ends=False, time_limit_seconds=100).start()
     gate.reached()
     wait_for(lambda: started.worker._schedule._aside, "the possibly crashing message is set aside")
+    wait_for(lambda: len(started.worker._schedule._running) == 1, "only the hanging one runs")
     world.clock.advance(101)
     started.worker.beat()
     sent = (hanging, behind, crashing)
