@@ -43,7 +43,7 @@ def measure(stand: Stand) -> Iterator[Figure]:
         f"{mine:.1f} s : {theirs:.1f} s. With it, the default of the CDK: "
         f"{mine_validated:.1f} s : {theirs_validated:.1f} s"
     )
-    yield Figure.noted(f"{name}, each with its default", round(mine / theirs_validated, 2), unit="x", how=how)
+    yield Figure.noted(f"{name}, neither validated", round(mine / theirs, 2), unit="x", how=how)
     yield Figure.at_most(f"{name}, both validated", round(mine_validated / theirs_validated, 2), 1.4, unit="x", how=how)
 
 

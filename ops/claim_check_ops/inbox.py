@@ -15,7 +15,7 @@ import typer
 
 from claim_check import tables
 from claim_check.aws import wiring
-from claim_check.consume.inbox import Inbox, last_reason
+from claim_check.consume.inbox import Inbox, last_reason, message_of
 from claim_check.errors import InvalidSetting
 from claim_check.tables import InboxState
 from claim_check.uploads.grants import IDENTITY_PREFIX
@@ -201,8 +201,8 @@ def rerun(
                 "Fix: pass the time when the corrected handler was deployed; without an offset it is in UTC"
             )
         rows = selected.find(events.inbox, settings.consumer)
-        events = replace(events, rows=[row for row in rows if row.message])
-        lost = [{"messageId": row.message_id, "tenantId": row.tenant_id} for row in rows if not row.message]
+        events = replace(events, rows=[row for row in rows if message_of(row)])
+        lost = [{"messageId": row.message_id, "tenantId": row.tenant_id} for row in rows if not message_of(row)]
         if lost:
             text = "events cannot be processed again: the inbox has not kept their messages. Fix: publish new events"
             terminal.echo(f"{len(lost)} {text}", err=True)

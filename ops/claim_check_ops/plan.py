@@ -55,7 +55,7 @@ INDEX_WRITES: Final = 2
 """Write units of its entry in the index of unfinished rows, which is written and deleted."""
 
 STEADY_RATE: Final = 1
-"""Messages per second that keep all functions busy enough to leave first attempts out of that index."""
+"""Messages per second that are assumed to keep functions busy enough to leave first attempts out of that index."""
 
 HANDLER_WRITES: Final = 2
 """Write units of a row that the handler writes in the same transaction."""
@@ -80,6 +80,11 @@ class Workload:
         size = math.ceil(self.payload)
         return 1 if size <= DEFAULT_MULTIPART_THRESHOLD_BYTES else 2 + math.ceil(size / part_bytes(size))
 
+    @property
+    def row_writes(self) -> float:
+        """Write units of an inbox row, which takes a second KiB to keep an inline payload of about that size."""
+        return ROW_WRITES + 2 * self.inline
+
     def invocation_seconds(self, messages: float) -> float:
         """Duration of an invocation with so many messages."""
         return max(self.seconds * max(1, messages / self.concurrent_records), messages * CPU_SECONDS)
@@ -91,7 +96,7 @@ def costs(work: Workload) -> dict[str, float]:
     publish = usd[f"SQS{fifo} request"] if work.consumers == 1 else usd[f"SNS{fifo} request"]
     batch = min(SQS_MAX_BATCH_ENTRIES, max(1, work.rate * work.seconds / MAX_CONCURRENCY))
     function = usd["Lambda request"] + work.invocation_seconds(batch) * MEMORY_MIB / KIB * usd["Lambda GB-second"]
-    writes = (ROW_WRITES + INDEX_WRITES * (work.rate < STEADY_RATE) + HANDLER_WRITES) * usd["DynamoDB write"]
+    writes = (work.row_writes + INDEX_WRITES * (work.rate < STEADY_RATE) + HANDLER_WRITES) * usd["DynamoDB write"]
     gb_months = work.retention_days * DAY_SECONDS / MONTH_SECONDS / GIB  # of a byte
     return {
         "S3 storage": (1 - work.inline) * work.payload * gb_months * usd["S3 GB-month"],
@@ -120,7 +125,7 @@ def limits(work: Workload) -> list[tuple[str, float, str]]:
         ),
         (
             "writes to a new DynamoDB table",
-            quotas["DynamoDB writes to a new table"] / ROW_WRITES,
+            quotas["DynamoDB writes to a new table"] / work.row_writes,
             "raise the rate slowly, or set the warm throughput",
         ),
         (

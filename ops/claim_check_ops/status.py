@@ -354,9 +354,13 @@ def check_queue(
     again = sum(seen.get(Metric.SELF_TRIGGERED, []))
     loops = not dispatches and again >= max(_LOOP_MESSAGES, _LOOP_SHARE * sum(seen.get(_DELETED, [])))
     yield from _problems(
-        (loops and again, "the handler triggers itself; messages for which it published to its own queue", log),
+        (
+            loops and made.waiting and again,
+            "the handler triggers itself; messages for which it published to its own queue",
+            log,
+        ),
         (stands and received, "messages wait, and none is completed", log),
-        (stuck, "messages are stuck", f"claim-check inbox list --stuck{option}"),
+        (stuck, "messages are stuck", f"claim-check inbox list{option}"),
         (not stuck and unended, "the handler hangs or crashes, for messages", f"claim-check inbox list{option}"),
         (blocked, "message groups are blocked", f"claim-check inbox list --state FAILED{option}"),
         (late and not stuck and made.waiting, "messages wait, and the oldest one is too old", log),

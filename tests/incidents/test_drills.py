@@ -45,12 +45,6 @@ def follow(shop: Shop, heading: str, part: str, consumer: str = "orders", **name
     return ""
 
 
-def mapping_of(shop: Shop, function: str) -> str:
-    """The UUID of a function's event source mapping."""
-    (found,) = shop.aws.lambda_.list_event_source_mappings(FunctionName=shop.function(function))["EventSourceMappings"]
-    return found["UUID"]
-
-
 def named(shop: Shop, component: str, problem: str) -> str:
     """Wait until the status names a problem of its first component; returns the command that it suggests."""
 
@@ -75,7 +69,7 @@ def test_a_thousand_dead_lettered_messages_with_four_causes(shop: Shop) -> None:
 
     follow(shop, "Delete a dead letter", "Fix", CODE="Cancelled")
     shop.deploy("handle")
-    follow(shop, "Send messages back", "6.", CODE="HandlerFailed", TENANT="t-1")
+    follow(shop, "Send messages back", "6.", CODE="HandlerFailed")
     follow(shop, "Send messages back", "8.", CODE="HandlerFailed")
     shop.settle()
     assert shop.applied() == {f"o-{at}": 1 for at in range(200)}
@@ -85,16 +79,17 @@ def test_a_thousand_dead_lettered_messages_with_four_causes(shop: Shop) -> None:
 def test_a_blocked_group(shop: Shop) -> None:
     shop.publish(order("head", "cancelled", group_id="ann"), order("behind", group_id="ann"), to="payments")
     named(shop, "shop/payments", "message groups are blocked: 1")
-    assert "head" in follow(shop, "Alarm GroupBlocked", "Check", "payments")
-    assert shop.applied() == {}
-    follow(shop, "Alarm GroupBlocked", "Fix", "payments", ID="head")
+    with shop.between_attempts("payments"):
+        assert "head" in follow(shop, "Alarm GroupBlocked", "Check", "payments")
+        assert shop.applied() == {}
+        follow(shop, "Alarm GroupBlocked", "Fix", "payments", ID="head")
     shop.settle("payments")
     assert shop.applied() == {"behind": 1}
     assert shop.status()["healthy"]
 
 
 def test_an_outbox_that_lags(shop: Shop) -> None:
-    shop.aws.lambda_.update_event_source_mapping(UUID=mapping_of(shop, "outboxRelay"), Enabled=False)
+    shop.aws.lambda_.update_event_source_mapping(UUID=shop.mapping("outboxRelay"), Enabled=False)
     settings, earlier = (
         OutboxSettings.from_environment(shop.variables("outboxRelay")),
         Runtime(now=lambda: time.time() - 300),
@@ -104,9 +99,9 @@ def test_an_outbox_that_lags(shop: Shop) -> None:
         for number in range(40):
             outbox.stage(order(f"o-{number}"), tx)
     named(shop, "shop/outbox", "committed messages are not sent: 40")
-    assert mapping_of(shop, "outboxRelay") in named(shop, "shop/outbox", "polling is off")
+    assert shop.mapping("outboxRelay") in named(shop, "shop/outbox", "polling is off")
     assert follow(shop, "Alarm OutboxLag", "Check").count("PENDING") == 40
-    follow(shop, "Alarm OutboxLag", "Fix", UUID=mapping_of(shop, "outboxRelay"))
+    follow(shop, "Alarm OutboxLag", "Fix", UUID=shop.mapping("outboxRelay"))
     wait_until(lambda: len(shop.applied()) == 40, what="the orders", interval=1)
     assert set(shop.applied().values()) == {1}
     wait_until(lambda: shop.status()["healthy"], what="a healthy status", interval=2)
@@ -174,11 +169,11 @@ def test_a_handler_that_triggers_itself(shop: Shop) -> None:
     rates, *_ = re.findall(r"([\d.]+)/min in, ([\d.]+)/min out", follow(shop, heading, "Check"))
     assert min(map(float, rates)) >= 2, "the one message that was published would be 0.1"
 
-    follow(shop, heading, "Fix", UUID=mapping_of(shop, "orders"))
+    follow(shop, heading, "Fix", UUID=shop.mapping("orders"))
     url = shop.variables("orders")["CLAIM_CHECK_QUEUE_URL"]
     wait_until(lambda: max(shop.aws.hidden_until(url).values()) <= time.time(), what="the last invocation")
     shop.deploy("handle")
-    follow(shop, "Alarm QueueAge", "Fix", UUID=mapping_of(shop, "orders"))
+    follow(shop, "Alarm QueueAge", "Fix", UUID=shop.mapping("orders"))
     shop.settle()
     assert list(shop.applied().values()) == [1]
 
@@ -191,6 +186,7 @@ def test_a_handler_that_is_misspelt(shop: Shop) -> None:
     wait_until(lambda: "'shop:hnadle' cannot be imported" in follow(shop, heading, "Check"), what="the error")
     QueueMetrics(shop.aws).emit()
     named(shop, "shop/orders", "invocations failed")
-    follow(shop, heading, "Fix")
+    with shop.between_attempts("orders"):
+        follow(shop, heading, "Fix")
     shop.settle()
     assert shop.applied() == {"o-1": 1}

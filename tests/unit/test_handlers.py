@@ -21,6 +21,7 @@ from claim_check import Message, PermanentError, Transaction, expecting
 from claim_check.aws.powertools import PowertoolsTelemetry
 from claim_check.envelope import Claim, Envelope
 from claim_check.errors import Conflict, ErrorCode, InvalidSetting
+from claim_check.handlers import of_queue
 from claim_check.ingest import ObjectChange
 from claim_check.metrics import METRIC_DIMENSION, Metric
 from claim_check.payloads.verified_stream import VerifiedStream
@@ -412,5 +413,5 @@ def test_only_a_cold_start_of_lambda_pauses_garbage_collection(
         enabled.append(gc.isenabled())
         raise ImportError
 
-    handlers.of_queue(make, None)
+    of_queue(make, None)
     assert [*enabled, gc.isenabled()] == [not in_lambda, True]

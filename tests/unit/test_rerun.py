@@ -112,7 +112,8 @@ def test_a_row_keeps_its_whole_message_and_nothing_twice(*, inline: bool, change
     world.settle(lambda: world.consumer(lazy))
     row = world.row(sent)
     assert decode(message_of(row)) == sent.envelope
-    assert TENANT not in str(row.message)
+    assert str(row.event_type) not in str(row.message)
+    assert {message_of(replace(row, message=one)) for one in (None, "{", "[]", '{"v":2}')} == {""}
     assert message_of(replace(row, message=encode(sent.envelope))) == encode(sent.envelope), (
         "as earlier versions wrote it"
     )

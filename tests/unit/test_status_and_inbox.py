@@ -216,7 +216,8 @@ def test_a_loop_that_lambda_stopped_needs_attention() -> None:
 )
 def test_a_handler_that_publishes_to_its_own_queue(again: float, deleted: float, handler: str, state: str) -> None:
     metrics = {("documents", "SelfTriggered"): [again], ("documents", "NumberOfMessagesDeleted"): [deleted]}
-    assert seen(metrics=metrics, variables={"CLAIM_CHECK_HANDLER": handler}).state == state
+    assert seen(metrics=metrics, queues={QUEUE: IN_FLIGHT}, variables={"CLAIM_CHECK_HANDLER": handler}).state == state
+    assert seen(metrics=metrics).state == "healthy", "it has ended"
 
 
 def test_one_missing_queue_hides_nothing_else() -> None:

@@ -311,7 +311,7 @@ def _inbox_alarms(period: int, *, has_dlq: bool) -> dict[str, Rule]:
             periods=_PERIODS,
             period_seconds=period,
             what_to_do=f"The payload of a dead-lettered message expires within {_LEAST_RETENTION_DAYS} days; after "
-            "that the message cannot be processed. Redrive it now, or accept the loss.",
+            "that the message cannot be processed. It is too late for a redrive: publish the event again.",
         )
     return rules
 

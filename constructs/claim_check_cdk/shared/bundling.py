@@ -247,16 +247,12 @@ def _find_python(version: str) -> str | None:
     """The CPython of this version on PATH, among uv's, or among pyenv's. Otherwise uv downloads it, if it may."""
     pyenv = Path(os.environ.get("PYENV_ROOT", Path.home() / ".pyenv")) / "versions"
     path = os.pathsep.join([*map(str, pyenv.glob(f"{version}.*/bin")), os.environ.get("PATH", "")])
-    command = [
-        "run",
-        "--no-project",
-        "--python",
-        f"cpython@{version}",
-        "python",
-        "-Ic",
-        "import sys; print(sys.executable)",
-    ]
-    done = _run([_find_uv(), *command], PATH=path, UV_HTTP_RETRIES="0")  # without a network, each synth would wait
+    uv, wanted = _find_uv(), f"cpython@{version}"
+    find = [uv, "python", "find", "--offline", "--no-python-downloads", "--no-project", wanted]
+    download = [uv, "run", "--no-project", "--python", wanted, "python", "-V"]  # `install` ignores the setting "manual"
+    done = _run(find, PATH=path)
+    if done.returncode != 0 and _run(download, UV_HTTP_RETRIES="0").returncode == 0:
+        done = _run(find, PATH=path)
     return done.stdout.strip() if done.returncode == 0 else None
 
 

@@ -383,7 +383,7 @@ class Inbox:
 
     def _remember_longer(self, row: InboxRow, newest: InboxRow, envelope: Envelope) -> None:
         """Keep a completed row as long as its newest message can come again, and point it at that one's payload."""
-        fields = ("ttl", "payload_bucket", "payload_key", "payload_version", "group_id")
+        fields = ("ttl", "payload_bucket", "payload_key", "payload_version", "group_id", "correlation_id")
         changed = dataclasses.replace(row, **{name: getattr(newest, name) for name in fields})
         changed = dataclasses.replace(changed, message=kept_message(envelope, changed))
         if self._table.replace(changed, guard=Guard(owner=row.owner, state="COMPLETED")) is not None:
@@ -573,14 +573,15 @@ def kept_message(envelope: Envelope, row: InboxRow) -> str | None:
 
 
 def message_of(row: InboxRow) -> str:
-    """The body of the message that a row has kept; empty if it has none."""
-    if row.message is None:
-        return ""
+    """The body of the message that a row has kept; empty if it has none that this version can read."""
     fields, reference = _known(row)
-    document = fields | json.loads(row.message)
-    if "payloadRef" in document:
-        document["payloadRef"] = reference | document["payloadRef"]
-    return encode(from_document(document))
+    try:
+        document = fields | json.loads(row.message or "")
+        if "payloadRef" in document:
+            document["payloadRef"] = reference | document["payloadRef"]
+        return encode(from_document(document))
+    except (ConsumeError, TypeError, ValueError):
+        return ""
 
 
 def _known(row: InboxRow) -> tuple[dict[str, Any], dict[str, Any]]:

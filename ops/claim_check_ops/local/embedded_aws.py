@@ -69,7 +69,7 @@ def end_with_parent():
 threading.Thread(target=end_with_parent, daemon=True).start()
 from ministack.app import main
 from ministack.core.lambda_runtime import Worker
-Worker._drain_stderr_bounded.__defaults__ = (0.05, 0.05, 0.25)
+Worker._drain_stderr_bounded.__defaults__ = (0.25, 0.05, 2.0)
 from ministack.services.cloudformation.provisioners import _RESOURCE_HANDLERS
 accept = {"create": lambda name, *_: (name, {"AllocationId": name}), "delete": lambda *_: None}
 for kind in ("EIP", "NatGateway", "SecurityGroupEgress", "SecurityGroupIngress"):
