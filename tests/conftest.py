@@ -15,6 +15,7 @@ import pytest
 import typer.testing
 from hypothesis import HealthCheck, settings
 
+from claim_check.aws.session import shared
 from claim_check_ops.local import EmbeddedAws
 from tests.effort import EVERYTHING
 from tests.worker_world import PATIENCE_SECONDS
@@ -81,6 +82,12 @@ def pytest_make_collect_report(collector: pytest.Collector) -> Iterator[None]:
         return (yield)
 
 
+@pytest.fixture(scope="module", autouse=True)
+def _own_clients() -> None:
+    """Keep the endpoint and the credentials of one module's clients from the next module."""
+    shared.cache_clear()
+
+
 @pytest.fixture
 def patient_worker(monkeypatch: pytest.MonkeyPatch) -> None:
     """Workers that beat when the test says so, and whose stop takes as long as this machine needs."""
@@ -137,10 +144,10 @@ def database(postgres_server: "EmbeddedPostgres") -> Iterator["Database"]:
 def once_for_all(tmp_path_factory: pytest.TempPathFactory) -> OnceForAll:
     """Share between the test processes what takes long to make and never changes, such as a synthesized application."""
     base = tmp_path_factory.getbasetemp()
-    shared = base.parent if "PYTEST_XDIST_WORKER" in os.environ else base
+    common = base.parent if "PYTEST_XDIST_WORKER" in os.environ else base
 
     def folder_of(name: str, fill: Callable[[Path], object]) -> Path:
-        folder, done = shared / "once" / name, shared / "once" / f"{name}.done"
+        folder, done = common / "once" / name, common / "once" / f"{name}.done"
         folder.parent.mkdir(exist_ok=True)
         with done.with_suffix(".lock").open("w") as lock:
             fcntl.flock(lock, fcntl.LOCK_EX)
