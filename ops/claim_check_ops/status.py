@@ -22,7 +22,7 @@ from botocore.exceptions import BotoCoreError, ClientError
 from claim_check.aws import wiring
 from claim_check.aws.webhooks import DynamoDbEndpoints, deliver
 from claim_check.dead_letters.archive_job import idle_since
-from claim_check.errors import ClaimCheckError, ErrorCode, ReadRefused
+from claim_check.errors import ClaimCheckError, ErrorCode
 from claim_check.limits import DEFAULT_STUCK_SECONDS
 from claim_check.metrics import METRIC_DIMENSION, METRIC_NAMESPACE, Metric
 from claim_check.settings import ConsumerSettings, DeadLetterSettings, IngestSettings, RelaySettings, WebhookSettings
@@ -275,7 +275,8 @@ def look(
         used = {value.rpartition("/")[2] for value in values}
         calls["queues of removed pipelines"] = partial(unread_queues, sqs, cloudwatch, used)
         consumers = settings_of(ConsumerSettings, (functions[0] for _, functions in found))
-        calls["renamed consumers"] = partial(former_consumers, consumers)
+        for place, table in enumerate({one.inbox_table for one in consumers}):
+            calls[f"former consumers of inbox {place + 1}"] = partial(former_consumers, table, consumers)
     checked, more = side_by_side(calls)
     every: list[Component] = list(chain.from_iterable(checked.values()))
     for one in every:
@@ -459,21 +460,17 @@ def unread_queues(sqs: SQSClient, cloudwatch: CloudWatchClient, used: Collection
     return found
 
 
-def former_consumers(consumers: Sequence[ConsumerSettings]) -> list[Component]:
-    """Names in the inboxes that none of their consumers has. It is only a note: a worker can have such a name."""
-    found = []
-    for table in {one.inbox_table for one in consumers}:
-        present = {one.consumer for one in consumers if one.inbox_table == table}
-        text = (
-            f"has rows in the inbox of {', '.join(sorted(present))}, but no function. If it was renamed, duplicates "
-            "and redriven messages of its completed events are processed again"
-        )
-        with suppress(ReadRefused):  # `grant_operator` allows no scan
-            found += [
-                Component(kind="consumer", name=name, findings=[Finding(text, severity="note")])
-                for name in wiring.inbox_table(table).consumers(rows=100) - present
-            ]
-    return found
+def former_consumers(table: str, consumers: Sequence[ConsumerSettings]) -> list[Component]:
+    """Names in an inbox that none of its consumers has. It is only a note: a worker can have such a name."""
+    present = {one.consumer for one in consumers if one.inbox_table == table}
+    text = (
+        f"has rows in the inbox of {', '.join(sorted(present))}, but no function. If it was renamed, duplicates "
+        "and redriven messages of its completed events are processed again"
+    )
+    with suppress(ClaimCheckError):  # `grant_operator` allows no scan; the consumer reports an unreachable inbox
+        names = wiring.inbox_table(table).consumers(rows=100) - present
+        return [Component(kind="consumer", name=name, findings=[Finding(text, severity="note")]) for name in names]
+    return []
 
 
 # --- What the checks share ------------------------------------------------------------------------------------------

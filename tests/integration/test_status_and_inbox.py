@@ -124,12 +124,14 @@ def configured(documents: Deployment, **settings: str) -> Iterator[None]:
         configure(FunctionName=function, Environment={"Variables": variables})
 
 
-def test_the_former_name_of_a_consumer_is_listed(documents: Deployment) -> None:
+def test_the_former_name_of_a_consumer_is_listed(documents: Deployment, wallet: Deployment) -> None:
+    """Also if the inbox of another consumer cannot be read."""
     inbox = DynamoDbInbox(documents.aws.dynamodb, table := create_table(documents.clients))
     for name in ("before", documents.consumer.consumer):
         inbox.replace(row_of("COMPLETED", key=f"{name}#t-1#1", consumer=name), guard=None)
-    with configured(documents, inbox_table=table):
+    with configured(documents, inbox_table=table), configured(wallet, inbox_table="postgresql://127.0.0.1:1/stopped"):
         found = json.loads(run(documents, "status", "--json")[1])
-    notes = {one["about"] for one in found["findings"] if "renamed" in one["what"]}
+    notes = {one["about"] for one in found["findings"] if "was renamed" in one["what"]}
     assert notes == {"before"}
+    assert [one["about"] for one in found["findings"] if "inbox unknown" in one["what"]] == [wallet.consumer.service]
     assert [one["state"] for one in found["components"] if one["name"] == "before"] == ["healthy"]
