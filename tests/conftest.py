@@ -105,9 +105,9 @@ def spans() -> Iterator["Spans"]:
         yield found
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="module")
 def embedded_aws() -> Iterator[EmbeddedAws]:
-    """One embedded AWS for each test process: tests create resources under names of their own, and never reset it."""
+    """One embedded AWS for each module: commands look at the whole account, and modules run in no fixed order."""
     with EmbeddedAws() as aws:
         yield aws
 

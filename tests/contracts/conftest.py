@@ -17,7 +17,7 @@ ITEMS = ["fake", pytest.param("real", marks=pytest.mark.integration, id="dynamod
 """Fixtures of a module: its stores whose rows are items of a DynamoDB table."""
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="module")
 def clients(embedded_aws: EmbeddedAws) -> Clients:
     """The library's own clients, which find the embedded AWS as they would find any: by their environment."""
     with pytest.MonkeyPatch.context() as patch:
