@@ -275,8 +275,8 @@ def look(
         used = {value.rpartition("/")[2] for value in values}
         calls["queues of removed pipelines"] = partial(unread_queues, sqs, cloudwatch, used)
         consumers = settings_of(ConsumerSettings, (functions[0] for _, functions in found))
-        for place, table in enumerate({one.inbox_table for one in consumers}):
-            calls[f"former consumers of inbox {place + 1}"] = partial(former_consumers, table, consumers)
+        for number, table in enumerate({one.inbox_table for one in consumers}):
+            calls[f"former consumers of inbox {number + 1}"] = partial(former_consumers, table, consumers)
     checked, more = side_by_side(calls)
     every: list[Component] = list(chain.from_iterable(checked.values()))
     for one in every:
