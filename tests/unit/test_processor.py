@@ -11,9 +11,8 @@ from typing import Any
 import pytest
 
 from claim_check.consume.inbox import Guard, InboxRow, Refused, WriteRefused
-from claim_check.consume.message import Message
+from claim_check.consume.message import Message, expecting
 from claim_check.consume.processor import Handler
-from claim_check.consume.rules import expecting
 from claim_check.consume.transaction import Condition, Table, TableWrite, Transaction
 from claim_check.delivery import MessageAttribute
 from claim_check.envelope import encode

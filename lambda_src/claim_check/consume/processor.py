@@ -16,8 +16,7 @@ from typing import TYPE_CHECKING, Any, Final, TypeAlias
 from claim_check import errors
 from claim_check.consume.batch import Outcome, Permits, Reading
 from claim_check.consume.inbox import HeldLease, Lease, NotTaken, Verdict, kept_message, last_reason
-from claim_check.consume.message import Message, PayloadReader, reading_twice, synchronous
-from claim_check.consume.rules import check_expected, read
+from claim_check.consume.message import Message, PayloadReader, check_expected, read, reading_twice, synchronous
 from claim_check.consume.transaction import CommitUnavailable, TransactionConflict, commit, repeat
 from claim_check.errors import ConsumeError, ErrorCode, LostLease, PermanentError, PublishError, RetryLater, Unavailable
 from claim_check.limits import MIB, SQS_MAX_VISIBILITY_SECONDS, START_SECONDS
