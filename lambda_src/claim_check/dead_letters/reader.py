@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import sqlite3
 import threading
+import weakref
 from collections.abc import Sequence
-from dataclasses import dataclass
-from typing import TYPE_CHECKING, Final
+from itertools import chain
+from typing import TYPE_CHECKING, Any, Final
 
 from claim_check.delivery import VisibilityChange, is_fifo
 from claim_check.errors import ReceiveRefused, Unavailable
@@ -27,12 +29,8 @@ _ROUNDS: Final = 2
 _RETRY: Final = Retry(attempts=3, base=0.5, cap=0.5)
 _LAST_EXTENSION_SECONDS: Final = SQS_MAX_VISIBILITY_SECONDS - HOLD_SECONDS
 
-
-@dataclass(slots=True)
-class _Held:
-    receipt_handle: str
-    since: float
-    until: float
+_TABLE: Final = "CREATE TABLE received (id TEXT PRIMARY KEY, handle TEXT, since REAL, until REAL)"
+"""``until`` is NULL if a message is no longer held, and ``handle`` too if it was deleted."""
 
 
 class DeadLetterReader:
@@ -59,10 +57,12 @@ class DeadLetterReader:
         self._runtime = runtime
         self._parallel = parallel
         self._hold_seconds = hold_seconds
-        self._held: dict[str, _Held] = {}
-        self._taken: set[str] = set()
-        self._removed: set[str] = set()
-        self._lock = threading.Lock()
+        # A temporary database uses 2 MB of memory, and a file for the rest: 100,000 receipt handles are 40 MB.
+        self._database = sqlite3.connect("", check_same_thread=False)
+        self._database.execute(_TABLE)
+        weakref.finalize(self, self._database.close)
+        self._next_keep = 0.0
+        self._lock = threading.RLock()
 
     @property
     def ordered(self) -> bool:
@@ -72,7 +72,7 @@ class DeadLetterReader:
     @property
     def held(self) -> int:
         """How many messages are held."""
-        return len(self._held)
+        return int(self._execute("SELECT count(until) FROM received")[0][0])
 
     def take(self, count: int) -> Sequence[Delivery]:
         """Receive up to ``count`` messages that were not returned before; an empty result means that none are left.
@@ -90,28 +90,20 @@ class DeadLetterReader:
     def keep(self) -> None:
         """Extend the visibility timeout of held messages that have less than half of it left."""
         now = self._runtime.now()
-        with self._lock:
-            due = {
-                identity: one
-                for identity, one in self._held.items()
-                if one.until - now < self._hold_seconds / 2 and now - one.since < _LAST_EXTENSION_SECONDS
-            }
-        if due:
-            self._hide(due, self._hold_seconds)
-        for one in due.values():
-            one.until = now + self._hold_seconds
+        if now < self._next_keep:  # each call looks at all held messages
+            return
+        self._next_keep = now + self._hold_seconds / 20
+        due = "until < ? AND since > ?"
+        self._hide(self._hold_seconds, due, now + self._hold_seconds / 2, now - _LAST_EXTENSION_SECONDS)
 
     def remove(self, taken: Sequence[Delivery]) -> set[str]:
         """Delete messages from the queue; returns the ids of those that SQS did not delete. Never raises."""
-        with self._lock:
-            handles = {self._latest_handle(one): one.sqs_message_id for one in taken}
+        handles = {self._latest_handle(one): one.sqs_message_id for one in taken}
         if not handles:
             return set()
         refused = {handles[handle] for handle in self._queue.delete_batch(self._url, list(handles))}
-        with self._lock:
-            for identity in set(handles.values()) - refused:
-                self._held.pop(identity, None)
-                self._removed.add(identity)
+        for identity in set(handles.values()) - refused:
+            self._execute("UPDATE received SET handle = NULL, until = NULL WHERE id = ?", identity)
         return refused
 
     def give_back(self) -> set[str]:
@@ -119,12 +111,8 @@ class DeadLetterReader:
 
         On a FIFO queue the last comes first: a group can be received as soon as its first message is visible.
         """
-        now = self._runtime.now()
-        with self._lock:
-            held = [(identity, one) for identity, one in self._held.items() if one.until > now]
-        refused = self._hide(dict(held[::-1] if self.ordered else held), 0)
-        with self._lock:
-            self._held.clear()  # last: after an interrupt the caller can begin again
+        refused = self._hide(0, "until > ?", self._runtime.now())
+        self._execute("UPDATE received SET until = NULL")
         return refused
 
     def _receive_all(self, sizes: Sequence[int], wait_seconds: int) -> list[Delivery]:
@@ -165,28 +153,37 @@ class DeadLetterReader:
 
     def _hold(self, received: Sequence[Delivery], began: float) -> list[Delivery]:
         """Note what is hidden now; returns what was not received before."""
-        fresh = []
-        with self._lock:
-            again = [one.receipt_handle for one in received if one.sqs_message_id in self._removed]
-            for one in received:
-                if one.sqs_message_id in self._removed:
-                    continue
-                self._held[one.sqs_message_id] = _Held(one.receipt_handle, began, began + self._hold_seconds)
-                if one.sqs_message_id not in self._taken:
-                    self._taken.add(one.sqs_message_id)
-                    fresh.append(one)
+        latest = {one.sqs_message_id: one for one in received}
+        with self._lock:  # few statements, since each causes a switch of threads
+            ids = ",".join("?" * len(latest))
+            known = dict(self._execute(f"SELECT id, handle FROM received WHERE id IN ({ids})", *latest))  # noqa: S608 - placeholders
+            again = [latest.pop(identity).receipt_handle for identity, handle in known.items() if handle is None]
+            if rows := [(name, one.receipt_handle, began, began + self._hold_seconds) for name, one in latest.items()]:
+                self._execute("REPLACE INTO received VALUES" + ",".join(["(?, ?, ?, ?)"] * len(rows)), *chain(*rows))
         if again:  # SQS sometimes delivers a deleted message once more
             self._queue.delete_batch(self._url, again)
-        return fresh
+        return [one for identity, one in latest.items() if identity not in known]
 
     def _latest_handle(self, delivery: Delivery) -> str:
-        held = self._held.get(delivery.sqs_message_id)
-        return delivery.receipt_handle if held is None else held.receipt_handle
+        held = self._execute("SELECT handle FROM received WHERE id = ? AND until IS NOT NULL", delivery.sqs_message_id)
+        return str(held[0][0]) if held else delivery.receipt_handle
 
-    def _hide(self, messages: dict[str, _Held], seconds: int) -> set[str]:
-        identities = {one.receipt_handle: identity for identity, one in messages.items()}
-        changes = [VisibilityChange(handle, seconds) for handle in identities]
-        tens = [changes[start : start + 10] for start in range(0, len(changes), SQS_MAX_BATCH_ENTRIES)]
+    def _hide(self, seconds: int, condition: str, *values: float) -> set[str]:
+        """Change the visibility timeout of messages, until none meets the condition; returns the refused ones' ids."""
+        order = "DESC" if self.ordered and not seconds else "ASC"
+        page = f"SELECT handle, id FROM received WHERE {condition} ORDER BY rowid {order} LIMIT 1000"  # noqa: S608 - constants
+        update = "UPDATE received SET until = ? WHERE handle = ? AND id = ?"
+        until, refused = self._runtime.now() + seconds if seconds else None, set[str]()
         with ParallelCalls(1 if self.ordered else self._parallel) as pool:
-            answers = pool.start(lambda ten: self._queue.change_visibility(self._url, ten), tens, wait=True)()
-        return {identities[change.receipt_handle] for refused in answers for change in refused}
+            while identities := dict(self._execute(page, *values)):
+                changes = [VisibilityChange(handle, seconds) for handle in identities]
+                tens = [changes[start : start + 10] for start in range(0, len(changes), SQS_MAX_BATCH_ENTRIES)]
+                answers = pool.start(lambda ten: self._queue.change_visibility(self._url, ten), tens, wait=True)()
+                refused |= {identities[change.receipt_handle] for answer in answers for change in answer}
+                with self._lock:  # last: after an interrupt the caller can begin again
+                    self._database.executemany(update, [(until, *one) for one in identities.items()])
+        return refused
+
+    def _execute(self, statement: str, *values: object) -> list[Any]:
+        with self._lock:
+            return self._database.execute(statement, values).fetchall()

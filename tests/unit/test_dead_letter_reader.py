@@ -1,0 +1,64 @@
+"""The reader of a dead-letter queue, with more messages than it changes at a time."""
+
+from __future__ import annotations
+
+import tracemalloc
+from collections.abc import Sequence
+from itertools import islice
+from typing import Any, cast
+
+import pytest
+
+from claim_check.dead_letters.reader import HOLD_SECONDS, DeadLetterReader
+from claim_check.delivery import Delivery, VisibilityChange, from_api
+from claim_check.runtime import Runtime
+
+MESSAGES, HANDLE_BYTES = 2500, 400
+ALL = list(range(MESSAGES))
+
+
+class Queue:
+    """Delivers each number once, records the changes, and refuses those of message 7."""
+
+    def __init__(self) -> None:
+        """At time 0."""
+        self.now, self._numbers = 0.0, iter(ALL)
+        self.changes: list[tuple[int, int]] = []
+
+    def receive_batch(self, _: str, *, count: int, **__: object) -> list[Delivery]:
+        """The next messages."""
+        names = map(str, islice(self._numbers, count))
+        return [from_api({"MessageId": one, "ReceiptHandle": one.zfill(HANDLE_BYTES)}, queue="dlq") for one in names]
+
+    def change_visibility(self, _: str, changes: Sequence[VisibilityChange]) -> list[VisibilityChange]:
+        """Record them."""
+        self.changes += [(int(one.receipt_handle), one.seconds) for one in changes]
+        return [one for one in changes if int(one.receipt_handle) == 7]
+
+    def read(self, url: str) -> DeadLetterReader:
+        """A reader that holds all messages."""
+        reader = DeadLetterReader(cast("Any", self), url, runtime=Runtime(now=lambda: self.now), parallel=1)
+        while reader.take(10):
+            reader.keep()
+        return reader
+
+
+@pytest.mark.parametrize("url, order", [("dlq", ALL), ("dlq.fifo", ALL[::-1])])
+def test_each_message_is_extended_and_released_once(url: str, order: list[int]) -> None:
+    queue = Queue()
+    reader = queue.read(url)
+    for queue.now in range(HOLD_SECONDS):
+        reader.keep()
+    assert (reader.held, reader.give_back(), reader.held) == (MESSAGES, {"7"}, 0)
+    assert queue.changes == [(one, HOLD_SECONDS) for one in ALL] + [(one, 0) for one in order]
+
+
+def test_receipt_handles_are_not_kept_in_memory() -> None:
+    tracemalloc.start()
+    try:
+        reader = Queue().read("dlq")
+        traces = tracemalloc.take_snapshot().filter_traces([tracemalloc.Filter(True, __file__)]).traces  # noqa: FBT003 - inclusive
+    finally:
+        tracemalloc.stop()
+    assert reader.held == MESSAGES
+    assert sum(one.size for one in traces) < MESSAGES * HANDLE_BYTES / 10
