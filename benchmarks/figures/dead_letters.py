@@ -12,7 +12,7 @@ from benchmarks.far_services import far_services
 from benchmarks.figure import Figure
 from benchmarks.figures.peak_memory import peak_bytes
 from benchmarks.pipeline import Pipeline, event, inline_record
-from claim_check.aws.session import Clients
+from claim_check.aws.session import shared
 from claim_check.aws.sqs import SqsQueue
 from claim_check.consume.dead_lettering import dead_letter_copy
 from claim_check.delivery import VisibilityChange
@@ -92,7 +92,7 @@ def measure(stand: Stand) -> Iterator[Figure]:
 
 def many(messages: int, *, emulated: bool) -> list[float]:
     """Seconds and bytes of a list; on the embedded AWS, seconds of a redrive of one message; seconds of a bare loop."""
-    clients = Clients()
+    clients = shared()
     pipeline = Pipeline.make(clients, "many") if emulated else Pipeline(clients, "many", "bench", "bench-dlq")
     _send(pipeline, messages)
     dlq, before, began = _dlq(pipeline), peak_bytes(), time.perf_counter()
@@ -128,7 +128,7 @@ def _listed(dlq: DeadLetterQueue) -> int:
 
 def listed_and_redriven(messages: int) -> dict[str, float]:
     """Fill a DLQ, look at it as `claim-check dlq list` does, then redrive it."""
-    clients = Clients()
+    clients = shared()
     pipeline = Pipeline.make(clients, "dead-letters")
     _fill(pipeline, messages)
     dlq = _dlq(pipeline)

@@ -60,7 +60,7 @@ def main() -> None:
         update_item=lambda **_: {},
         transact_write_items=lambda **_: {},
     )
-    clients: Any = SimpleNamespace(s3=client, sqs=client, dynamodb=client)
+    clients: Any = SimpleNamespace(s3=client, sqs=client, client=lambda _: client)
     pipeline = Pipeline(clients, "counted", "queue", "dlq")
     producer, consumer, record = pipeline.producer(), pipeline.consumer(), claim_record(pipeline.bucket, "id", _BYTES)
     steps = (

@@ -268,10 +268,7 @@ def from_lambda(record: Any) -> Delivery | None:  # noqa: ANN401 - any event
 
 def from_api(message: Mapping[str, Any], *, queue: str) -> Delivery:
     """Read a message as ReceiveMessage answers it."""
-    attributes = {}
-    for name, raw in message.get("MessageAttributes", {}).items():
-        value = raw["BinaryValue" if raw["DataType"].startswith("Binary") else "StringValue"]
-        attributes[name] = MessageAttribute(data_type=raw["DataType"], value=value)
+    attributes = json_attributes(message.get("MessageAttributes"), "DataType", "StringValue", "BinaryValue")
     identity, handle, system = message["MessageId"], message["ReceiptHandle"], message.get("Attributes")
     return _delivery(identity, handle, message.get("Body", ""), attributes, queue, system)
 
@@ -321,7 +318,7 @@ def _number(value: object) -> int:
 
 def _binary(encoded: object) -> bytes | None:
     if not isinstance(encoded, str):
-        return None
+        return encoded if isinstance(encoded, bytes) else None  # boto3 has decoded it
     try:
         return base64.b64decode(encoded, validate=True)
     except (binascii.Error, ValueError):

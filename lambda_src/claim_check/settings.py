@@ -340,7 +340,7 @@ class ConsumerSettings(TelemetrySettings):
         payload_access: How the handler reads payloads: ``none``, ``stream``, ``memory`` or ``file``.
         memory_budget_bytes: Memory for payloads.
         temp_budget_bytes: Temporary storage for payloads.
-        direct_writes: Whether writes to an inbox in DynamoDB bypass the client of boto3, which saves CPU time.
+        direct_calls: Whether frequent calls to DynamoDB and SQS bypass the clients of boto3, which saves CPU time.
         expansion: Memory or storage that the handler needs for each byte of a payload.
         concurrency: Messages that are processed at the same time.
         max_attempts: Attempts before a message is dead-lettered.
@@ -364,7 +364,7 @@ class ConsumerSettings(TelemetrySettings):
     payload_access: PayloadAccess = "stream"
     memory_budget_bytes: int = 64 * MIB
     temp_budget_bytes: int = LAMBDA_MIN_TEMP_MIB * MIB
-    direct_writes: bool = True
+    direct_calls: bool = True
     expansion: float = 1.0
     concurrency: AtLeastOne = SQS_MAX_BATCH_ENTRIES
     max_attempts: AtLeastOne = DEFAULT_MAX_ATTEMPTS

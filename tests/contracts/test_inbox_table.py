@@ -14,9 +14,9 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from claim_check import tables
-from claim_check.aws.dynamodb import DirectWrites, from_dynamodb, to_dynamodb
+from claim_check.aws.dynamodb import from_dynamodb, to_dynamodb
 from claim_check.aws.inbox_table import DynamoDbInbox, inbox_item, inbox_row
-from claim_check.aws.session import Clients
+from claim_check.aws.session import Clients, DirectClient
 from claim_check.consume.inbox import Guard, InboxRow, InboxTable, Refused, Taken, WriteRefused, may_take, taken
 from claim_check.consume.transaction import Condition, Table, TableWrite, Transaction
 from claim_check.runtime import Deadline
@@ -127,7 +127,7 @@ def putting(table: str) -> Callable[[Transaction, str], None]:
 @pytest.fixture(scope="module")
 def real(clients: Clients) -> Case:
     """The adapter, on tables of its own."""
-    client: Any = DirectWrites(clients)  # as in a consumer; `test_direct_writes.py` compares it with the client
+    client: Any = DirectClient(clients, "dynamodb")  # as in a consumer; a unit test compares it with the client
     inbox, documents = create_table(clients), f"documents-{uuid.uuid4()}"
     client.create_table(
         TableName=documents,

@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from claim_check.aws.session import Clients
+from claim_check.aws.session import Clients, DirectClient
 from claim_check.aws.sqs import SqsQueue
 from claim_check.delivery import Delivery, MessageAttribute, OutgoingMessage, VisibilityChange
 from claim_check.errors import ReceiveRefused
@@ -81,7 +81,8 @@ def _fake(suffix: str) -> Case:
 def _real(clients: Clients, suffix: str) -> Case:
     attributes: Any = {"FifoQueue": "true"} if suffix else {}
     url = clients.sqs.create_queue(QueueName=f"contract-{uuid.uuid4()}{suffix}", Attributes=attributes)["QueueUrl"]
-    return Case(SqsQueue(clients.sqs, polling=clients.sqs_polling), url, time.time, time.sleep)
+    direct: Any = DirectClient(clients, "sqs", polling=True)  # as in a worker; a unit test compares it with the client
+    return Case(SqsQueue(direct), url, time.time, time.sleep)
 
 
 def test_a_delivery_is_all_that_was_sent(case: Case) -> None:

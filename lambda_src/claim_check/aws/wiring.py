@@ -17,7 +17,7 @@ from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
-from claim_check.aws.session import Clients, shared
+from claim_check.aws.session import Clients, DirectClient, shared
 from claim_check.errors import InvalidSetting
 from claim_check.limits import (
     OUTBOX_MAX_INLINE_BYTES,
@@ -33,7 +33,7 @@ if TYPE_CHECKING:
     from claim_check.consume.inbox import InboxStore
     from claim_check.consume.processor import Handler
     from claim_check.dead_letters.archive_job import DeadLetterJob
-    from claim_check.delivery import MessageSender
+    from claim_check.delivery import MessageQueue, MessageSender
     from claim_check.envelope import Claim
     from claim_check.ingest import ApplyDelete, ApplyPut, S3Ingester
     from claim_check.ingest.reconciliation import Difference, LedgerReconciliation
@@ -61,6 +61,12 @@ def _runtime(settings: s.TelemetrySettings, name: str) -> Runtime:
     return Runtime(telemetry=PowertoolsTelemetry(service=settings.service or name))
 
 
+def _client(clients: Clients, service: str, *, direct: bool, **options: bool) -> Any:  # noqa: ANN401 - of any service
+    """Clients that were passed in are never bypassed: they can have settings and hooks of their own."""
+    direct = direct and clients is shared()
+    return DirectClient(clients, service, **options) if direct else clients.client(service, **options)
+
+
 def load(reference: str) -> Any:  # noqa: ANN401 - any kind of handler
     """Import a handler, named ``package.module:function``.
 
@@ -83,18 +89,15 @@ def load(reference: str) -> Any:  # noqa: ANN401 - any kind of handler
 def inbox_table(
     table: str, clients: Clients | None = None, runtime: Runtime = Runtime(), *, direct: bool = False
 ) -> InboxStore:
-    """The store of an inbox; with ``direct``, writes to DynamoDB bypass the client."""
+    """The store of an inbox; with ``direct``, frequent calls to DynamoDB bypass the client."""
     if "://" in table:
         from claim_check.aws.postgres import database
         from claim_check.sql import PostgresInbox
 
         return PostgresInbox(database(table))
-    from claim_check.aws.dynamodb import DirectWrites
     from claim_check.aws.inbox_table import DynamoDbInbox
 
-    clients = clients or shared()
-    client: Any = DirectWrites(clients) if direct else clients.dynamodb
-    return DynamoDbInbox(client, table, sleep=runtime.sleep)
+    return DynamoDbInbox(_client(clients or shared(), "dynamodb", direct=direct), table, sleep=runtime.sleep)
 
 
 def outbox_table(table: str, clients: Clients | None = None, runtime: Runtime = Runtime()) -> OutboxStore:
@@ -253,7 +256,8 @@ def consumer(
     runtime = runtime or _runtime(settings, settings.consumer)
     each = settings.max_payload_bytes * settings.expansion if settings.payload_access == "memory" else 0
     read_ahead = ReadAhead(int(settings.memory_budget_bytes - settings.concurrency * each) // _READ_AHEAD_SHARE)
-    queue, own = SqsQueue(clients.sqs), S3ObjectStore(clients.s3, read_ahead=read_ahead)
+    queue = SqsQueue(_client(clients, "sqs", direct=settings.direct_calls))
+    own = S3ObjectStore(clients.s3, read_ahead=read_ahead)
     objects_of: Callable[[str], ObjectStore] = own.of_tenant
     if settings.payload_role:
         from claim_check.aws.tenants import tenant_objects
@@ -261,8 +265,7 @@ def consumer(
         objects_of = tenant_objects(clients, role=settings.payload_role, bucket=settings.bucket, read_ahead=read_ahead)
     dead_lettering = DeadLetterSender(queue, settings.dlq_url) if settings.dlq_url else None
     inbox = Inbox(
-        # Clients that were passed in can have settings and hooks of their own.
-        inbox_table(settings.inbox_table, clients, runtime, direct=settings.direct_writes and clients is shared()),
+        inbox_table(settings.inbox_table, clients, runtime, direct=settings.direct_calls),
         consumer=settings.consumer,
         ttl_seconds=settings.inbox_ttl_seconds,
         max_attempts=settings.max_attempts if dead_lettering else UNLIMITED_ATTEMPTS,
@@ -284,6 +287,14 @@ def consumer(
         visibility_seconds=settings.visibility_seconds,
         runtime=runtime,
     )
+
+
+def polled_queue(settings: s.ConsumerSettings, clients: Clients) -> MessageQueue:
+    """What receives the messages of a consumer outside Lambda."""
+    from claim_check.aws.sqs import SqsQueue
+
+    sqs = partial(_client, clients, "sqs", direct=settings.direct_calls)
+    return SqsQueue(sqs(), polling=sqs(polling=True))
 
 
 def worker(
@@ -312,14 +323,13 @@ def worker(
     Raises:
         InvalidSetting: As for `consumer`, or a number is out of its range.
     """
-    from claim_check.aws.sqs import SqsQueue
     from claim_check.worker.loop import Worker
 
     clients = clients or shared()
     runtime = runtime or _runtime(settings, settings.consumer)
     return Worker(
         consumer(settings, handler=handler, clients=clients, runtime=runtime),
-        SqsQueue(clients.sqs, polling=clients.sqs_polling),
+        polled_queue(settings, clients),
         runtime=runtime,
         concurrency=settings.concurrency,
         visibility_seconds=visibility_seconds,

@@ -18,8 +18,7 @@ from typing import TYPE_CHECKING, Final, Protocol, Self, TypeAlias, TypeVar, cas
 from claim_check.aws.archive import S3DeadLetterArchive
 from claim_check.aws.s3 import S3ObjectStore
 from claim_check.aws.session import Clients, shared
-from claim_check.aws.sqs import SqsQueue
-from claim_check.aws.wiring import inbox_table
+from claim_check.aws.wiring import inbox_table, polled_queue
 from claim_check.consume.inbox import Guard
 from claim_check.dead_letters.archive import ArchivedMessage, UnreadableDelivery, encode_archived
 from claim_check.dead_letters.messages import original_message_id
@@ -172,8 +171,8 @@ class DeadLetterQueue:
             settings=settings,
             url=url,
             sqs=clients.sqs,
-            queue=SqsQueue(clients.sqs, polling=clients.sqs_polling),
-            inbox=inbox_table(settings.inbox_table, clients, runtime),
+            queue=polled_queue(settings, clients),
+            inbox=inbox_table(settings.inbox_table, clients, runtime, direct=settings.direct_calls),
             objects=S3ObjectStore(clients.s3),
             archive=None if archive_bucket is None else S3DeadLetterArchive(clients.s3, archive_bucket),
             runtime=runtime,
@@ -230,16 +229,17 @@ class DeadLetterQueue:
         number so far, and the approximate number of all. ``keep`` gets each message once, and says whether the sample
         has it.
         """
-        found, seen = Sample(), set[str]()
+        found, archived = Sample(), set[str]()
         with self.sources(found.hidden) as sources, ExitStack() as reading:
             found.totals |= {source.name: self.count(source) for source in sources}
             for source in sources:
                 windows = self.ahead(source, _windows(source, (limit or sys.maxsize) - found.received))
                 for window in reading.enter_context(closing(windows)):
                     messages = self.inspector.read(window, source=source.name)
-                    found.messages += [one for one in messages if one.id not in seen and keep(one)]  # it can be in both
-                    seen |= {one.id for one in messages}
-                    found.seen, found.received = len(seen), found.received + len(messages)
+                    new = [one for one in messages if one.id not in archived]  # it can be in both
+                    archived |= {one.id for one in new if source.name == ArchiveSource.name}
+                    found.messages += filter(keep, new)
+                    found.seen, found.received = found.seen + len(new), found.received + len(messages)
                     on_progress(found.seen, sum(found.totals.values()))
                     source.keep()
                     if visit(source, messages):

@@ -1,4 +1,4 @@
-"""`DirectWrites` sends what botocore sends, and leaves every failure to botocore."""
+"""`DirectClient` sends what botocore sends, and leaves every failure to botocore."""
 
 from __future__ import annotations
 
@@ -20,11 +20,14 @@ from botocore.exceptions import ClientError
 from benchmarks.figures import peers
 from benchmarks.pipeline import inline_record
 from claim_check import lambda_handler
-from claim_check.aws.dynamodb import DirectWrites, to_dynamodb
-from claim_check.aws.session import USER_AGENT, Clients, shared
+from claim_check.aws.dynamodb import to_dynamodb
+from claim_check.aws.session import USER_AGENT, Clients, DirectClient, shared
+from claim_check.aws.wiring import polled_queue
+from claim_check.settings import ConsumerSettings
 from tests.https_server import https_server
 
 ITEM = to_dynamodb({"pk": "ä😀", "n": 1, "b": b"\0\xff", "bs": {b"1"}, "m": {"l": [None, True]}})
+ENTRY = {"Id": "0", "ReceiptHandle": "a+/="}
 PUT = {"TableName": "inbox", "Item": ITEM}
 
 
@@ -41,7 +44,7 @@ class Server(ThreadingHTTPServer):
 
 
 class Answers(BaseHTTPRequestHandler):
-    """Status 0 closes the connection."""
+    """Status 0 closes the connection. The checksum "chunked" sends none, and the body in two chunks."""
 
     protocol_version, disable_nagle_algorithm = "HTTP/1.1", True
     server: Server
@@ -51,7 +54,10 @@ class Answers(BaseHTTPRequestHandler):
         self.server.requests.append((self.headers, self.rfile.read(int(self.headers["Content-Length"]))))
         status, body, crc = self.server.answers.pop(0) if self.server.answers else (200, b"{}", None)
         self.close_connection, self.server.connection = not status, self.connection
-        if status:
+        if crc == "chunked":
+            chunks = b"".join(b"%x;a=b\r\n%s\r\n" % (len(one), one) for one in (body[:17], body[17:], b""))
+            self.wfile.write(b"HTTP/1.1 200 -\r\nTransfer-Encoding: chunked\r\n\r\n" + chunks)
+        elif status:
             head = f"HTTP/1.1 {status} -\r\nContent-Length: {len(body)}\r\n" + (
                 f"x-amz-crc32: {crc}\r\n" if crc else ""
             )
@@ -80,17 +86,24 @@ def server(monkeypatch: pytest.MonkeyPatch) -> Iterator[Server]:
         ("put_item", PUT),
         ("update_item", {"TableName": "inbox", "Key": ITEM, "ReturnValues": "ALL_OLD"}),
         ("transact_write_items", {"TransactItems": [{"Put": PUT}], "ClientRequestToken": "1"}),
+        ("batch_get_item", {"RequestItems": {"inbox": {"Keys": [ITEM], "ConsistentRead": True}}}),
+        ("receive_message", {"QueueUrl": "q", "WaitTimeSeconds": 20, "MessageAttributeNames": ["All"]}),
+        ("delete_message_batch", {"QueueUrl": "q", "Entries": [ENTRY]}),
+        ("change_message_visibility_batch", {"QueueUrl": "q", "Entries": [{**ENTRY, "VisibilityTimeout": 0}]}),
     ],
 )
 def test_a_request_is_that_of_botocore(server: Server, operation: str, parameters: dict[str, Any]) -> None:
-    for client in (DirectWrites(shared()), shared().dynamodb):
+    service = "sqs" if "QueueUrl" in parameters else "dynamodb"
+    for client in (DirectClient(shared(), service), shared().client(service)):
         getattr(client, operation)(**parameters)
     assert server.senders() == ["direct", "client"]
     (headers, body), (expected, their_body) = server.requests
     assert json.loads(body) == json.loads(their_body)
-    names = ["Content-Type", "Host", "X-Amz-Security-Token", "X-Amz-Target"]
+    names = expected["Authorization"].partition("SignedHeaders=")[2].partition(",")[0].split(";")
+    assert f"SignedHeaders={';'.join(names)}," in headers["Authorization"]
+    names.remove("x-amz-date")
     assert [headers.get_all(name) for name in names] == [expected.get_all(name) for name in names]
-    signer = SigV4Auth(Credentials("test", "test"), "dynamodb", "eu-west-1")
+    signer = SigV4Auth(Credentials("test", "test"), service, "eu-west-1")
     for sent, content in server.requests:  # as DynamoDB checks what arrives
         request = AWSRequest("POST", "/", {name: sent[name] for name in [*names, "X-Amz-Date"]}, content)
         request.context["timestamp"] = sent["X-Amz-Date"]
@@ -107,7 +120,7 @@ def test_a_request_is_that_of_botocore(server: Server, operation: str, parameter
 )
 def test_a_refusal_is_that_of_botocore(server: Server, code: str, name: str, value: object) -> None:
     server.answers = [(400, json.dumps({"__type": f"com.amazonaws.dynamodb#{code}", name: value}).encode(), None)] * 2
-    clients: list[Any] = [DirectWrites(shared()), shared().dynamodb]
+    clients: list[Any] = [DirectClient(shared(), "dynamodb"), shared().dynamodb]
     for client in clients:
         with pytest.raises(ClientError, match=code) as refused:
             client.put_item(**PUT)
@@ -126,7 +139,7 @@ def test_a_refusal_is_that_of_botocore(server: Server, code: str, name: str, val
     ],
 )
 def test_after_a_failure_the_client_is_used(server: Server, answer: tuple[int, bytes, str | None]) -> None:
-    server.answers, direct = [answer], DirectWrites(shared())
+    server.answers, direct = [answer], DirectClient(shared(), "dynamodb")
     direct.put_item(**PUT)
     direct.put_item(**PUT)
     assert server.senders() == ["direct", "client", "client"]
@@ -138,7 +151,7 @@ def test_after_a_failure_the_client_is_used(server: Server, answer: tuple[int, b
 def test_a_consumer_writes_directly_unless_it_is_switched_off_or_traced(
     server: Server, monkeypatch: pytest.MonkeyPatch, setting: str, module: str, sender: str
 ) -> None:
-    for name, value in (peers.SETTINGS | {"CLAIM_CHECK_DIRECT_WRITES": setting}).items():
+    for name, value in (peers.SETTINGS | {"CLAIM_CHECK_DIRECT_CALLS": setting}).items():
         monkeypatch.setenv(name, value)
     monkeypatch.setitem(sys.modules, module, sys)
     lambda_handler(lambda *_: None)({"Records": [inline_record("1", 10)]}, peers._CONTEXT)
@@ -150,17 +163,17 @@ def test_the_certificate_of_the_endpoint_is_verified(tmp_path: Path, monkeypatch
     with https_server(tmp_path) as (secure, certificate):
         monkeypatch.setenv("AWS_ENDPOINT_URL", secure.url(""))
         with pytest.raises(OSError, match="CERTIFICATE_VERIFY_FAILED"):
-            DirectWrites(Clients())._connection()
+            DirectClient(Clients(), "dynamodb")._connection()
         monkeypatch.setenv("AWS_CA_BUNDLE", str(certificate))
         secure.RequestHandlerClass, answering = Answers, cast("Server", secure)
-        answering.answers, direct = [], DirectWrites(Clients())
+        answering.answers, direct = [], DirectClient(Clients(), "dynamodb")
         assert [direct.put_item(**PUT), direct.put_item(**PUT)] == [{}, {}]
         assert Server.senders(answering) == ["direct"] * 2
         del direct
 
 
 def test_a_connection_is_used_again_until_the_server_closes_it(server: Server) -> None:
-    direct = DirectWrites(shared())
+    direct = DirectClient(shared(), "dynamodb")
     direct.put_item(**PUT)
     first = server.connection
     direct.put_item(**PUT)
@@ -168,3 +181,28 @@ def test_a_connection_is_used_again_until_the_server_closes_it(server: Server) -
     first.shutdown(socket.SHUT_RDWR)
     direct.put_item(**PUT)
     assert server.senders() == ["direct"] * 3
+
+
+@pytest.mark.parametrize("encoding", [None, "chunked"])
+def test_received_messages_are_those_of_botocore(server: Server, encoding: str | None) -> None:
+    attributes = {
+        "text": {"DataType": "String", "StringValue": "ä😀", "BinaryValue": None},
+        "bytes": {"DataType": "Binary.gzip", "BinaryValue": "AP8=", "StringListValues": []},
+    }
+    message: dict[str, Any] = {"MessageId": "1", "ReceiptHandle": "h", "Body": "ä\r\n", "Attributes": None}
+    answers = [{"Messages": [message | {"MessageAttributes": one} for one in (attributes, None)]}, {"Messages": None}]
+    found = []
+    for setting in ("true", "false"):
+        server.answers = [(200, json.dumps(one).encode(), encoding) for one in answers]
+        settings = ConsumerSettings.from_environment(peers.SETTINGS | {"CLAIM_CHECK_DIRECT_CALLS": setting})
+        receive = polled_queue(settings, shared()).receive_batch
+        found.append([receive("q", count=2, wait_seconds=0, visibility_seconds=1, attempt_id=None) for _ in answers])
+    assert server.senders() == ["direct", "direct", "client", "client"]
+    assert found[0] == found[1]
+    assert [one.value for one in found[0][0][0].attributes.values()] == ["ä😀", b"\0\xff"]
+
+
+@pytest.mark.usefixtures("server")
+def test_a_long_poll_does_not_time_out() -> None:
+    with DirectClient(shared(), "sqs", polling=True)._connection() as connection:
+        assert connection.gettimeout() == 30
