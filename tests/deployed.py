@@ -20,6 +20,7 @@ def deploy(aws: EmbeddedAws, assembly: Path) -> dict[str, DeployedStack]:
     """Deploy an assembly whose consumers make three attempts: the pauses between five take half a minute.
 
     At most two batches of a queue are handled at a time: each has a process, whose start takes a second of CPU time.
+    Schedules are off: tests invoke their functions.
 
     Args:
         aws: Where to.
@@ -32,6 +33,10 @@ def deploy(aws: EmbeddedAws, assembly: Path) -> dict[str, DeployedStack]:
     for mapping in aws.lambda_.list_event_source_mappings()["EventSourceMappings"]:
         if ":sqs:" in mapping["EventSourceArn"]:
             aws.lambda_.update_event_source_mapping(UUID=mapping["UUID"], ScalingConfig={"MaximumConcurrency": 2})
+    events = aws.client("events")
+    for rule in events.list_rules()["Rules"]:
+        if rule.get("ScheduleExpression"):
+            events.disable_rule(Name=rule["Name"])
     for page in aws.lambda_.get_paginator("list_functions").paginate():
         for function in page["Functions"]:
             variables = function.get("Environment", {}).get("Variables", {})

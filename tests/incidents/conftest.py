@@ -117,8 +117,6 @@ def shop(once_for_all: OnceForAll, tmp_path: Path, monkeypatch: pytest.MonkeyPat
     assembly = once_for_all("shop", synthesize)
     monkeypatch.chdir(tmp_path)
     with EmbeddedAws() as aws:
-        made, events = Shop(aws, deploy(aws, assembly)["shop"].resources), aws.client("events")
-        for rule in events.list_rules()["Rules"]:
-            events.disable_rule(Name=rule["Name"])
+        made = Shop(aws, deploy(aws, assembly)["shop"].resources)
         made.settle("filesIngester")  # S3 sends a test event
         yield made
