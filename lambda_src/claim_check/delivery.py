@@ -102,7 +102,7 @@ class MessageQueue(MessageSender, Protocol):
     def receive_batch(
         self, queue_url: str, *, count: int, wait_seconds: int, visibility_seconds: int, attempt_id: str | None
     ) -> list[Delivery]:
-        """Receive up to ``count`` messages, ten at most, with all of their attributes: exactly one request.
+        """Receive up to ``count`` messages, ten at most, with all of their attributes; the caller retries.
 
         Args:
             queue_url: The queue.

@@ -5,12 +5,15 @@ from __future__ import annotations
 import tracemalloc
 from collections.abc import Sequence
 from itertools import islice
+from pathlib import Path
+from types import SimpleNamespace
 from typing import Any, cast
 
 import pytest
 
 from claim_check.dead_letters.reader import HOLD_SECONDS, DeadLetterReader
 from claim_check.delivery import Delivery, VisibilityChange, from_api
+from claim_check.errors import Unavailable
 from claim_check.runtime import Runtime
 
 MESSAGES, HANDLE_BYTES = 2500, 400
@@ -62,3 +65,23 @@ def test_receipt_handles_are_not_kept_in_memory() -> None:
         tracemalloc.stop()
     assert reader.held == MESSAGES
     assert sum(one.size for one in traces) < MESSAGES * HANDLE_BYTES / 10
+
+
+@pytest.mark.parametrize("folder, free, files", [(".", 10**9, 1), (".", 10**6, 0), ("missing", 10**9, 0)])
+def test_a_file_is_used_only_if_there_is_room(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, folder: str, free: int, files: int
+) -> None:
+    monkeypatch.setattr("tempfile.tempdir", str(tmp_path / folder))
+    monkeypatch.setattr("shutil.disk_usage", lambda _: SimpleNamespace(free=free))
+    reader = Queue().read("dlq")
+    assert (reader.give_back(), len(list(tmp_path.iterdir()))) == ({"7"}, files)
+    del reader
+    assert list(tmp_path.iterdir()) == []
+
+
+def test_a_disk_that_fills_up_is_reported() -> None:
+    reader = DeadLetterReader(cast("Any", Queue()), "dlq")
+    reader._database.execute("PRAGMA max_page_count = 20")
+    for step in (lambda: list(iter(lambda: reader.take(10), [])), reader.give_back):
+        with pytest.raises(Unavailable, match=r"stay hidden for 300 s\. Fix: set TMPDIR"):
+            step()

@@ -24,6 +24,8 @@ from claim_check.aws.dynamodb import to_dynamodb
 from claim_check.aws.session import USER_AGENT, Clients, DirectClient, shared
 from claim_check.aws.wiring import polled_queue
 from claim_check.settings import ConsumerSettings
+from claim_check_ops.deployments import Function
+from claim_check_ops.dlq.queue import find_dlq
 from tests.https_server import https_server
 
 ITEM = to_dynamodb({"pk": "ä😀", "n": 1, "b": b"\0\xff", "bs": {b"1"}, "m": {"l": [None, True]}})
@@ -206,3 +208,13 @@ def test_received_messages_are_those_of_botocore(server: Server, encoding: str |
 def test_a_long_poll_does_not_time_out() -> None:
     with DirectClient(shared(), "sqs", polling=True)._connection() as connection:
         assert connection.gettimeout() == 30
+
+
+@pytest.mark.parametrize("setting, sender", [("true", "direct"), ("false", "client")])
+def test_an_operator_can_switch_it_off(
+    server: Server, monkeypatch: pytest.MonkeyPatch, setting: str, sender: str
+) -> None:
+    monkeypatch.setattr("claim_check_ops.deployments.functions", lambda name: [Function(name, peers.SETTINGS)])
+    monkeypatch.setenv("CLAIM_CHECK_DIRECT_CALLS", setting)
+    find_dlq("consumer", archive=False).queue.delete_batch("q", ["h"])
+    assert set(server.senders()) == {sender}

@@ -15,6 +15,7 @@ import ssl
 import sys
 import threading
 import time
+import weakref
 import zlib
 from collections import deque
 from collections.abc import Iterator
@@ -212,6 +213,11 @@ def _chunks(response: BinaryIO) -> Iterator[bytes]:
         pass
 
 
+def _close(idle: deque[tuple[float, socket.socket]]) -> None:
+    for _, connection in list(idle):
+        connection.close()
+
+
 class DirectClient:
     """A client of DynamoDB or SQS whose most frequent calls need a fraction of the CPU time of boto3.
 
@@ -227,6 +233,7 @@ class DirectClient:
         self._credentials = clients.session.get_credentials()
         self._url = urlsplit(self._client.meta.endpoint_url)
         self._idle: deque[tuple[float, socket.socket]] = deque()
+        weakref.finalize(self, _close, self._idle)
         bundle = os.environ.get("AWS_CA_BUNDLE") or os.environ.get("REQUESTS_CA_BUNDLE")
         self._tls = _tls_context(bundle) if self._url.scheme == "https" else None
         self._paused_until = float("inf") if get_environ_proxies(self._url.geturl()) else 0.0
@@ -304,8 +311,3 @@ class DirectClient:
         connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         connection.settimeout(self._client.meta.config.read_timeout)
         return self._tls.wrap_socket(connection, server_hostname=host) if self._tls else connection
-
-    def __del__(self) -> None:
-        """Close the connections."""
-        for _, connection in vars(self).get("_idle", ()):
-            connection.close()

@@ -60,7 +60,7 @@ class SqsQueue:
     def receive_batch(
         self, queue_url: str, *, count: int, wait_seconds: int, visibility_seconds: int, attempt_id: str | None
     ) -> list[Delivery]:
-        """One ReceiveMessage."""
+        """One ReceiveMessage; two if a `DirectClient` falls back to its client."""
         attempt: dict[str, Any] = {} if attempt_id is None else {"ReceiveRequestAttemptId": attempt_id}
         try:
             answer = self._polling.receive_message(

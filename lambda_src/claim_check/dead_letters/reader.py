@@ -2,16 +2,19 @@
 
 from __future__ import annotations
 
+import shutil
 import sqlite3
+import tempfile
 import threading
 import weakref
 from collections.abc import Sequence
+from contextlib import ExitStack, closing, suppress
 from itertools import chain
 from typing import TYPE_CHECKING, Any, Final
 
 from claim_check.delivery import VisibilityChange, is_fifo
 from claim_check.errors import ReceiveRefused, Unavailable
-from claim_check.limits import SQS_MAX_BATCH_ENTRIES, SQS_MAX_VISIBILITY_SECONDS
+from claim_check.limits import MIB, SQS_MAX_BATCH_ENTRIES, SQS_MAX_VISIBILITY_SECONDS
 from claim_check.parallel import ParallelCalls
 from claim_check.retry import Retry
 from claim_check.runtime import Runtime
@@ -28,9 +31,25 @@ _ROUNDS: Final = 2
 
 _RETRY: Final = Retry(attempts=3, base=0.5, cap=0.5)
 _LAST_EXTENSION_SECONDS: Final = SQS_MAX_VISIBILITY_SECONDS - HOLD_SECONDS
+_FILE_BYTES: Final = 100 * MIB
+"""Enough for the receipt handles of the 120,000 messages that SQS hides at a time."""
 
-_TABLE: Final = "CREATE TABLE received (id TEXT PRIMARY KEY, handle TEXT, since REAL, until REAL)"
+_SCHEMA: Final = """
+    PRAGMA journal_mode = OFF; PRAGMA synchronous = OFF; PRAGMA temp_store = MEMORY;
+    CREATE TABLE received (id TEXT PRIMARY KEY, handle TEXT, since REAL, until REAL)
+"""
 """``until`` is NULL if a message is no longer held, and ``handle`` too if it was deleted."""
+
+
+def _temporary_database(resources: ExitStack) -> sqlite3.Connection:
+    """In a file, so that any number of messages needs 2 MB of memory; in memory if there is no room for a file."""
+    path = ":memory:"
+    with suppress(OSError):
+        if shutil.disk_usage(tempfile.gettempdir()).free > _FILE_BYTES:
+            path = resources.enter_context(tempfile.TemporaryDirectory(prefix="claim-check-")) + "/received"
+    database = resources.enter_context(closing(sqlite3.connect(path, check_same_thread=False)))
+    database.executescript(_SCHEMA)
+    return database
 
 
 class DeadLetterReader:
@@ -38,6 +57,7 @@ class DeadLetterReader:
 
     Messages are visible again after `give_back`, or when their visibility timeout ends. On a FIFO queue SQS
     returns no more messages of a group until those received before are removed or given back.
+    ``held`` is the number of messages that were taken, and neither removed nor given back.
     """
 
     name = "queue"
@@ -57,10 +77,9 @@ class DeadLetterReader:
         self._runtime = runtime
         self._parallel = parallel
         self._hold_seconds = hold_seconds
-        # A temporary database uses 2 MB of memory, and a file for the rest: 100,000 receipt handles are 40 MB.
-        self._database = sqlite3.connect("", check_same_thread=False)
-        self._database.execute(_TABLE)
-        weakref.finalize(self, self._database.close)
+        self._database = _temporary_database(resources := ExitStack())
+        weakref.finalize(self, resources.close)
+        self.held = 0
         self._next_keep = 0.0
         self._lock = threading.RLock()
 
@@ -68,11 +87,6 @@ class DeadLetterReader:
     def ordered(self) -> bool:
         """Whether it is a FIFO queue."""
         return is_fifo(self._url)
-
-    @property
-    def held(self) -> int:
-        """How many messages are held."""
-        return int(self._execute("SELECT count(until) FROM received")[0][0])
 
     def take(self, count: int) -> Sequence[Delivery]:
         """Receive up to ``count`` messages that were not returned before; an empty result means that none are left.
@@ -97,13 +111,15 @@ class DeadLetterReader:
         self._hide(self._hold_seconds, due, now + self._hold_seconds / 2, now - _LAST_EXTENSION_SECONDS)
 
     def remove(self, taken: Sequence[Delivery]) -> set[str]:
-        """Delete messages from the queue; returns the ids of those that SQS did not delete. Never raises."""
+        """Delete messages from the queue; returns the ids of those that SQS did not delete."""
         handles = {self._latest_handle(one): one.sqs_message_id for one in taken}
         if not handles:
             return set()
         refused = {handles[handle] for handle in self._queue.delete_batch(self._url, list(handles))}
-        for identity in set(handles.values()) - refused:
-            self._execute("UPDATE received SET handle = NULL, until = NULL WHERE id = ?", identity)
+        with self._lock:
+            for identity in set(handles.values()) - refused:
+                self._execute("UPDATE received SET handle = NULL, until = NULL WHERE id = ?", identity)
+                self.held -= 1
         return refused
 
     def give_back(self) -> set[str]:
@@ -112,7 +128,7 @@ class DeadLetterReader:
         On a FIFO queue the last comes first: a group can be received as soon as its first message is visible.
         """
         refused = self._hide(0, "until > ?", self._runtime.now())
-        self._execute("UPDATE received SET until = NULL")
+        self.held = 0
         return refused
 
     def _receive_all(self, sizes: Sequence[int], wait_seconds: int) -> list[Delivery]:
@@ -160,6 +176,7 @@ class DeadLetterReader:
             again = [latest.pop(identity).receipt_handle for identity, handle in known.items() if handle is None]
             if rows := [(name, one.receipt_handle, began, began + self._hold_seconds) for name, one in latest.items()]:
                 self._execute("REPLACE INTO received VALUES" + ",".join(["(?, ?, ?, ?)"] * len(rows)), *chain(*rows))
+            self.held += len(latest.keys() - known.keys())
         if again:  # SQS sometimes delivers a deleted message once more
             self._queue.delete_batch(self._url, again)
         return [one for identity, one in latest.items() if identity not in known]
@@ -172,7 +189,6 @@ class DeadLetterReader:
         """Change the visibility timeout of messages, until none meets the condition; returns the refused ones' ids."""
         order = "DESC" if self.ordered and not seconds else "ASC"
         page = f"SELECT handle, id FROM received WHERE {condition} ORDER BY rowid {order} LIMIT 1000"  # noqa: S608 - constants
-        update = "UPDATE received SET until = ? WHERE handle = ? AND id = ?"
         until, refused = self._runtime.now() + seconds if seconds else None, set[str]()
         with ParallelCalls(1 if self.ordered else self._parallel) as pool:
             while identities := dict(self._execute(page, *values)):
@@ -180,10 +196,17 @@ class DeadLetterReader:
                 tens = [changes[start : start + 10] for start in range(0, len(changes), SQS_MAX_BATCH_ENTRIES)]
                 answers = pool.start(lambda ten: self._queue.change_visibility(self._url, ten), tens, wait=True)()
                 refused |= {identities[change.receipt_handle] for answer in answers for change in answer}
-                with self._lock:  # last: after an interrupt the caller can begin again
-                    self._database.executemany(update, [(until, *one) for one in identities.items()])
+                for one in identities.items():  # last: after an interrupt the caller can begin again
+                    self._execute("UPDATE received SET until = ? WHERE handle = ? AND id = ?", until, *one)
         return refused
 
     def _execute(self, statement: str, *values: object) -> list[Any]:
         with self._lock:
-            return self._database.execute(statement, values).fetchall()
+            try:
+                return self._database.execute(statement, values).fetchall()
+            except sqlite3.Error as error:
+                self._database.close()  # rows are lost, so `give_back` must not report success
+                raise Unavailable(
+                    f"A temporary file cannot be written; received messages stay hidden for {self._hold_seconds} s. "
+                    f"Fix: set TMPDIR to a folder with {_FILE_BYTES // MIB} MiB of free space"
+                ) from error

@@ -274,7 +274,8 @@ def find_dlq(
 ) -> DeadLetterQueue:
     """The dead-letter queue that the options of a command name."""
     found = deployments.consumer_function(os.environ, function, consumer)
-    settings = ConsumerSettings.from_environment(found.variables)
+    own = {name: value for name, value in os.environ.items() if name == ConsumerSettings.variable("direct_calls")}
+    settings = ConsumerSettings.from_environment({**found.variables, **own})
     url = url or settings.dlq_url
     if archive and archive_bucket is None and url is not None:
         archive_bucket = deployments.archive_bucket({} if function else os.environ, url)
