@@ -4,6 +4,7 @@ import fcntl
 import functools
 import gc
 import os
+import random
 import tempfile
 import uuid
 from collections.abc import Callable, Iterator
@@ -80,6 +81,13 @@ def pytest_make_collect_report(collector: pytest.Collector) -> Iterator[None]:
     with collector.path.open() as module:
         fcntl.flock(module, fcntl.LOCK_EX)
         return (yield)
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_runtest_setup(item: pytest.Item) -> None:
+    """Give a test and its fixtures the same jitter in every run, so that a failure can be repeated."""
+    if not EVERYTHING:
+        random.seed(item.nodeid)
 
 
 @pytest.fixture(scope="module", autouse=True)

@@ -94,6 +94,7 @@ def postgres(database: Database) -> Case:
     """The adapter, in a database of its own."""
     database.execute(b"CREATE TABLE document (pk text PRIMARY KEY)")
     table = PostgresInbox(database)
+    table._taken = itertools.count(1, 0)  # it never deletes expired rows, which it does at a random call otherwise
 
     def document(name: str) -> dict[str, Any] | None:
         return {"pk": name} if database.execute(b"SELECT 1 FROM document WHERE pk = %s", [name]) else None
