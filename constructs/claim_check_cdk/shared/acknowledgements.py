@@ -19,8 +19,7 @@ ALL_RESOURCES: Final = ("AwsSolutions-IAM5[Resource::*]", "Serverless-LambdaStar
 
 def acknowledge(construct: IConstruct, *findings: str, reason: str) -> None:
     """Acknowledge findings, such as ``AwsSolutions-SQS3``, on one construct."""
-    for finding in findings:
-        Validations.of(construct).acknowledge(Acknowledgment(id=finding, reason=reason))
+    Validations.of(construct).acknowledge(*(Acknowledgment(id=finding, reason=reason) for finding in findings))
 
 
 def default_policy(grantee: iam.IGrantable) -> IConstruct | None:

@@ -100,7 +100,7 @@ def describe(construct: IConstruct) -> str:
 
 def known(value: _T | None) -> _T | None:
     """The value if it may be compared at synth; None for a token (and for None)."""
-    return None if Token.is_unresolved(value) else value
+    return None if value is None or Token.is_unresolved(value) else value
 
 
 def is_imported(resource: IResource) -> bool:
