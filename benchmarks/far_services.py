@@ -67,7 +67,8 @@ class _Answers(socketserver.StreamRequestHandler):
             yield name.lower(), value.strip()
 
     def _answer(self, seconds: float, content_type: str, body: bytes | memoryview) -> None:
-        time.sleep(seconds)
+        if seconds:  # even a sleep of zero waits for a timer
+            time.sleep(seconds)
         head = f"HTTP/1.1 200 OK\r\nContent-Type: {content_type}\r\nContent-Length: {len(body)}\r\n\r\n"
         self.request.sendall(head.encode() + body[:_BURST])
         began = time.monotonic()

@@ -10,7 +10,7 @@ from benchmarks import child
 from benchmarks.far_services import DYNAMODB_SECONDS, S3_SECONDS, far_services
 from benchmarks.figure import Figure
 from benchmarks.pipeline import Pipeline, claim_record, handle
-from claim_check.aws.session import Clients
+from claim_check.aws.session import shared
 from claim_check.limits import MIB, SQS_MAX_BATCH_ENTRIES
 
 if TYPE_CHECKING:
@@ -42,7 +42,7 @@ def measure(stand: Stand) -> Iterator[Figure]:
 
 def batches(rounds: int) -> list[list[float]]:
     """Handle a batch of one and a batch of ten in turn, in a process of its own; returns the seconds of each."""
-    pipeline = Pipeline(Clients(), "latency", _QUEUE, f"{_QUEUE}-dlq")
+    pipeline = Pipeline(shared(), "latency", _QUEUE, f"{_QUEUE}-dlq")
     consumer = pipeline.consumer()
 
     def timed(size: int, number: int) -> float:

@@ -19,7 +19,7 @@ from benchmarks.figure import BenchmarkError, Figure
 from benchmarks.pipeline import Pipeline, claim_record, handle, inline_record
 from claim_check.aws import wiring
 from claim_check.aws.postgres import database
-from claim_check.aws.session import Clients
+from claim_check.aws.session import shared
 from claim_check.limits import KIB, SQS_MAX_BATCH_ENTRIES
 from claim_check.payloads import Claim, PayloadStore
 from claim_check.settings import ConsumerSettings
@@ -115,7 +115,7 @@ def times(url: str, kind: str, size: int) -> dict[str, list[float]]:
         _insert(tx.connection, message.message_id, content)
 
     store, plain = _consumer(url, handler), _PlainFunction(url)
-    dynamodb = Pipeline(Clients(), "postgres", _QUEUE, f"{_QUEUE}-dlq").consumer()
+    dynamodb = Pipeline(shared(), "postgres", _QUEUE, f"{_QUEUE}-dlq").consumer()
     ways: dict[str, Callable[[Batch], None]] = {
         STORE: lambda records: handle(store, records),
         PLAIN: plain.handle,

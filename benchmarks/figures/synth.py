@@ -1,8 +1,10 @@
-"""``cdk synth`` of the application beside an app that only includes its finished templates."""
+"""``cdk synth`` of the application beside apps that have the same resources, but none of its constructs."""
 
 from __future__ import annotations
 
+import importlib
 import json
+import os
 import shlex
 import sys
 import time
@@ -11,7 +13,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from benchmarks import child
-from benchmarks.figure import Figure
+from benchmarks.figure import BenchmarkError, Figure
 from claim_check_ops.local import CdkCli
 
 if TYPE_CHECKING:
@@ -22,42 +24,70 @@ ROUNDS: Final = 3
 
 def measure(stand: Stand) -> Iterator[Figure]:
     """With the CDK's validation, which is its default, and without."""
-    ours, plain = stand.folder / "ours", stand.folder / "plain"
-    apps = {ours: ["app.py"], plain: ["-m", __name__, str(ours)]}
+    ours = stand.folder / "ours"
 
-    def seconds(output: Path, validation: str) -> float:
-        command = ["node_modules/.bin/cdk", "synth", "--quiet", "--no-notices", "--no-version-reporting"]
-        command += ["--output", str(output), "--app", shlex.join([sys.executable, *apps[output]])]
-        variables = CdkCli(stand.aws, child.ROOT).environment() | {"CDK_VALIDATION": validation}
+    def cdk(*arguments: str, **variables: str) -> float:
+        command = ["node_modules/.bin/cdk", *arguments, "--no-notices", "--no-version-reporting"]
+        variables = CdkCli(stand.aws, child.ROOT).environment() | variables
         began = time.perf_counter()
-        child.execute(command, environment=variables, timeout=300, what="cdk synth", given="", log=stand.folder)
+        child.execute(command, environment=variables, timeout=300, what="cdk", given="", log=stand.folder)
         return time.perf_counter() - began
 
-    stand.say("cdk synth")
-    ways = [(output, validation) for output in apps for validation in ("false", "true")]
-    rounds = [[seconds(*way) for way in ways] for _ in range(ROUNDS)]
-    mine, mine_validated, theirs, theirs_validated = map(min, zip(*rounds, strict=True))
-    name = "cdk synth : an app that includes the finished templates"
-    how = (
-        f"both with cdk-nag; the best of {ROUNDS} rounds in turn. Without the CDK's validation, the default of app.py: "
-        f"{mine:.1f} s : {theirs:.1f} s. With it, the default of the CDK: "
-        f"{mine_validated:.1f} s : {theirs_validated:.1f} s"
-    )
-    yield Figure.noted(f"{name}, neither validated", round(mine / theirs, 2), unit="x", how=how)
-    yield Figure.at_most(f"{name}, both validated", round(mine_validated / theirs_validated, 2), 1.4, unit="x", how=how)
+    def synth(app: str, validation: str = "false") -> float:
+        command = shlex.join([sys.executable, *(["app.py"] if app == "ours" else ["-m", __name__, str(ours), app])])
+        seconds = cdk(
+            "synth", "--quiet", f"--output={stand.folder / app}", f"--app={command}", CDK_VALIDATION=validation
+        )
+        if _resource_types(stand.folder / app) != _resource_types(ours):
+            raise BenchmarkError(f"the app '{app}' has other resources than the application")
+        return seconds
+
+    stand.say("cdk migrate")
+    synth("ours")
+    for name, template in _templates(ours).items():
+        source = [f"--stack-name={name}", f"--from-path={template}", "--account=000000000000", "--region=us-east-1"]
+        # Without a working Python, it does not install a virtual environment for each stack.
+        cdk("migrate", *source, "--language=python", f"--output-path={stand.folder}", PYTHONHOME=os.devnull)
+    for validation, way in (("true", "both validated"), ("false", "neither validated")):
+        stand.say(f"cdk synth, {way}")
+        rounds = [[synth(app, validation) for app in ("ours", "written", "included")] for _ in range(ROUNDS)]
+        mine, written, included = map(min, zip(*rounds, strict=True))
+        how = (
+            f"`cdk migrate` wrote the {len(_resource_types(ours))} resources out as L1 constructs in Python; all with "
+            f"cdk-nag; the best of {ROUNDS} rounds in turn: {mine:.1f} s : {written:.1f} s, included {included:.1f} s"
+        )
+        yield Figure.at_most(f"cdk synth : written out, {way}", round(mine / written, 2), 1.4, unit="x", how=how)
+        yield Figure.noted(
+            f"cdk synth : CfnInclude of its templates, {way}", round(mine / included, 2), unit="x", how=how
+        )
 
 
-def main(assembly: Path) -> None:
+def _templates(assembly: Path) -> dict[str, Path]:
+    return {path.name.partition(".")[0]: path for path in assembly.glob("*.template.json")}
+
+
+def _resource_types(assembly: Path) -> list[str]:
+    templates = [json.loads(path.read_bytes()) for path in _templates(assembly).values()]
+    return sorted(resource["Type"] for template in templates for resource in template["Resources"].values())
+
+
+def main(assembly: Path, way: str) -> None:
     """Synthesize the resources of an assembly again, with the same checks and acknowledgments."""
     import aws_cdk as cdk  # noqa: PLC0415 - it starts Node.js
-    from aws_cdk.cloudformation_include import CfnInclude  # noqa: PLC0415 - the same
     from cdk_nag import AwsSolutionsChecks, ServerlessChecks  # noqa: PLC0415 - the same
 
     app = cdk.App()
-    for path in assembly.glob("*.template.json"):
-        name = path.name.partition(".")[0]
-        stack = cdk.Stack(app, name, synthesizer=cdk.DefaultStackSynthesizer(generate_bootstrap_version_rule=False))
-        CfnInclude(stack, "Resources", template_file=str(path))
+    for name, path in _templates(assembly).items():
+        synthesizer = cdk.DefaultStackSynthesizer(generate_bootstrap_version_rule=False)
+        if way == "written":
+            sys.path.append(str(assembly.parent / name))
+            module = importlib.import_module(f"{name}.{name}_stack".lower())
+            stack = getattr(module, f"{name}Stack")(app, name, synthesizer=synthesizer)
+        else:
+            from aws_cdk.cloudformation_include import CfnInclude  # noqa: PLC0415 - only this way pays for it
+
+            stack = cdk.Stack(app, name, synthesizer=synthesizer)
+            CfnInclude(stack, "Resources", template_file=str(path))
         entries = json.loads((assembly / f"{name}.metadata.json").read_bytes()).values()
         rules = {rule for each in entries for one in each if "acknowledged" in one["type"] for rule in one["data"]}
         for rule in rules:
@@ -67,4 +97,4 @@ def main(assembly: Path) -> None:
 
 
 if __name__ == "__main__":
-    main(Path(sys.argv[1]))
+    main(Path(sys.argv[1]), sys.argv[2])

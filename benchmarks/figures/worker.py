@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import statistics
 import subprocess
 import sys
 import threading
@@ -17,7 +18,7 @@ from benchmarks.figure import Figure
 from benchmarks.figures.peers import SETTINGS
 from benchmarks.pipeline import Pipeline, inline_record, small_event
 from claim_check.aws import wiring as claim_check_aws
-from claim_check.aws.session import Clients
+from claim_check.aws.session import shared
 from claim_check.limits import KIB, SQS_MAX_BATCH_ENTRIES
 from claim_check.metrics import Metric
 from claim_check.runtime import Runtime, Silent
@@ -67,18 +68,19 @@ def measure(stand: Stand) -> Iterator[Figure]:
         "messages/s of the worker : plain boto3, batched deletes",
         round(worker / batched, 2),
         unit="x",
-        how=f"{how} : {batched:.0f}/s of a loop of receive_message (ten) and delete_message_batch; what remains is "
-        "the CPU of boto3's two requests to DynamoDB, which the loop does not make",
+        how=f"{how} : {batched:.0f}/s of a loop of receive_message (ten) and delete_message_batch; the worker's calls "
+        "bypass the clients of boto3, as they do by default",
     )
     stand.say("the command, with services that answer at once")
     how = (
         "`claim-check worker` on a backlog of inline messages, from a tenth to nine tenths of it; the stand-in answers "
     )
     how += "at once, shares the processors, and does not hold back the messages of a group"
-    one = of_the_command(stand, 5000, _QUEUE)
-    yield Figure.at_least("one worker process", round(one), 800, unit="messages/s", how=how)
-    two = of_the_command(stand, 5000, _QUEUE, "--processes", "2")
-    yield Figure.noted("two worker processes : one", round(two / one, 2), unit="x", how=how)
+    runs = [[of_the_command(stand, 5000, _QUEUE, "--processes", count) for count in "12"] for _ in range(5)]
+    one, two = map(statistics.median, zip(*runs, strict=True))
+    spread = f"{how}; the median of five rounds in turn, one process from {min(runs)[0]:.0f} to {max(runs)[0]:.0f}/s"
+    yield Figure.at_least("one worker process", round(one), 800, unit="messages/s", how=spread)
+    yield Figure.noted("two worker processes : one", round(two / one, 2), unit="x", how=spread)
     ordered = of_the_command(stand, 1000, f"{_QUEUE}.fifo", "--concurrency", "1")
     yield Figure.at_least("one FIFO group, one thread", round(ordered), 100, unit="messages/s", how=how)
 
@@ -121,7 +123,7 @@ def handle(message: Message, _: Transaction) -> None:
 
 def best_rates(messages: int, rounds: int) -> dict[str, float]:
     """Messages a second of each way, measured in a process of its own."""
-    pipeline = Pipeline(Clients(), "worker", _QUEUE, f"{_QUEUE}-dlq")
+    pipeline = Pipeline(shared(), "worker", _QUEUE, f"{_QUEUE}-dlq")
     publisher = pipeline.producer()
     ways: dict[str, Callable[[int], None]] = {
         WORKER: lambda count: through_worker(pipeline, count),
