@@ -18,7 +18,7 @@ from sqlalchemy.orm import Session
 
 from claim_check.consume.message import Message
 from claim_check.errors import AlreadyStaged, Conflict, Unavailable
-from claim_check.outbox.relay import MARGIN_SECONDS, Relay
+from claim_check.outbox.relay import Relay
 from claim_check.outbox.sweep import Sweep
 from claim_check.runtime import Runtime
 from claim_check.sql import Connection, Database, PostgresInbox, PostgresOutbox, Transaction
@@ -273,9 +273,11 @@ def test_a_scheduled_function_sends_what_is_staged_while_it_waits(world: SqlWorl
         if not world.states():
             with outbox.transaction() as tx:
                 outbox.stage(event_of("o-1"), tx)
+        elif world.sent():
+            relay.stop()
 
-    outbox = world.outbox()
-    swept = Sweep(world.process(), alive=stage).run(remaining_seconds=MARGIN_SECONDS + 1)
+    outbox, relay = world.outbox(), world.process()
+    swept = Sweep(relay, alive=stage).run(remaining_seconds=60)
     assert (swept.pending, swept.sent) == (0, 1)
 
 
