@@ -152,7 +152,7 @@ class S3Server:
             "s3.localSocket": self.folder / "s3.sock",
             "s3.port.iceberg": 0,
             "s3.port.lance": 0,
-            "volume.max": 0,
+            "volume.max": 100,  # each bucket takes several; with 0, each counts as full against the free disk
             **self._ports,
         }
         command = [str(weed), "-logtostderr=true", "server", *(f"-{name}={value}" for name, value in options.items())]
