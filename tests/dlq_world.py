@@ -93,7 +93,7 @@ def broken(_message: Message, _tx: Transaction) -> None:
 class DlqWorld(World):
     """A world whose consumer works while the operator waits."""
 
-    def __init__(self, *, fifo: bool = False, **fields: Any) -> None:  # noqa: ANN401 - fields of World
+    def __init__(self, *, fifo: bool = False, **fields: Any) -> None:
         """Make the services, and a clock whose sleeps let the consumer work."""
         self.busy = BusyClock()
         super().__init__(fifo=fifo, clock=self.busy, **fields)
@@ -198,7 +198,7 @@ class DlqWorld(World):
         selection: Selection = Selection(),  # noqa: B008 - an immutable value
         to: str | None = None,
         on_progress: OnProgress = lambda *_: None,
-        **options: Any,  # noqa: ANN401 - fields of RedriveOptions
+        **options: Any,
     ) -> Redrive:
         """A redrive in a new process."""
         dlq = self.dlq()
@@ -210,7 +210,7 @@ class DlqWorld(World):
             on_progress=on_progress,
         )
 
-    def redrive_with(self, handler: Handler = documents, *, max_attempts: int = 5, **redriver: Any) -> Report:  # noqa: ANN401 - of `redriver`
+    def redrive_with(self, handler: Handler = documents, *, max_attempts: int = 5, **redriver: Any) -> Report:
         """Redrive while a consumer with this handler works."""
         self.work_with(handler, max_attempts=max_attempts)
         return self.redriver(**redriver).run()

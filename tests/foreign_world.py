@@ -71,11 +71,11 @@ class ForeignWorld(World):
 
     foreign: ForeignMessages | None = FOREIGN
 
-    def consumer(self, handler: Handler = documents, **options: Any) -> Consumer:  # noqa: ANN401 - of `World.consumer`
+    def consumer(self, handler: Handler = documents, **options: Any) -> Consumer:
         """A consumer that takes such messages."""
         return super().consumer(handler, **{"foreign": self.foreign, **options})
 
-    def producer(self, wire_format: WireFormat = "extended-client", **options: Any) -> Producer:  # noqa: ANN401 - of `Producer`
+    def producer(self, wire_format: WireFormat = "extended-client", **options: Any) -> Producer:
         """A producer that writes what those clients read."""
         store = PayloadWriter(self.objects, bucket=BUCKET, before_send_seconds=3600.0, runtime=self.clock.runtime())
         return Producer(

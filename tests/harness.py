@@ -10,10 +10,11 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from claim_check import object_keys, tables
-from claim_check.consume.batch import Consumer, Permits
+from claim_check.consume.batch import Consumer
 from claim_check.consume.dead_lettering import DeadLetterSender
 from claim_check.consume.inbox import UNLIMITED_ATTEMPTS, Inbox, InboxRow, InboxTable
 from claim_check.consume.message import Message
+from claim_check.consume.permits import Permits
 from claim_check.consume.processor import Handler, Processor
 from claim_check.consume.transaction import Table, Transaction
 from claim_check.delivery import MessageAttribute, MessageQueue, OutgoingMessage
@@ -41,7 +42,7 @@ REMAINING_SECONDS = 60.0
 CHUNK_BYTES = 16
 
 
-def documents(message: Message, tx: Any) -> None:  # noqa: ANN401 - the transaction of any store
+def documents(message: Message, tx: Any) -> None:
     """Stream the payload and write one row about it, like the app's documents pipeline."""
     size = sum(len(chunk) for chunk in chunks(message))
     name = f"{message.tenant_id}#{message.idempotency_key}"
@@ -58,7 +59,7 @@ def chunks(message: Message) -> Iterator[bytes]:
     return iter(lambda: stream.read(CHUNK_BYTES), b"")
 
 
-def settings(**changed: Any) -> ConsumerSettings:  # noqa: ANN401 - its fields
+def settings(**changed: Any) -> ConsumerSettings:
     """Settings of the consumer, with room for all payloads."""
     known: dict[str, Any] = {
         "consumer": CONSUMER,
@@ -123,7 +124,7 @@ class World:
         objects: ObjectStore | None = None,
         queue: MessageQueue | None = None,
         visibility_seconds: int = 0,
-        **changed: Any,  # noqa: ANN401 - fields of ConsumerSettings
+        **changed: Any,
     ) -> Consumer:
         """A consumer in a new process: it shares nothing with an earlier one but the services."""
         runtime = self.clock.runtime(telemetry=self.telemetry, random=random)
@@ -166,7 +167,7 @@ class World:
         identity: str | None = None,
         inline: bool = False,
         event_version: int = 1,
-        **claim: Any,  # noqa: ANN401 - fields of Claim that differ from the truth
+        **claim: Any,
     ) -> Envelope:
         """An event; its object is stored unless it travels inline."""
         identity = identity or f"event-{next(self._identities)}"
@@ -276,7 +277,7 @@ class World:
         """The identity's row; it must exist."""
         return self.table.rows[self.key(sent.envelope)]
 
-    def seed_row(self, sent: Sent, state: InboxState, **fields: Any) -> InboxRow:  # noqa: ANN401 - fields of InboxRow
+    def seed_row(self, sent: Sent, state: InboxState, **fields: Any) -> InboxRow:
         """Put a row of this identity there, as an earlier worker left it."""
         known = {
             "key": self.key(sent.envelope),

@@ -8,11 +8,11 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
-from claim_check.consume.batch import Outcome
+from claim_check.consume.outcomes import Outcome
 from claim_check.consume.transaction import Table, Transaction
 from claim_check.delivery import Delivery
 from claim_check.ingest import ObjectChange, S3Ingester
-from claim_check.ingest.ingester import ApplyDelete, ApplyPut
+from claim_check.ingest.applying import ApplyDelete, ApplyPut
 from claim_check.ingest.ledger import LedgerTable
 from claim_check.ingest.reconciliation import LedgerReconciliation
 from claim_check.payloads.objects import ObjectReader
@@ -75,7 +75,7 @@ class IngestWorld:
         *,
         ledger: LedgerTable | None = None,
         objects: ObjectReader | None = None,
-        **settings: Any,  # noqa: ANN401 - of the settings
+        **settings: Any,
     ) -> S3Ingester:
         """An ingester."""
         fields = {**SETTINGS, "dlq_url": DLQ, "max_object_bytes": 10**6, "concurrency": 4, **settings}
@@ -89,7 +89,7 @@ class IngestWorld:
             runtime=self.clock.runtime(telemetry=self.telemetry, new_id=lambda: f"token-{next(self.ids)}"),
         )
 
-    def reconciliation(self, *, dry_run: bool = False, **options: Any) -> LedgerReconciliation:  # noqa: ANN401 - fields of the settings
+    def reconciliation(self, *, dry_run: bool = False, **options: Any) -> LedgerReconciliation:
         """A reconciliation of bucket and ledger."""
         return LedgerReconciliation(
             ReconciliationSettings(**{**SETTINGS, "rate": 10**6, **options}),
@@ -104,7 +104,7 @@ class IngestWorld:
 
     # --- Deliveries -------------------------------------------------------------------------------------------------
 
-    def delivery(self, *records: Mapping[str, Any], body: str | None = None, **fields: Any) -> Delivery:  # noqa: ANN401 - of Delivery
+    def delivery(self, *records: Mapping[str, Any], body: str | None = None, **fields: Any) -> Delivery:
         """A message as SQS would hand it over."""
         number = next(self.ids)
         text = json.dumps({"Records": list(records)}) if body is None else body

@@ -143,7 +143,7 @@ def body_of(dashboard: Mapping[str, Any]) -> dict[str, Any]:
     return parsed
 
 
-def unmask(value: str) -> Any:  # noqa: ANN401 - a reference is a mapping
+def unmask(value: str) -> Any:
     """The reference that `body_of` hid in a text."""
     if value.startswith("${") and value.endswith("}"):
         return json.loads(bytes.fromhex(value[2:-1]))

@@ -67,7 +67,7 @@ class OutboxWorld:
 
     # --- The processes ----------------------------------------------------------------------------------------------
 
-    def outbox(self, *, destinations: Iterable[str] = (DESTINATION,), **producer: Any) -> Outbox:  # noqa: ANN401 - of Producer
+    def outbox(self, *, destinations: Iterable[str] = (DESTINATION,), **producer: Any) -> Outbox:
         """What an application stages with, in a new process."""
         store = PayloadWriter(
             self.objects,
@@ -104,7 +104,7 @@ class OutboxWorld:
 
     # --- What they do -----------------------------------------------------------------------------------------------
 
-    def stage(self, identity: str, *, group: str | None = None, outbox: Outbox | None = None, **event: Any) -> str:  # noqa: ANN401 - of Event
+    def stage(self, identity: str, *, group: str | None = None, outbox: Outbox | None = None, **event: Any) -> str:
         """Commit an order and its message. Returns the row's key."""
         outbox = outbox or self.outbox()
         with outbox.transaction() as tx:
@@ -181,14 +181,14 @@ def place_order(
     *,
     group: str | None = None,
     content: bytes = b"{}",
-    **event: Any,  # noqa: ANN401 - of Event
+    **event: Any,
 ) -> None:
     """An order and its message, in one transaction."""
     tx.put(ORDERS, {"pk": identity})
     outbox.stage(event_of(identity, group=group, payload=content, **event), tx)
 
 
-def event_of(identity: str | None, *, group: str | None = None, **fields: Any) -> Event:  # noqa: ANN401 - of Event
+def event_of(identity: str | None, *, group: str | None = None, **fields: Any) -> Event:
     """An event about an order."""
     known: dict[str, Any] = {"payload": b"{}", "content_type": "application/json"}
     return Event(tenant_id=TENANT, event_type=EVENT_TYPE, message_id=identity, group_id=group, **{**known, **fields})

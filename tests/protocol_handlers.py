@@ -43,7 +43,7 @@ def broken(_message: Message, _tx: Transaction) -> None:
 def failing_until_dead_lettered(
     world: World,
     sent: Sent,
-    **options: Any,  # noqa: ANN401 - options of World.consumer
+    **options: Any,
 ) -> tuple[list[float], int]:
     """Deliver until the message is gone: the delays in between, and the attempts."""
     delays: list[float] = []

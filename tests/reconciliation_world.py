@@ -75,7 +75,7 @@ class World:
         *,
         consumer: str = "documents",
         key: str | None = None,
-        **fields: Any,  # noqa: ANN401 - of InboxRow
+        **fields: Any,
     ) -> InboxRow:
         """A consumer has received an event."""
         row = InboxRow(
@@ -109,7 +109,7 @@ class World:
         self.outbox.items[row.key] = row
         return row
 
-    def completed(self, name: str, *consumers: str, days: float = 8, **fields: Any) -> list[InboxRow]:  # noqa: ANN401 - of InboxRow
+    def completed(self, name: str, *consumers: str, days: float = 8, **fields: Any) -> list[InboxRow]:
         """Consumers have completed an event, so many days ago."""
         fields = {"updated_at": self.clock.now() - days * DAY, **fields}
         return [self.received(name, "COMPLETED", consumer=one, **fields) for one in consumers or self.consumers]
@@ -124,7 +124,7 @@ class World:
                 self.listing.objects.pop((BUCKET, key), None)
             return {key: self.locked[key] for key in versions if key in self.locked}
 
-    def reconciliation(self, **settings: Any) -> PayloadReconciliation:  # noqa: ANN401 - of the settings
+    def reconciliation(self, **settings: Any) -> PayloadReconciliation:
         """A reconciliation, as a new process would make it."""
         return PayloadReconciliation(
             replace(SETTINGS, **settings),
@@ -138,10 +138,10 @@ class World:
             delete=self.remove,
         )
 
-    def run(self, **settings: Any) -> Report:  # noqa: ANN401 - of the settings
+    def run(self, **settings: Any) -> Report:
         """Reconcile to the end."""
         return self.reconciliation(**settings).run()
 
-    def tick(self, *, seconds: float = 600, **settings: Any) -> Report:  # noqa: ANN401 - of the settings
+    def tick(self, *, seconds: float = 600, **settings: Any) -> Report:
         """One invocation of the scheduled function."""
         return self.reconciliation(**settings).run_if_due(remaining_seconds=seconds)

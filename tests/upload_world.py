@@ -40,7 +40,7 @@ class UploadWorld:
         self.world = World(fifo=self.fifo)
         self.world.objects = self.store = FakeUploadStore(self.world.clock, faults=self.world.faults)
 
-    def producer(self, **options: Any) -> Producer:  # noqa: ANN401 - the producer's own options
+    def producer(self, **options: Any) -> Producer:
         """A producer in a new process."""
         world = self.world
         store = PayloadWriter(world.objects, bucket=BUCKET, before_send_seconds=86_400, runtime=world.clock.runtime())
@@ -52,14 +52,14 @@ class UploadWorld:
             **options,
         )
 
-    def uploads(self, **options: Any) -> Uploads:  # noqa: ANN401 - of the settings
+    def uploads(self, **options: Any) -> Uploads:
         """The function's inside, in a new process."""
         runtime, url = self.world.clock.runtime(telemetry=self.world.telemetry), self.world.queue_url
         given: dict[str, Any] = {"max_payload_bytes": MAX_PAYLOAD, "before_send_seconds": 86_400, **options}
         settings = UploadSettings(bucket=BUCKET, queue_url=url, **given)
         return Uploads(self.store, self.producer(), settings, runtime=runtime, quota=self.quota)
 
-    def call(self, route: str, document: object, *, tenant_claim: str | None = None, **request: Any) -> Any:  # noqa: ANN401 - JSON
+    def call(self, route: str, document: object, *, tenant_claim: str | None = None, **request: Any) -> Any:
         """Answer one request of the HTTP API: its status, and its document."""
         api = UploadApi(
             self.uploads(), runtime=self.world.clock.runtime(telemetry=self.world.telemetry), tenant_claim=tenant_claim
@@ -67,11 +67,11 @@ class UploadWorld:
         answer = api.handle({"routeKey": route, "body": json.dumps(document), "isBase64Encoded": False, **request})
         return answer["statusCode"], json.loads(answer["body"])
 
-    def grant(self, document: object) -> Any:  # noqa: ANN401 - JSON
+    def grant(self, document: object) -> Any:
         """``POST /uploads``."""
         return self.call(GRANT_ROUTE, document)
 
-    def confirm(self, document: object) -> Any:  # noqa: ANN401 - JSON
+    def confirm(self, document: object) -> Any:
         """``POST /events``."""
         return self.call(CONFIRM_ROUTE, document)
 

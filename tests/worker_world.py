@@ -42,7 +42,7 @@ class Process:
     died: bool = False
     _lock: threading.Lock = field(default_factory=threading.Lock)
 
-    def sees(self, service: Any) -> Any:  # noqa: ANN401 - any of the fakes
+    def sees(self, service: Any) -> Any:
         """A service as this process sees it."""
         return _Seen(service, self)
 
@@ -67,16 +67,16 @@ class Process:
 
 
 class _Seen:
-    def __init__(self, service: Any, process: Process) -> None:  # noqa: ANN401 - any of the fakes
+    def __init__(self, service: Any, process: Process) -> None:
         self._service = service
         self._process = process
 
-    def __getattr__(self, name: str) -> Any:  # noqa: ANN401 - any member
+    def __getattr__(self, name: str) -> Any:
         member = getattr(self._service, name)
         if not callable(member):
             return member
 
-        def call(*args: Any, **kwargs: Any) -> Any:  # noqa: ANN401 - any method
+        def call(*args: Any, **kwargs: Any) -> Any:
             with self._process.calling(name):
                 return member(*args, **kwargs)
 
@@ -103,14 +103,14 @@ class Polled:
     rounds: int = 60
     ends: bool = True
 
-    def receive_batch(self, queue_url: str, **how: Any) -> list[Delivery]:  # noqa: ANN401 - the port's arguments
+    def receive_batch(self, queue_url: str, **how: Any) -> list[Delivery]:
         """Receive; when there is nothing, let what is under way end first."""
         found: list[Delivery] = self.queue.receive_batch(queue_url, **how)
         if not found and self.worker is not None:
             self._nothing(self.worker)
         return found
 
-    def __getattr__(self, name: str) -> Any:  # noqa: ANN401 - any method
+    def __getattr__(self, name: str) -> Any:
         """The other methods of the port."""
         return getattr(self.queue, name)
 
@@ -212,7 +212,7 @@ def make_worker(
     process: Process | None = None,
     ends: bool = True,
     consumer: dict[str, Any] | None = None,
-    **options: Any,  # noqa: ANN401 - options of Worker
+    **options: Any,
 ) -> Started:
     """A worker in a process of its own."""
     process = process or Process()

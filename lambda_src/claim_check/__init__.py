@@ -10,7 +10,8 @@ from importlib import import_module
 from typing import TYPE_CHECKING, Any, Final
 
 from claim_check.consume.batch import Consumer
-from claim_check.consume.message import Message, expecting
+from claim_check.consume.calling import expecting
+from claim_check.consume.message import Message
 from claim_check.consume.transaction import Condition, Table, Transaction
 from claim_check.envelope import Claim, Envelope, Inline, UnverifiedClaim, UnverifiedInline
 from claim_check.errors import (

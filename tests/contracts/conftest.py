@@ -30,18 +30,18 @@ def clients(embedded_aws: EmbeddedAws) -> Clients:
 
 
 @pytest.fixture(scope="module", params=[*ITEMS, pytest.param("postgres", marks=pytest.mark.integration)])
-def case(request: pytest.FixtureRequest) -> Any:  # noqa: ANN401 - what the fixtures of the module return
+def case(request: pytest.FixtureRequest) -> Any:
     """Each store of inbox or outbox rows in turn."""
     return request.getfixturevalue(request.param)
 
 
 @pytest.fixture(scope="module", params=ITEMS)
-def items(request: pytest.FixtureRequest) -> Any:  # noqa: ANN401 - as above
+def items(request: pytest.FixtureRequest) -> Any:
     """Each store of items in turn."""
     return request.getfixturevalue(request.param)
 
 
-def create_table(clients: Clients, **options: Any) -> str:  # noqa: ANN401 - of CreateTable
+def create_table(clients: Clients, **options: Any) -> str:
     """A new table of inbox or outbox rows, with the index of open ones; returns its name."""
     name = f"rows-{uuid.uuid4()}"
     clients.dynamodb.create_table(

@@ -47,7 +47,7 @@ def case(request: pytest.FixtureRequest) -> Case:
     return Case(S3DeadLetterArchive(clients.s3, bucket), clients, bucket)
 
 
-def message(body: str = "{}", *, sent: float = 0.0, **fields: Any) -> ArchivedMessage:  # noqa: ANN401 - fields of a delivery
+def message(body: str = "{}", *, sent: float = 0.0, **fields: Any) -> ArchivedMessage:
     """A message sent so many seconds after the start."""
     delivery = Delivery(
         sqs_message_id=fields.pop("sqs_message_id", None) or str(uuid.uuid4()),

@@ -36,7 +36,7 @@ class Case:
     reader: InboxReader
     put: Callable[[InboxRow], object]
 
-    def seed(self, consumer: str, states: Iterable[InboxState], **fields: Any) -> list[InboxRow]:  # noqa: ANN401 - fields of InboxRow
+    def seed(self, consumer: str, states: Iterable[InboxState], **fields: Any) -> list[InboxRow]:
         """Rows that are there, each changed a second after the one before."""
         rows = [
             row_of(

@@ -51,14 +51,14 @@ class Case:
     refuse: Callable[[TableWrite | None, int], None]
     write: Callable[[Any, str], None]
 
-    def seed(self, **changes: Any) -> InboxRow:  # noqa: ANN401 - fields of InboxRow
+    def seed(self, **changes: Any) -> InboxRow:
         """A row that is there."""
         row = row_of(**changes)
         assert self.table.replace(row, guard=None) is None
         return row
 
 
-def row_of(state: InboxState = "IN_PROGRESS", **changes: Any) -> InboxRow:  # noqa: ANN401 - fields of InboxRow
+def row_of(state: InboxState = "IN_PROGRESS", **changes: Any) -> InboxRow:
     """A row with every field set, under a key of its own."""
     row = InboxRow(
         key=f"documents#t-1#{uuid.uuid4().hex}",

@@ -44,7 +44,7 @@ class Case:
     refuse: Callable[[TableWrite], None]
     bucket: str = ""
 
-    def row(self, key: str = "a", **changes: Any) -> LedgerRow:  # noqa: ANN401 - fields of LedgerRow
+    def row(self, key: str = "a", **changes: Any) -> LedgerRow:
         """A row with every field set."""
         row = LedgerRow(
             bucket=self.bucket,

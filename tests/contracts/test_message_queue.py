@@ -99,7 +99,7 @@ def _real(clients: Clients, suffix: str) -> Case:
     return Case(SqsQueue(clients.sqs), url, receive)
 
 
-def _received(message: Any) -> Received:  # noqa: ANN401 - the client's own shape
+def _received(message: Any) -> Received:
     wanted = ("MessageGroupId", "MessageDeduplicationId")
     return Received(
         message["Body"],

@@ -71,7 +71,7 @@ class Case:
 _numbers = itertools.count(1)
 
 
-def row_of(group: str | None = None, **changes: Any) -> OutboxRow:  # noqa: ANN401 - fields of OutboxRow
+def row_of(group: str | None = None, **changes: Any) -> OutboxRow:
     """A row with every field set, under a key of its own."""
     row = OutboxRow(
         key=f"invoices#t-1#{uuid.uuid4().hex}",
@@ -364,7 +364,7 @@ def test_who_lost_a_group_moves_nothing_on(items: Case) -> None:
 
 
 @pytest.mark.parametrize("state, dropped", [("SENT", True), ("DISCARDED", True), ("PENDING", False)])
-def test_a_name_is_dropped_only_if_its_row_is_not_to_be_sent(items: Case, state: Any, dropped: bool) -> None:  # noqa: ANN401, FBT001
+def test_a_name_is_dropped_only_if_its_row_is_not_to_be_sent(items: Case, state: Any, dropped: bool) -> None:  # noqa: FBT001
     group = group_name()
     row = row_of(group, state=state)
     key = leased(items, row)

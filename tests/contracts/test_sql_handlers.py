@@ -23,14 +23,14 @@ Step: TypeAlias = Callable[[Any, Iterator[int]], list[int]]
 """Does something with a connection, and returns the new numbers that it has written."""
 
 
-def insert(connection: Any, new: Iterator[int]) -> list[int]:  # noqa: ANN401 - a connection with any rows
+def insert(connection: Any, new: Iterator[int]) -> list[int]:
     """The usual step, of which the others are made."""
     number = next(new)
     connection.execute("INSERT INTO written VALUES (%s)", [number])
     return [number]
 
 
-def fail(connection: Any, _: Iterator[int]) -> list[int]:  # noqa: ANN401 - see above
+def fail(connection: Any, _: Iterator[int]) -> list[int]:
     """Without a savepoint, the transaction can no longer be committed."""
     connection.execute("SELECT 1 / 0")
     return []
@@ -39,14 +39,14 @@ def fail(connection: Any, _: Iterator[int]) -> list[int]:  # noqa: ANN401 - see 
 def within(enter: Callable[[Any], Any], *steps: Step) -> Step:
     """Steps in a block."""
 
-    def run(connection: Any, new: Iterator[int]) -> list[int]:  # noqa: ANN401 - see above
+    def run(connection: Any, new: Iterator[int]) -> list[int]:
         with enter(connection):
             return [number for step in steps for number in step(connection, new)]
 
     return run
 
 
-def in_a_thread(connection: Any, new: Iterator[int]) -> list[int]:  # noqa: ANN401 - see above
+def in_a_thread(connection: Any, new: Iterator[int]) -> list[int]:
     """Another thread inserts."""
     found: list[int] = []
     thread = Thread(target=lambda: found.extend(insert(connection, new)))
@@ -55,7 +55,7 @@ def in_a_thread(connection: Any, new: Iterator[int]) -> list[int]:  # noqa: ANN4
     return found
 
 
-def copy(connection: Any, new: Iterator[int]) -> list[int]:  # noqa: ANN401 - see above
+def copy(connection: Any, new: Iterator[int]) -> list[int]:
     """COPY."""
     with connection.cursor().copy("COPY written FROM STDIN") as rows:
         number = next(new)
@@ -63,7 +63,7 @@ def copy(connection: Any, new: Iterator[int]) -> list[int]:  # noqa: ANN401 - se
     return [number]
 
 
-def stop_reading(connection: Any, _: Iterator[int]) -> list[int]:  # noqa: ANN401 - see above
+def stop_reading(connection: Any, _: Iterator[int]) -> list[int]:
     """Leave rows unread."""
     next(connection.cursor().stream("SELECT generate_series(1, 1000)"))
     return []
@@ -72,14 +72,14 @@ def stop_reading(connection: Any, _: Iterator[int]) -> list[int]:  # noqa: ANN40
 def change(name: str, value: object) -> Step:
     """Set an attribute."""
 
-    def run(connection: Any, _: Iterator[int]) -> list[int]:  # noqa: ANN401 - see above
+    def run(connection: Any, _: Iterator[int]) -> list[int]:
         setattr(connection, name, value)
         return []
 
     return run
 
 
-def undo(connection: Any, _: Iterator[int]) -> list[int]:  # noqa: ANN401 - see above
+def undo(connection: Any, _: Iterator[int]) -> list[int]:
     """Roll back; what was written before is gone."""
     connection.rollback()
     raise StopIteration

@@ -41,7 +41,7 @@ class SqlWorld(OutboxWorld):
         database.execute(b"TRUNCATE claim_check.outbox, claim_check.outbox_group, orders")
 
     @contextmanager
-    def connection(self, **options: Any) -> Iterator[Connection]:  # noqa: ANN401 - of psycopg
+    def connection(self, **options: Any) -> Iterator[Connection]:
         """A connection of the application's own."""
         with self.database.connection() as one:
             info = one.info
@@ -239,7 +239,7 @@ def test_a_result_whose_answer_was_lost_is_recorded_once(world: SqlWorld, monkey
     with outbox.transaction() as tx:
         outbox.stage(event_of("o-1"), tx)
 
-    def lose(statement: bytes, *values: Any, **options: Any) -> object:  # noqa: ANN401 - as the method
+    def lose(statement: bytes, *values: Any, **options: Any) -> object:
         answer = execute(statement, *values, **options)
         if b"AS settled" in statement and not lost:
             lost.append(1)

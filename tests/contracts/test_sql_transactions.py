@@ -249,7 +249,7 @@ def test_what_a_handler_sets_on_its_connection_ends_with_its_transaction(pipelin
     ],
     ids=["search path", "temporary table"],
 )
-def test_a_changed_session_does_not_reach_the_next_message(pipeline: Pipeline, statement: Any) -> None:  # noqa: ANN401 - a query
+def test_a_changed_session_does_not_reach_the_next_message(pipeline: Pipeline, statement: Any) -> None:
     """It would write into the schema of another tenant, for instance."""
 
     def change(message: Message, tx: Transaction) -> None:
@@ -320,7 +320,7 @@ def test_a_long_transaction_that_is_repeatable_read_is_not_in_conflict_with_its_
     held: list[HeldLease] = []
 
     class Seen(HeldLease):
-        def __init__(self, *lease: Any) -> None:  # noqa: ANN401 - as HeldLease defines them
+        def __init__(self, *lease: Any) -> None:
             super().__init__(*lease)
             held.append(self)
 

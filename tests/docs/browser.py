@@ -99,7 +99,7 @@ class Browser:
         self._call("Page.navigate", url=address)
         self.wait(f"location.href.startsWith({json.dumps(address)}) && document.readyState === 'complete'")
 
-    def evaluate(self, expression: str) -> Any:  # noqa: ANN401 - whatever the page answers
+    def evaluate(self, expression: str) -> Any:
         """The value of a JavaScript expression."""
         answer = self._call("Runtime.evaluate", expression=expression, returnByValue=True, awaitPromise=True)
         assert "exceptionDetails" not in answer, answer
@@ -140,7 +140,7 @@ class Browser:
         """What is on the screen, as PNG."""
         return base64.b64decode(self._call("Page.captureScreenshot")["data"])
 
-    def wait(self, expression: str, meanwhile: Callable[[], None] = lambda: None) -> Any:  # noqa: ANN401 - the same
+    def wait(self, expression: str, meanwhile: Callable[[], None] = lambda: None) -> Any:
         """The value of an expression as soon as it is true."""
         deadline = time.monotonic() + DEADLINE_SECONDS
         while not (value := self._unless_navigating(expression)):

@@ -170,7 +170,7 @@ def test_a_forked_queue_takes_the_place_of_ours(tmp_path: Path) -> None:
 # --- Handlers -------------------------------------------------------------------------------------------------------
 
 
-def run(handler: Handler, content: bytes, *, world: World | None = None, **options: Any) -> World:  # noqa: ANN401 - of World
+def run(handler: Handler, content: bytes, *, world: World | None = None, **options: Any) -> World:
     """Send one payload through a consumer with this handler, once."""
     world = world or World()
     sha256 = hashlib.sha256(content).hexdigest()

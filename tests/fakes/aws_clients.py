@@ -25,7 +25,7 @@ class FakeLambda:
             raise ClientError({"Error": {"Code": "ResourceNotFoundException"}}, "GetFunctionConfiguration")
         return self._configuration(FunctionName)
 
-    def get_paginator(self, operation: str) -> Any:  # noqa: ANN401 - boto3's paginator
+    def get_paginator(self, operation: str) -> Any:
         """``list_functions``, one on each page, or ``list_event_source_mappings``."""
         return _Pages(self._functions if operation == "list_functions" else self._mappings)
 
@@ -76,7 +76,7 @@ class FakeSqs(QueueTags):
     missing: str | None = None
     meta: SimpleNamespace = field(default_factory=lambda: SimpleNamespace(region_name="us-east-1"))
 
-    def get_paginator(self, operation: str) -> Any:  # noqa: ANN401 - boto3's paginator
+    def get_paginator(self, operation: str) -> Any:
         """``list_queues``."""
         assert operation == "list_queues"
         return _Pages(lambda **_: [{"QueueUrls": list(self.queues)}, {}])
@@ -100,7 +100,7 @@ class FakeCloudWatch:
     metrics: Mapping[tuple[str, str], list[float]] = field(default_factory=dict)
     alarms: list[dict[str, object]] = field(default_factory=list)
 
-    def get_metric_data(self, *, MetricDataQueries: list[dict[str, Any]], **request: Any) -> dict[str, Any]:  # noqa: N803, ANN401 - as boto3
+    def get_metric_data(self, *, MetricDataQueries: list[dict[str, Any]], **request: Any) -> dict[str, Any]:  # noqa: N803 - as boto3
         """The last result first: AWS promises no order."""
         results = []
         for query in MetricDataQueries:
@@ -110,7 +110,7 @@ class FakeCloudWatch:
             results.append({"Id": query["Id"], "Values": values, "Timestamps": times})
         return {"MetricDataResults": results[::-1]}
 
-    def get_paginator(self, operation: str) -> Any:  # noqa: ANN401 - boto3's paginator
+    def get_paginator(self, operation: str) -> Any:
         """``describe_alarms``."""
         assert operation == "describe_alarms"
         return _Pages(lambda **_: [{"MetricAlarms": self.alarms}])

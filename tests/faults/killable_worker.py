@@ -97,7 +97,7 @@ class Counted:
         self._service = service
         self._calls = calls
 
-    def __getattr__(self, name: str) -> Any:  # noqa: ANN401 - whatever the service has
+    def __getattr__(self, name: str) -> Any:
         """A method of the service, counted."""
         method = getattr(self._service, name)
 

@@ -36,7 +36,7 @@ def work(environment: Mapping[str, str], settings: ConsumerSettings, dies_at: in
     os.environ.update(environment)
     statements, real = count(), psycopg.Connection.wait
 
-    def wait(*arguments: Any, **options: Any) -> object:  # noqa: ANN401 - as psycopg defines them
+    def wait(*arguments: Any, **options: Any) -> object:
         if next(statements) == dies_at:
             os.kill(os.getpid(), signal.SIGKILL)
         return real(*arguments, **options)

@@ -43,7 +43,7 @@ def watch(database: Database) -> Iterator[Watch]:
     watched: dict[object, tuple[Connection, Faults]] = {}
     real = psycopg.Connection.wait
 
-    def wait(self: Connection, *arguments: Any, **options: Any) -> object:  # noqa: ANN401 - as psycopg defines them
+    def wait(self: Connection, *arguments: Any, **options: Any) -> object:
         if self.pgconn not in watched or self.closed:
             return real(self, *arguments, **options)
         _, faults = watched[self.pgconn]
@@ -110,7 +110,7 @@ class WatchedInbox(PostgresInbox):
             test.execute(statement)
 
     @property
-    def rows(self) -> Any:  # noqa: ANN401 - as `InMemoryInbox` has them
+    def rows(self) -> Any:
         """All rows."""
         return Rows(PostgresInbox(self._test))
 

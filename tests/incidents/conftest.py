@@ -98,7 +98,7 @@ class Shop:
             one["pk"]["S"]: int(one["applied"]["N"]) for one in self.aws.dynamodb.scan(TableName="effects")["Items"]
         }
 
-    def status(self) -> Any:  # noqa: ANN401 - JSON
+    def status(self) -> Any:
         """What ``claim-check status`` reports."""
         done = run_command(self.aws, "status", "--json")
         found = json.loads(done.stdout)
@@ -106,7 +106,7 @@ class Shop:
         return found
 
 
-def order(name: str, content: str = "fine", *, tenant: str = "acme", **more: Any) -> Event:  # noqa: ANN401 - of an event
+def order(name: str, content: str = "fine", *, tenant: str = "acme", **more: Any) -> Event:
     """An event; the handlers decide by its content."""
     return Event.json(content, event_type="OrderPlaced", tenant_id=tenant, message_id=name, **more)
 

@@ -19,7 +19,7 @@ HANDLER = "claim_check.handlers:none"
 FITTING: dict[str, Any] = {"timeout": cdk.Duration.minutes(3), "memory_size": 512}
 
 
-def function(stack: cdk.Stack, **options: Any) -> lambda_.Function:  # noqa: ANN401 - of the CDK
+def function(stack: cdk.Stack, **options: Any) -> lambda_.Function:
     """A function of the user's."""
     code = lambda_.Code.from_inline("import claim_check")
     runtime = lambda_.Runtime.PYTHON_3_14

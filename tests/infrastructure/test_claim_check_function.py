@@ -298,7 +298,7 @@ def test_a_local_run_asks_for_wheels_of_this_machine(
 ) -> None:
     asked: dict[str, Any] = {}
 
-    def remember(**settings: Any) -> Bundle:  # noqa: ANN401
+    def remember(**settings: Any) -> Bundle:
         asked.update(settings)
         return bundle()
 

@@ -114,7 +114,7 @@ class Sample:
         self.acknowledged = acknowledged(self.stack)
         self.template = Template.from_stack(self.stack)
 
-    def properties(self, construct: Any) -> dict[str, Any]:  # noqa: ANN401 - any L2 construct
+    def properties(self, construct: Any) -> dict[str, Any]:
         """Properties of a construct's resource."""
         child = construct.node.default_child
         assert isinstance(child, cdk.CfnResource)
@@ -129,7 +129,7 @@ class Sample:
         """Statements of a role's default policy."""
         return list(statements(self.properties(role.node.find_child("DefaultPolicy"))))
 
-    def arn(self, construct: Any) -> dict[str, Any]:  # noqa: ANN401 - any L2 construct
+    def arn(self, construct: Any) -> dict[str, Any]:
         """ARN of a construct's resource in the template."""
         return {"Fn::GetAtt": [self.stack.get_logical_id(construct.node.default_child), "Arn"]}
 

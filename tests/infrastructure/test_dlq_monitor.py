@@ -41,7 +41,7 @@ class Parts:
         *,
         queue: Mapping[str, Any] | None = None,
         archive: ArchiveOptions | None = None,
-        **options: Any,  # noqa: ANN401 - of the construct
+        **options: Any,
     ) -> None:
         """Wire them."""
         self.stack = stack or make_stack()
@@ -277,7 +277,7 @@ def test_what_was_planned_with_terms_of_its_own_counts_the_archive_too() -> None
 
 
 @pytest.mark.parametrize("kind, argument", [(PayloadBucket, "expiration"), (InboxTable, "time_to_live")])
-def test_a_shorter_life_fails_the_synthesis_and_prints_the_sum(kind: Any, argument: str) -> None:  # noqa: ANN401 - a construct
+def test_a_shorter_life_fails_the_synthesis_and_prints_the_sum(kind: Any, argument: str) -> None:
     stack = make_stack()
     queue = MessageQueue(stack, "Queue")
     keeper = kind(stack, "Keeper", **{argument: cdk.Duration.days(40)})

@@ -300,7 +300,7 @@ def test_no_feature_flag_is_needed() -> None:
 # --- Settings of environments ---------------------------------------------------------------------------------------
 
 
-def _settings(environments: Any, name: Any = "test") -> Settings:  # noqa: ANN401 - whatever cdk.json holds
+def _settings(environments: Any, name: Any = "test") -> Settings:
     app = cdk.App(context={ENVIRONMENT_CONTEXT: name, ENVIRONMENTS_CONTEXT: environments})
     return Settings.from_context(app.node)
 

@@ -35,13 +35,13 @@ ENV = cdk.Environment(account="111122223333", region="eu-west-1")
 ELSEWHERE = cdk.Environment(account="111122223333", region="us-east-1")
 
 
-def pipeline(scope: Any, construct_id: str = "Pipeline", **settings: Any) -> ClaimCheckPipeline:  # noqa: ANN401 - a construct, and its settings
+def pipeline(scope: Any, construct_id: str = "Pipeline", **settings: Any) -> ClaimCheckPipeline:
     return ClaimCheckPipeline(
         scope, construct_id, handler="claim_check_examples.documents:handle", handler_package=PACKAGE, **settings
     )
 
 
-def ingest(scope: Any, construct_id: str = "Ingest", **settings: Any) -> S3Ingest:  # noqa: ANN401 - a construct, and its settings
+def ingest(scope: Any, construct_id: str = "Ingest", **settings: Any) -> S3Ingest:
     return S3Ingest(
         scope,
         construct_id,
@@ -158,7 +158,7 @@ def use(scope: cdk.Stack, construct_id: str, resource: cdk.IResource) -> None:
     ],
 )
 @pytest.mark.parametrize("env", [None, ENV])
-def test_an_imported_resource_is_recognized(made: Any, imported: Any, env: cdk.Environment | None) -> None:  # noqa: ANN401 - both make a resource
+def test_an_imported_resource_is_recognized(made: Any, imported: Any, env: cdk.Environment | None) -> None:
     app = cdk.App()
     one, two = make_stack("One", app=app, env=ENV), make_stack("Two", app=app, env=env)
     resource = made(one)

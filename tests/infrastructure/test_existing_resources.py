@@ -30,11 +30,11 @@ MUST_HOLD = f"""
 PK = dynamodb.Attribute(name="pk", type=dynamodb.AttributeType.STRING)
 
 
-def pipeline(scope: cdk.Stack, construct_id: str = "Pipeline", **settings: Any) -> ClaimCheckPipeline:  # noqa: ANN401 - its settings
+def pipeline(scope: cdk.Stack, construct_id: str = "Pipeline", **settings: Any) -> ClaimCheckPipeline:
     return ClaimCheckPipeline(scope, construct_id, handler="claim_check.handlers:none", **settings)
 
 
-def queue(scope: cdk.Stack, construct_id: str = "Orders", **settings: Any) -> sqs.Queue:  # noqa: ANN401 - its properties
+def queue(scope: cdk.Stack, construct_id: str = "Orders", **settings: Any) -> sqs.Queue:
     dead_letters = sqs.Queue(scope, f"{construct_id}Failed", retention_period=cdk.Duration.days(10))
     return sqs.Queue(
         scope,
@@ -52,7 +52,7 @@ def warnings(stack: cdk.Stack) -> list[str]:
 
 
 @pytest.mark.parametrize("kind, options", [(dynamodb.Table, {"write_capacity": 50}), (dynamodb.TableV2, {})])
-def test_what_this_app_makes_is_read_and_completed(kind: Any, options: Any) -> None:  # noqa: ANN401 - of the CDK
+def test_what_this_app_makes_is_read_and_completed(kind: Any, options: Any) -> None:
     stack = make_stack()
     orders, files, table = queue(stack), s3.Bucket(stack, "Files"), kind(stack, "State", partition_key=PK, **options)
     made = pipeline(stack, queue=orders, bucket=files, inbox=table)

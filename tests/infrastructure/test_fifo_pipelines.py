@@ -67,7 +67,7 @@ class Sample:
         self.acknowledged = acknowledged(self.stack)
         self.template = Template.from_stack(self.stack)
 
-    def properties(self, construct: Any) -> dict[str, Any]:  # noqa: ANN401 - any L2 construct
+    def properties(self, construct: Any) -> dict[str, Any]:
         """Properties of a construct's resource."""
         resource = self.template.to_json()["Resources"][self.stack.get_logical_id(construct.node.default_child)]
         return dict(resource["Properties"])

@@ -34,7 +34,7 @@ from tests.infrastructure.kit import acknowledged, findings, make_function, make
 DAY = 86_400
 
 
-def make_pipeline(stack: cdk.Stack, name: str = "Pipeline", **options: Any) -> ClaimCheckPipeline:  # noqa: ANN401 - of the construct
+def make_pipeline(stack: cdk.Stack, name: str = "Pipeline", **options: Any) -> ClaimCheckPipeline:
     """A pipeline."""
     return ClaimCheckPipeline(stack, name, handler="claim_check.handlers:none", **options)
 

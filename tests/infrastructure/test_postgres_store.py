@@ -85,7 +85,7 @@ class Shop:
         return flat(url), allowed["Action"], flat(allowed["Resource"]).rpartition(">:")[2]
 
 
-def flat(value: Any) -> str:  # noqa: ANN401 - what a template holds
+def flat(value: Any) -> str:
     """A text of a template, with the names of what it refers to in angle brackets."""
     match value:
         case {"Fn::Join": [separator, parts]}:

@@ -38,7 +38,7 @@ class Consumer:
     inbox: InboxTable
 
 
-def make(stack: cdk.Stack, *, bucket: Mapping[str, Any] | None = None, **options: Any) -> Reconciler:  # noqa: ANN401 - of the constructs
+def make(stack: cdk.Stack, *, bucket: Mapping[str, Any] | None = None, **options: Any) -> Reconciler:
     """A reconciler of a pipeline."""
     payloads = PayloadBucket(stack, "Payloads", expiration=cdk.Duration.days(60), **(bucket or {}))
     pipeline = ClaimCheckPipeline(stack, "Pipeline", handler="claim_check.handlers:none", bucket=payloads)

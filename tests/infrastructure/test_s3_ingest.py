@@ -51,7 +51,7 @@ ACCOUNT: Final = {"Ref": "AWS::AccountId"}
 DEAD_LETTER: Final = FifoOptions(on_poison="dead-letter")
 
 
-def ingest(stack: cdk.Stack, construct_id: str = "Ingest", **settings: Any) -> S3Ingest:  # noqa: ANN401 - any setting
+def ingest(stack: cdk.Stack, construct_id: str = "Ingest", **settings: Any) -> S3Ingest:
     """An ingest with the example's handlers."""
     return S3Ingest(stack, construct_id, **{**HANDLERS, **settings})
 

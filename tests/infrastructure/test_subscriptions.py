@@ -27,7 +27,7 @@ from tests.infrastructure.kit import findings, make_stack, only, resources, stat
 HANDLER = "claim_check.handlers:none"
 
 
-def pipeline(stack: cdk.Stack, name: str = "Scans", **options: Any) -> ClaimCheckPipeline:  # noqa: ANN401 - of the pipeline
+def pipeline(stack: cdk.Stack, name: str = "Scans", **options: Any) -> ClaimCheckPipeline:
     """A pipeline without a function, unless it gets a handler."""
     return ClaimCheckPipeline(stack, name, **options)
 

@@ -33,7 +33,7 @@ def jwt() -> authorizers.HttpJwtAuthorizer:
     return authorizers.HttpJwtAuthorizer("Jwt", "https://issuer.example.com", jwt_audience=["uploads"])
 
 
-def make(stack: cdk.Stack, *, pipeline: Mapping[str, Any] | None = None, **options: Any) -> UploadApi:  # noqa: ANN401 - of the constructs
+def make(stack: cdk.Stack, *, pipeline: Mapping[str, Any] | None = None, **options: Any) -> UploadApi:
     """An upload API before a pipeline."""
     made = ClaimCheckPipeline(stack, "Pipeline", handler="claim_check.handlers:none", **(pipeline or {}))
     return UploadApi(stack, "Uploads", pipeline=made, **options)

@@ -161,14 +161,14 @@ class CanaryRun:
 
     # --- Sending ----------------------------------------------------------------------------------------------------
 
-    def _made(self, **settings: Any) -> Producer:  # noqa: ANN401 - fields of ProducerSettings
+    def _made(self, **settings: Any) -> Producer:
         return producer(
             replace(self._documents.producer, **settings),
             clients=self._documents.clients,
             runtime=Runtime(telemetry=self._telemetry),
         )
 
-    def _event(self, payload: bytes | Path, content_type: str = PDF, **fields: Any) -> Event:  # noqa: ANN401 - an event's
+    def _event(self, payload: bytes | Path, content_type: str = PDF, **fields: Any) -> Event:
         return Event(tenant_id=TENANT, event_type=EVENT_TYPE, payload=payload, content_type=content_type, **fields)
 
     def _file(self, content: bytes) -> Path:
@@ -261,7 +261,7 @@ class CanaryRun:
         assert isinstance(envelope.payload, Claim)
         return envelope.payload
 
-    def _send(self, body: str, attributes: Any = None) -> None:  # noqa: ANN401 - as SQS takes them
+    def _send(self, body: str, attributes: Any = None) -> None:
         self._documents.aws.sqs.send_message(
             QueueUrl=self._documents.consumer.queue_url, MessageBody=body, MessageAttributes=attributes or {}
         )

@@ -149,7 +149,7 @@ class Function:
         return next(self.variables[name] for name in settings if name in self.variables)
 
     @cached_property
-    def session(self) -> Any:  # noqa: ANN401 - boto3's session, whose overloads know literals only
+    def session(self) -> Any:
         """A session in its role."""
         return self.aws.session_as(self.role)
 
@@ -222,7 +222,7 @@ def narrowed(statements: list[Any], number: int, action: str, place: int) -> Ite
             yield {**statement, "Action": sorted(gone), "Resource": others}
 
 
-def _listed(value: Any) -> list[Any]:  # noqa: ANN401 - a policy holds one of something, or a list
+def _listed(value: Any) -> list[Any]:
     return value if isinstance(value, list) else [value]
 
 
@@ -391,7 +391,7 @@ def dead_letter(function: Function) -> None:
         raise CaseFailed("it was not dead-lettered")
 
 
-def message_for(queue_url: str, body: str) -> Any:  # noqa: ANN401 - parameters of several calls
+def message_for(queue_url: str, body: str) -> Any:
     """Parameters of a message that a queue takes, standard or FIFO."""
     fifo = {"MessageGroupId": uuid.uuid4().hex, "MessageDeduplicationId": uuid.uuid4().hex}
     return {"MessageBody": body, **(fifo if queue_url.endswith(".fifo") else {})}

@@ -35,7 +35,7 @@ _GRANTED: Final = {
 class Caller:
     """Clients of one session, made once."""
 
-    def __init__(self, session: Any) -> None:  # noqa: ANN401 - boto3's session, whose overloads know literals only
+    def __init__(self, session: Any) -> None:
         """Make them."""
         self.s3: S3Client = session.client("s3")
         self.sqs: SQSClient = session.client("sqs")

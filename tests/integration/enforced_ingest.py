@@ -107,7 +107,7 @@ def _written(function: Function) -> tuple[str, dict[str, Any]]:
     return key, {"size": 7, "eTag": put["ETag"].strip('"'), **({"versionId": version} if version else {})}
 
 
-def _event(function: Function, key: str, name: str, **of_object: Any) -> dict[str, Any]:  # noqa: ANN401 - JSON
+def _event(function: Function, key: str, name: str, **of_object: Any) -> dict[str, Any]:
     s3 = {"bucket": {"name": function.bucket}, "object": {"key": quote_plus(key, safe="/"), **of_object}}
     return {"Records": [{"eventSource": "aws:s3", "eventName": name, "s3": s3}]}
 

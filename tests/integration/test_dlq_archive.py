@@ -102,7 +102,7 @@ class Replay:
         """The archive."""
         return S3DeadLetterArchive(self.aws.s3, self.outputs["ArchiveBucketName"])
 
-    def dlq(self, *command: str) -> Any:  # noqa: ANN401 - a JSON document
+    def dlq(self, *command: str) -> Any:
         """``claim-check dlq ... --json`` as an operator types it."""
         arguments = ("dlq", *command, "--consumer", "bookings", "--json")
         done = run_command(self.aws, *arguments, XDG_STATE_HOME=str(self.folder))

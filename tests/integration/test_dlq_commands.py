@@ -70,7 +70,7 @@ class Dlq:
         settings = replace(documents.producer, queue_url=self.source_url)
         self.producer = producer(settings, clients=documents.clients, runtime=Runtime())
 
-    def run(self, *arguments: str, dlq: bool = True, code: int = 0) -> Any:  # noqa: ANN401 - JSON, or text
+    def run(self, *arguments: str, dlq: bool = True, code: int = 0) -> Any:
         """Run the command; its document where it prints one."""
         command = ["dlq", *arguments, "--function", self.documents.consumer_function]
         command += ["--dlq-url", self.dlq_url] if dlq else []

@@ -178,7 +178,7 @@ def test_a_right_that_no_case_needs_is_refused(roles: ModuleType, templates: dic
         roles.page({"Documents": _scanning(templates["Documents"])})
 
 
-def _scanning(value: Any) -> Any:  # noqa: ANN401 - a template
+def _scanning(value: Any) -> Any:
     """A template that lets the consumer scan the inbox, too."""
     if isinstance(value, list):
         return [*map(_scanning, value), "dynamodb:Scan"] if "dynamodb:UpdateItem" in value else [*map(_scanning, value)]

@@ -91,7 +91,7 @@ class Orders:
         )
         return [from_dynamodb(item) for item in answer["Items"]]
 
-    def row(self, message_id: str) -> Any:  # noqa: ANN401 - an inbox row, or None
+    def row(self, message_id: str) -> Any:
         """The inbox row of an order."""
         key = inbox_key(consumer="orders", tenant_id=TENANT, idempotency_key=message_id)
         answer = self.deployment.aws.dynamodb.get_item(
@@ -99,7 +99,7 @@ class Orders:
         )
         return inbox_row(from_dynamodb(answer["Item"])) if "Item" in answer else None
 
-    def failed_row(self, message_id: str) -> Any:  # noqa: ANN401 - an inbox row, or None
+    def failed_row(self, message_id: str) -> Any:
         """The inbox row of an order between two attempts."""
         row = self.row(message_id)
         return row if row and row.state == "FAILED" else None

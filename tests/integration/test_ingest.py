@@ -66,7 +66,7 @@ def test_the_run_fails_where_the_inventory_is_wrong(ingest_run: Ingest) -> None:
 # --- Crafted notifications ------------------------------------------------------------------------------------------
 
 
-def record(where: IngestDeployment, key: str, *, name: str = "ObjectCreated:Put", **of_object: Any) -> dict[str, Any]:  # noqa: ANN401 - JSON
+def record(where: IngestDeployment, key: str, *, name: str = "ObjectCreated:Put", **of_object: Any) -> dict[str, Any]:
     """A record as S3 writes it."""
     return {
         "eventVersion": "2.1",
@@ -100,7 +100,7 @@ def row_of(where: IngestDeployment, key: str) -> LedgerRow | None:
     return ledger.read(bucket=where.settings.bucket, key=key)
 
 
-def listed(where: IngestDeployment, key: str) -> Any:  # noqa: ANN401 - an item
+def listed(where: IngestDeployment, key: str) -> Any:
     """The handler's row."""
     answer = where.aws.dynamodb.get_item(TableName=where.table, Key={"pk": {"S": key}}, ConsistentRead=True)
     return answer.get("Item")
@@ -133,7 +133,7 @@ def dead_lettered(where: IngestDeployment) -> dict[str, str]:
     return found
 
 
-def _delivery(message: Any) -> Delivery:  # noqa: ANN401 - boto3's message
+def _delivery(message: Any) -> Delivery:
     return from_api(message, queue="")
 
 

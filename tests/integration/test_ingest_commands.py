@@ -86,10 +86,10 @@ class Ingest:
                 self.clients.sqs.delete_message(QueueUrl=url, ReceiptHandle=one["ReceiptHandle"])
 
     def _ingester(self) -> S3Ingester:
-        def put(change: Any, stream: Any, tx: Any) -> None:  # noqa: ANN401 - a handler
+        def put(change: Any, stream: Any, tx: Any) -> None:
             tx.put(Table(self.variables[COPIES], "key"), {"key": change.key.text, "content": stream.read()})
 
-        def delete(change: Any, tx: Any) -> None:  # noqa: ANN401 - a handler
+        def delete(change: Any, tx: Any) -> None:
             tx.delete(Table(self.variables[COPIES], "key"), {"key": change.key.text})
 
         settings = IngestSettings.from_environment(self.variables)

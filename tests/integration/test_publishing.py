@@ -61,12 +61,12 @@ def world(embedded_aws: EmbeddedAws, monkeypatch: pytest.MonkeyPatch) -> World:
     return World(embedded_aws, bucket, queue_url, made, requests)
 
 
-def _count(requests: Counter[str], request: Any) -> None:  # noqa: ANN401 - botocore's request
+def _count(requests: Counter[str], request: Any) -> None:
     target = request.headers.get("X-Amz-Target")
     requests[target.decode().rpartition(".")[2] if target else request.method] += 1
 
 
-def pdf(payload: bytes | Path = b"%PDF-1.7", **fields: Any) -> Event:  # noqa: ANN401 - an event's own fields
+def pdf(payload: bytes | Path = b"%PDF-1.7", **fields: Any) -> Event:
     return Event(
         tenant_id="t-1", event_type="DocumentUploaded", payload=payload, content_type="application/pdf", **fields
     )

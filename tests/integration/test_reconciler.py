@@ -45,7 +45,7 @@ class Stand:
         answer = self.aws.lambda_.get_function_configuration(FunctionName=self.function)
         return dict(answer["Environment"]["Variables"])
 
-    def put(self, name: str, **options: Any) -> str:  # noqa: ANN401 - of put_object
+    def put(self, name: str, **options: Any) -> str:
         """An object of an event."""
         key = key_of(name)
         self.aws.s3.put_object(Bucket=self.bucket, Key=key, Body=name.encode(), IfNoneMatch="*", **options)

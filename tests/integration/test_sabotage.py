@@ -22,7 +22,7 @@ def test_a_run_with_a_sabotaged_document_fails(
     embedded_aws: EmbeddedAws, outputs: list[Mapping[str, str]], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     @contextmanager
-    def deployed(*_: Any, **__: Any) -> Iterator[tuple[EmbeddedAws, dict[str, Mapping[str, str]]]]:  # noqa: ANN401 - of the real one
+    def deployed(*_: Any, **__: Any) -> Iterator[tuple[EmbeddedAws, dict[str, Mapping[str, str]]]]:
         yield embedded_aws, {str(number): one for number, one in enumerate(outputs)}
 
     monkeypatch.setattr(command, "_deployed", deployed)

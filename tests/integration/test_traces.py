@@ -48,7 +48,7 @@ def sent_entry(documents: Deployment, event: Event, trace_header: str) -> dict[s
     """The entry of SendMessageBatch by which a producer sends an event; the call itself is not made."""
     clients, entries = Clients(documents.aws.session), list[dict[str, Any]]()
 
-    def take(params: dict[str, Any], **_: Any) -> tuple[Any, dict[str, Any]]:  # noqa: ANN401 - botocore's hook
+    def take(params: dict[str, Any], **_: Any) -> tuple[Any, dict[str, Any]]:
         call = json.loads(params["body"])
         entries.extend(call["Entries"])
         answer = {

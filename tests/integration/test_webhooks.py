@@ -46,7 +46,7 @@ def synthesize(folder: Path, certificate: Path) -> Path:
 def test_an_event_reaches_the_endpoint_that_works_and_the_other_one_has_a_history(
     embedded_aws: EmbeddedAws, tmp_path: Path
 ) -> None:
-    def run(*arguments: str) -> Any:  # noqa: ANN401 - JSON
+    def run(*arguments: str) -> Any:
         done = run_command(embedded_aws, *arguments, "--json", **variables)
         assert done.returncode == 0, done.stderr
         return json.loads(done.stdout)
@@ -80,7 +80,7 @@ def test_an_event_reaches_the_endpoint_that_works_and_the_other_one_has_a_histor
         with urllib.request.urlopen(link["url"]) as answer:  # noqa: S310 - of the embedded AWS
             assert hashlib.sha256(answer.read()).hexdigest() == link["sha256"] == hashlib.sha256(LARGE).hexdigest()
 
-        def dead() -> Any:  # noqa: ANN401 - JSON
+        def dead() -> Any:
             rows = run("inbox", "list", "--consumer", "Webhooks", "--state", "DEAD_LETTERED")["rows"]
             return rows[0] if rows else None
 

@@ -163,11 +163,11 @@ class Pipeline:
 
     # --- Theirs -----------------------------------------------------------------------------------------------------
 
-    def sqs(self, *, always: bool = False, legacy: bool = False) -> Any:  # noqa: ANN401 - the client adds to boto3's
+    def sqs(self, *, always: bool = False, legacy: bool = False) -> Any:
         """The Python SQS Extended Client."""
         return sqs_client(self.aws, self.theirs, always=always, legacy=legacy)
 
-    def sns(self, *, always: bool = False, legacy: bool = False) -> Any:  # noqa: ANN401 - there are no stubs
+    def sns(self, *, always: bool = False, legacy: bool = False) -> Any:
         """The Python SNS Extended Client."""
         return sns_client(self.aws, self.theirs, always=always, legacy=legacy)
 

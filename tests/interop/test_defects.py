@@ -23,7 +23,7 @@ from tests.interop.kit import EVENT_TYPE, LARGE, SMALL, TENANT, Pipeline
 pytestmark = pytest.mark.integration
 
 
-def event(payload: bytes, **fields: Any) -> Event:  # noqa: ANN401 - fields of Event
+def event(payload: bytes, **fields: Any) -> Event:
     return Event(tenant_id=TENANT, event_type=EVENT_TYPE, payload=payload, content_type="text/plain", **fields)
 
 

@@ -22,7 +22,7 @@ GOLDEN = sorted((Path(__file__).parent / "golden").glob("*.json"))
 CONTENT = b"what the old client put into S3"
 
 
-def record(path: Path) -> Any:  # noqa: ANN401 - a record of Lambda's event
+def record(path: Path) -> Any:
     return json.loads(path.read_text(encoding="utf-8"))["record"]
 
 

@@ -21,14 +21,14 @@ pytestmark = pytest.mark.integration
 PUBLISH = Path(__file__).parents[2] / "docs" / "examples" / "extended_client" / "publish.py"
 
 
-def read_by_them(pipeline: Pipeline, **options: Any) -> list[dict[str, Any]]:  # noqa: ANN401 - of `receive_message`
+def read_by_them(pipeline: Pipeline, **options: Any) -> list[dict[str, Any]]:
     """What their SQS client receives."""
     asked = {"MaxNumberOfMessages": 10, "WaitTimeSeconds": 2, "MessageAttributeNames": ["All"], **options}
     messages: list[dict[str, Any]] = pipeline.sqs().receive_message(QueueUrl=pipeline.queue_url, **asked)["Messages"]
     return messages
 
 
-def event(payload: bytes, content_type: str = "text/plain", **fields: Any) -> Event:  # noqa: ANN401 - fields of Event
+def event(payload: bytes, content_type: str = "text/plain", **fields: Any) -> Event:
     return Event(tenant_id=TENANT, event_type=EVENT_TYPE, payload=payload, content_type=content_type, **fields)
 
 

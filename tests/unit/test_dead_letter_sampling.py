@@ -75,7 +75,7 @@ def test_an_answer_with_nothing_in_it_is_not_the_end(world: DlqWorld) -> None:
     world.dead(5)
     original, empty = world.queue.receive_batch, [True, True, True]
 
-    def receive_batch(url: str, **options: Any) -> list[Delivery]:  # noqa: ANN401 - of the port
+    def receive_batch(url: str, **options: Any) -> list[Delivery]:
         if len(empty) > 2 and empty.pop():
             return []
         return original(url, **options)
@@ -89,7 +89,7 @@ def test_what_is_received_twice_is_one(world: DlqWorld) -> None:
     world.dead(3)
     original = world.queue.receive_batch
 
-    def receive_batch(url: str, **options: Any) -> list[Delivery]:  # noqa: ANN401 - of the port
+    def receive_batch(url: str, **options: Any) -> list[Delivery]:
         found = original(url, **options)
         return found + found[:1]
 
@@ -135,7 +135,7 @@ def test_what_cannot_be_given_back_is_told(world: DlqWorld) -> None:
     world.dead(12)
     original = world.queue.change_visibility
 
-    def change_visibility(url: str, changes: Any) -> Any:  # noqa: ANN401 - of the port
+    def change_visibility(url: str, changes: Any) -> Any:
         return [*original(url, changes[1:]), changes[0]]
 
     world.queue.change_visibility = change_visibility  # type: ignore[method-assign,assignment]

@@ -52,7 +52,7 @@ class Subscriber(World):
 
     name: str = ""
 
-    def inbox(self, **options: Any) -> Inbox:  # noqa: ANN401 - those of the world
+    def inbox(self, **options: Any) -> Inbox:
         """Its inbox, which remembers as long as the plan says."""
         options = {"max_attempts": 2, "table": None} | options
         return Inbox(

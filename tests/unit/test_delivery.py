@@ -31,19 +31,19 @@ RECORD: dict[str, Any] = {
 }
 
 
-def read(**changes: Any) -> Delivery:  # noqa: ANN401 - fields of a record
+def read(**changes: Any) -> Delivery:
     """The record with changes; it is one of SQS's."""
     delivery = from_lambda({**RECORD, **changes})
     assert delivery is not None
     return delivery
 
 
-def system(**changes: Any) -> Delivery:  # noqa: ANN401 - system attributes
+def system(**changes: Any) -> Delivery:
     """The record with changed system attributes."""
     return read(attributes={**RECORD["attributes"], **changes})
 
 
-def with_attributes(**attributes: Any) -> dict[str, MessageAttribute]:  # noqa: ANN401 - message attributes
+def with_attributes(**attributes: Any) -> dict[str, MessageAttribute]:
     """What is read of message attributes."""
     return dict(read(messageAttributes=attributes).attributes)
 

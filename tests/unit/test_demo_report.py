@@ -116,7 +116,7 @@ def run(monkeypatch: pytest.MonkeyPatch, folder: Path, scenarios: list[Scenario]
     """``make run`` with known scenarios, and no AWS."""
 
     @contextmanager
-    def deployed(*_: Any, **__: Any) -> Iterator[tuple[None, list[Any]]]:  # noqa: ANN401 - of the real one
+    def deployed(*_: Any, **__: Any) -> Iterator[tuple[None, list[Any]]]:
         yield None, []
 
     monkeypatch.setattr(command, "_deployed", deployed)

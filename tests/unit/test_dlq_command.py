@@ -44,7 +44,7 @@ class Command:
         self.archive_buckets.append(archive_bucket)
         return self.world.dlq()
 
-    def run(self, *arguments: str, code: int = 0) -> Any:  # noqa: ANN401 - JSON, or what was printed
+    def run(self, *arguments: str, code: int = 0) -> Any:
         """Run it."""
         absent = {name: None for name in os.environ if name.startswith("CLAIM_CHECK_")}
         told = {

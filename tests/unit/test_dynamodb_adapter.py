@@ -53,14 +53,14 @@ LASTING = [
 
 
 @pytest.fixture(scope="module")
-def client() -> Any:  # noqa: ANN401 - a boto3 client
+def client() -> Any:
     """One client for all."""
     session: Any = boto3.Session(aws_access_key_id="test", aws_secret_access_key="test", region_name="eu-west-1")
     return session.client("dynamodb", config=config_for("dynamodb"))
 
 
 @pytest.fixture
-def stub(client: Any) -> Iterator[Stubber]:  # noqa: ANN401 - a boto3 client
+def stub(client: Any) -> Iterator[Stubber]:
     """Answers in place of DynamoDB."""
     with Stubber(client) as stubber:
         yield stubber
@@ -68,7 +68,7 @@ def stub(client: Any) -> Iterator[Stubber]:  # noqa: ANN401 - a boto3 client
 
 
 @pytest.fixture
-def inbox(client: Any) -> DynamoDbInbox:  # noqa: ANN401 - a boto3 client
+def inbox(client: Any) -> DynamoDbInbox:
     """The adapter."""
     return DynamoDbInbox(client, "inbox")
 
@@ -250,7 +250,7 @@ def test_an_answer_that_was_cut_off_is_an_outage(call: Callable[[Any], object]) 
     client = session.client("dynamodb", config=config_for("dynamodb"))
     body = b'{"Item":{"pk":{"S":"'
 
-    def answer(request: Any, **_: object) -> AWSResponse:  # noqa: ANN401 - botocore's
+    def answer(request: Any, **_: object) -> AWSResponse:
         raw = HTTPResponse(body=io.BytesIO(body), status=200, preload_content=False)
         headers = HTTPHeaders()
         headers["content-length"] = str(len(body))

@@ -57,7 +57,7 @@ class Told(World):
         logger = Logger(service=f"documents-{uuid.uuid4()}", stream=self.log, location=None)
         self.telemetry = PowertoolsTelemetry(service="documents", logger=logger)  # type: ignore[assignment]  # the real one
 
-    def put(self, **claim: Any) -> Envelope:  # noqa: ANN401 - fields of Claim that differ from the truth
+    def put(self, **claim: Any) -> Envelope:
         """An event whose payload carries the canary; not sent yet."""
         envelope = self.envelope(self.canary.payload(200), **claim)
         self.canary.keep(self.key_of(envelope), *self.objects.keys(BUCKET))

@@ -66,7 +66,7 @@ def world() -> ForeignWorld:
     return ForeignWorld()
 
 
-def received(body: str, attributes: Mapping[str, MessageAttribute] | None = None, **more: Any) -> Delivery:  # noqa: ANN401 - fields of Delivery
+def received(body: str, attributes: Mapping[str, MessageAttribute] | None = None, **more: Any) -> Delivery:
     return Delivery(sqs_message_id="sqs-1", receipt_handle="r-1", body=body, attributes=attributes or {}, **more)
 
 
@@ -472,7 +472,7 @@ def test_a_full_message_keeps_its_mark_when_it_is_dead_lettered(world: ForeignWo
 # --- What ours look like ----------------------------------------------------------------------------------------------
 
 
-def event(payload: Any = b"words of a file", content_type: str = "text/plain", **fields: Any) -> Event:  # noqa: ANN401 - fields of Event
+def event(payload: Any = b"words of a file", content_type: str = "text/plain", **fields: Any) -> Event:
     base = {"tenant_id": TENANT, "event_type": EVENT_TYPE, "message_id": "e-1", "correlation_id": "c-1"}
     return Event(**{**base, **fields}, payload=payload, content_type=content_type)
 

@@ -490,7 +490,7 @@ def test_a_head_whose_copy_the_dlq_refuses_takes_nothing_with_it(fifo: World) ->
 # --- Blocking (`block`) -----------------------------------------------------------------------------------------------
 
 
-def blocking(world: World, handler: Handler = documents, **rules: Any) -> Consumer:  # noqa: ANN401 - fields of ConsumerSettings
+def blocking(world: World, handler: Handler = documents, **rules: Any) -> Consumer:
     """A consumer that may dead-letter nothing."""
     return world.consumer(handler, dead_letter=False, **rules)
 
@@ -573,7 +573,7 @@ def test_a_row_that_was_being_dead_lettered_is_taken_up_again_where_nothing_may_
 
 
 @pytest.mark.parametrize("when", ["before", "after"])
-def test_taking_it_up_again_survives_a_lost_answer(fifo: World, when: Any) -> None:  # noqa: ANN401 - a literal
+def test_taking_it_up_again_survives_a_lost_answer(fifo: World, when: Any) -> None:
     bad, _ = send(fifo, "bad", "b")
     fifo.seed_row(bad, "DEAD_LETTERING", lease_until=0.0, last_code="Unreadable")
     fifo.faults.fail("replace", Unavailable("no answer"), when=when)
@@ -592,7 +592,7 @@ def test_taking_it_up_again_is_fenced(fifo: World) -> None:
 # --- The producer -----------------------------------------------------------------------------------------------------
 
 
-def producer(world: World, **options: Any) -> Producer:  # noqa: ANN401 - the producer's own options
+def producer(world: World, **options: Any) -> Producer:
     """A producer in a new process."""
     store = PayloadWriter(world.objects, bucket=BUCKET, before_send_seconds=3600, runtime=world.clock.runtime())
     numbers = itertools.count()
@@ -605,7 +605,7 @@ def producer(world: World, **options: Any) -> Producer:  # noqa: ANN401 - the pr
     )
 
 
-def movement(name: str | None = None, **fields: Any) -> Event:  # noqa: ANN401 - fields of Event
+def movement(name: str | None = None, **fields: Any) -> Event:
     """An event whose content is always the same."""
     return Event.json(
         {"cents": 1}, **({"tenant_id": TENANT, "event_type": EVENT_TYPE, "message_id": name, "group_id": "g"} | fields)
@@ -710,7 +710,7 @@ def test_all_sends_of_a_message_start_within_the_deduplication_interval(fifo: Wo
     send_batch = fifo.queue.send_batch
     calls = itertools.count(1)
 
-    def recorded(queue_url: str, messages: Any) -> Any:  # noqa: ANN401 - as the port has it
+    def recorded(queue_url: str, messages: Any) -> Any:
         for message in messages:
             times.setdefault(message.deduplication_id, []).append(fifo.clock.monotonic())
         number = next(calls)

@@ -21,8 +21,9 @@ from typing import Final
 import pytest
 
 from claim_check.consume import batch as consumer_module
-from claim_check.consume.batch import Consumer, Outcome, Reading
+from claim_check.consume.batch import Consumer
 from claim_check.consume.message import Message
+from claim_check.consume.outcomes import Outcome, Reading
 from claim_check.consume.transaction import Transaction
 from claim_check.envelope import Envelope, decode
 from claim_check.errors import InfrastructureUnavailable, PermanentError, Unavailable

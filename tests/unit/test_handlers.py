@@ -84,7 +84,7 @@ def plain(handler: Callable[..., Any]) -> Callable[..., Any]:
     """A decorator that hides what kind of function it decorates."""
 
     @functools.wraps(handler)
-    def decorated(*arguments: Any) -> Any:  # noqa: ANN401 - as the handler
+    def decorated(*arguments: Any) -> Any:
         return handler(*arguments)
 
     return decorated

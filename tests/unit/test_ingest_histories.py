@@ -19,8 +19,8 @@ import pytest
 from claim_check.consume.transaction import Transaction
 from claim_check.errors import ErrorCode, Unavailable
 from claim_check.ingest import ObjectChange, events, ledger
+from claim_check.ingest.applying import Applier
 from claim_check.ingest.events import ObjectEvent
-from claim_check.ingest.ingester import _Applier
 from claim_check.ingest.ledger import LedgerRow, Verdict
 from claim_check.metrics import Metric
 from claim_check.payloads.verified_stream import VerifiedStream
@@ -228,7 +228,7 @@ class _NoCondition(InMemoryLedger):
 class _NoTombstones(InMemoryLedger):
     """Forgets what was removed."""
 
-    def write(self, row: LedgerRow, **options: Any) -> Any:  # noqa: ANN401 - the port's
+    def write(self, row: LedgerRow, **options: Any) -> Any:
         reply = super().write(row, **options)
         if reply is None and row.state == "DELETED":
             self.stored.pop((row.bucket, row.key), None)
@@ -264,26 +264,26 @@ def _arrival_order(patch: pytest.MonkeyPatch) -> None:
 def _asked_is_exact(patch: pytest.MonkeyPatch) -> None:
     row_after = ledger.row_after
 
-    def exact(*arguments: Any, **options: Any) -> LedgerRow:  # noqa: ANN401 - the rule's
+    def exact(*arguments: Any, **options: Any) -> LedgerRow:
         row = row_after(*arguments, **options)
         return dataclasses.replace(row, exact=True)
 
-    patch.setattr("claim_check.ingest.ingester.row_after", exact)
+    patch.setattr("claim_check.ingest.applying.row_after", exact)
 
 
 def _every_delete_is_a_delete(patch: pytest.MonkeyPatch) -> None:
     action = events._action
 
-    def named(name: str, *, named_version: bool) -> Any:  # noqa: ANN401, ARG001 - as the rule
+    def named(name: str, *, named_version: bool) -> Any:  # noqa: ARG001 - as the rule
         return action(name, named_version=False)
 
     patch.setattr(events, "_action", named)
 
 
 def _unconfirmed(patch: pytest.MonkeyPatch) -> None:
-    patch.setattr("claim_check.ingest.ingester.matches_event", lambda *_: True)
+    patch.setattr("claim_check.ingest.applying.matches_event", lambda *_: True)
     patch.setattr(
-        _Applier,
+        Applier,
         "_apply_bucket_state",
         lambda self, step: self._apply_event(dataclasses.replace(step, exact=True)),
     )
@@ -292,10 +292,10 @@ def _unconfirmed(patch: pytest.MonkeyPatch) -> None:
 def _no_row_is_proof(patch: pytest.MonkeyPatch) -> None:
     judge = ledger.judge
 
-    def judged(row: LedgerRow | None, event: ObjectEvent, **options: Any) -> Verdict:  # noqa: ANN401 - the rule's
+    def judged(row: LedgerRow | None, event: ObjectEvent, **options: Any) -> Verdict:
         return judge(row, event, **{**options, "tombstone_seconds": 10**9})
 
-    patch.setattr("claim_check.ingest.ingester.judge", judged)
+    patch.setattr("claim_check.ingest.applying.judge", judged)
 
 
 MUTANTS: Mapping[str, tuple[Callable[[bool], IngestWorld], Callable[[pytest.MonkeyPatch], None]]] = {

@@ -258,7 +258,7 @@ def test_a_run_that_is_out_of_time_is_resumed_where_it_ended(world: IngestWorld)
 
 
 @pytest.mark.parametrize("when", ["before", "after"])
-def test_a_death_at_any_call_leaves_no_difference_behind(when: Any) -> None:  # noqa: ANN401 - Faults' type
+def test_a_death_at_any_call_leaves_no_difference_behind(when: Any) -> None:
     boundary = 0
     died = True
     while died:

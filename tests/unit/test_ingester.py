@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from claim_check.consume.batch import Outcome
+from claim_check.consume.outcomes import Outcome
 from claim_check.consume.transaction import Condition, Transaction
 from claim_check.dead_letters.messages import dead_letter_reason
 from claim_check.errors import (
@@ -315,7 +315,7 @@ UNDECIDED = pytest.mark.parametrize("spoil", [_shortened, _without], ids=["unequ
 
 
 @UNDECIDED
-def test_where_sequencers_do_not_decide_the_bucket_does(world: IngestWorld, spoil: Any) -> None:  # noqa: ANN401 - one of two functions
+def test_where_sequencers_do_not_decide_the_bucket_does(world: IngestWorld, spoil: Any) -> None:
     """minio/minio#18272, aws/aws-sdk-net#1119: a removal wins only if the object is not there."""
     world.handle(world.bucket.put(KEY, b"old"))
     removal = spoil(world.bucket.delete(KEY))
@@ -331,7 +331,7 @@ def test_where_sequencers_do_not_decide_the_bucket_does(world: IngestWorld, spoi
 
 
 @UNDECIDED
-def test_an_overwritten_put_is_superseded_where_the_bucket_decides(world: IngestWorld, spoil: Any) -> None:  # noqa: ANN401 - one of two functions
+def test_an_overwritten_put_is_superseded_where_the_bucket_decides(world: IngestWorld, spoil: Any) -> None:
     world.handle(world.bucket.put(KEY, b"first"))
     old = spoil(world.bucket.put(KEY, b"old"))
     world.bucket.put(KEY, b"new")
@@ -341,7 +341,7 @@ def test_an_overwritten_put_is_superseded_where_the_bucket_decides(world: Ingest
 
 
 @UNDECIDED
-def test_a_removal_is_superseded_where_the_object_is_there_again(world: IngestWorld, spoil: Any) -> None:  # noqa: ANN401 - one of two functions
+def test_a_removal_is_superseded_where_the_object_is_there_again(world: IngestWorld, spoil: Any) -> None:
     world.handle(world.bucket.put(KEY, b"first"))
     removal = spoil(world.bucket.delete(KEY))
     world.bucket.put(KEY, b"again")
@@ -554,7 +554,7 @@ def dead_lettered(world: IngestWorld) -> list[tuple[str, str]]:
     return found
 
 
-def _raise(error: Exception) -> Any:  # noqa: ANN401 - a handler
+def _raise(error: Exception) -> Any:
     def handler(*_: object) -> None:
         raise error
 
@@ -639,7 +639,7 @@ def test_content_that_is_not_what_the_store_keeps_of_it_is_dead_lettered(world: 
     record = world.bucket.put(KEY, b"content")
     opened = world.bucket.open
 
-    def corrupted(**place: Any) -> Any:  # noqa: ANN401 - the port's
+    def corrupted(**place: Any) -> Any:
         found = opened(**place)
         assert found is not None
         found.body._stream.getbuffer()[0] = 0  # type: ignore[attr-defined]
@@ -655,7 +655,7 @@ def test_content_that_was_damaged_in_one_answer_is_read_again(world: IngestWorld
     record = world.bucket.put(KEY, b"content")
     opened = world.bucket.open
 
-    def corrupted(**place: Any) -> Any:  # noqa: ANN401 - the port's
+    def corrupted(**place: Any) -> Any:
         found = opened(**place)
         found.body._stream.getbuffer()[0] = 0  # type: ignore[attr-defined]
         world.bucket.open = opened  # type: ignore[method-assign]

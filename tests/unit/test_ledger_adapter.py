@@ -30,25 +30,25 @@ THROTTLED = {"Code": "ThrottlingError"}
 CONFLICT = {"Code": "TransactionConflict"}
 
 
-def _client(service: str) -> Any:  # noqa: ANN401 - a boto3 client
+def _client(service: str) -> Any:
     session: Any = boto3.Session(aws_access_key_id="test", aws_secret_access_key="test", region_name="eu-west-1")
     return session.client(service, config=config_for(service))
 
 
 @pytest.fixture(scope="module")
-def dynamodb() -> Any:  # noqa: ANN401 - a boto3 client
+def dynamodb() -> Any:
     """One client for all."""
     return _client("dynamodb")
 
 
 @pytest.fixture(scope="module")
-def s3() -> Any:  # noqa: ANN401 - a boto3 client
+def s3() -> Any:
     """One client for all."""
     return _client("s3")
 
 
 @pytest.fixture
-def tables(dynamodb: Any) -> Iterator[Stubber]:  # noqa: ANN401 - a boto3 client
+def tables(dynamodb: Any) -> Iterator[Stubber]:
     """Answers in place of DynamoDB."""
     with Stubber(dynamodb) as stubber:
         yield stubber
@@ -56,7 +56,7 @@ def tables(dynamodb: Any) -> Iterator[Stubber]:  # noqa: ANN401 - a boto3 client
 
 
 @pytest.fixture
-def objects(s3: Any) -> Iterator[Stubber]:  # noqa: ANN401 - a boto3 client
+def objects(s3: Any) -> Iterator[Stubber]:
     """Answers in place of S3."""
     with Stubber(s3) as stubber:
         yield stubber
@@ -84,7 +84,7 @@ def cancelled(stub: Stubber, *reasons: dict[str, Any]) -> None:
     ],
 )
 def test_a_cancellation_says_whose_condition_refused(
-    dynamodb: Any,  # noqa: ANN401 - a boto3 client
+    dynamodb: Any,
     tables: Stubber,
     reasons: list[dict[str, Any]],
     reply: object,
@@ -103,7 +103,7 @@ def test_a_cancellation_says_whose_condition_refused(
     ],
 )
 def test_what_passes_is_told_apart_from_what_lasts(
-    dynamodb: Any,  # noqa: ANN401 - a boto3 client
+    dynamodb: Any,
     tables: Stubber,
     reasons: list[dict[str, Any]],
     error: type[Exception],
@@ -126,7 +126,7 @@ def test_what_passes_is_told_apart_from_what_lasts(
 )
 @pytest.mark.parametrize("call", ["put_item", "transact_write_items"])
 def test_other_refusals_of_a_write(  # noqa: PLR0917 - parameters
-    dynamodb: Any,  # noqa: ANN401 - a boto3 client
+    dynamodb: Any,
     tables: Stubber,
     call: str,
     code: str,
@@ -138,7 +138,7 @@ def test_other_refusals_of_a_write(  # noqa: PLR0917 - parameters
         DynamoDbLedger(dynamodb, "ledger").write(ROW, seen=None, writes=EFFECT if call != "put_item" else [])
 
 
-def test_a_repeated_write_is_the_same_request(dynamodb: Any, tables: Stubber) -> None:  # noqa: ANN401 - a boto3 client
+def test_a_repeated_write_is_the_same_request(dynamodb: Any, tables: Stubber) -> None:
     for _ in range(2):
         tables.add_response("transact_write_items", {}, {"TransactItems": ANY, "ClientRequestToken": "r-1"})
         assert DynamoDbLedger(dynamodb, "ledger").write(ROW, seen=None, writes=EFFECT) is None
@@ -154,7 +154,7 @@ def test_a_repeated_write_is_the_same_request(dynamodb: Any, tables: Stubber) ->
     ],
 )
 def test_refusals_of_a_read(
-    dynamodb: Any,  # noqa: ANN401 - a boto3 client
+    dynamodb: Any,
     tables: Stubber,
     code: str,
     status: int,
@@ -178,7 +178,7 @@ class _Dead:
     def __init__(self, error: Exception) -> None:
         self._error = error
 
-    def __getattr__(self, _: str) -> Any:  # noqa: ANN401 - a client's method
+    def __getattr__(self, _: str) -> Any:
         def call(**_: object) -> None:
             raise self._error
 
@@ -186,7 +186,7 @@ class _Dead:
 
 
 @pytest.mark.parametrize("kind", [ConnectTimeoutError, ReadTimeoutError])
-def test_no_answer_is_unavailable(kind: Any) -> None:  # noqa: ANN401 - an error class of botocore's
+def test_no_answer_is_unavailable(kind: Any) -> None:
     dead: Any = _Dead(kind(endpoint_url="https://x"))
     ledger, source = DynamoDbLedger(dead, "ledger"), S3ObjectStore(dead)
     for call in (
@@ -211,7 +211,7 @@ def test_no_answer_is_unavailable(kind: Any) -> None:  # noqa: ANN401 - an error
 )  # fmt: skip
 @pytest.mark.parametrize("call", ["head_object", "get_object"])
 def test_an_object_that_is_not_what_was_asked_for_is_none(
-    s3: Any,  # noqa: ANN401 - a boto3 client
+    s3: Any,
     objects: Stubber,
     call: str,
     code: str,
@@ -237,7 +237,7 @@ def test_an_object_that_is_not_what_was_asked_for_is_none(
     ],
 )
 def test_what_s3_refuses_is_answered_with_a_fix(  # noqa: PLR0917 - parameters
-    s3: Any,  # noqa: ANN401 - a boto3 client
+    s3: Any,
     objects: Stubber,
     code: str,
     status: int,
@@ -249,7 +249,7 @@ def test_what_s3_refuses_is_answered_with_a_fix(  # noqa: PLR0917 - parameters
         S3ObjectStore(s3).open(bucket="b", key="k", version_id=None, etag="e")
 
 
-def test_a_version_is_asked_for_by_its_id_and_else_the_entity_tag_must_match(s3: Any, objects: Stubber) -> None:  # noqa: ANN401 - a boto3 client
+def test_a_version_is_asked_for_by_its_id_and_else_the_entity_tag_must_match(s3: Any, objects: Stubber) -> None:
     """The null version names none for good; a composite checksum is none of the content."""
     body = StreamingBody(io.BytesIO(b"one"), 3)
     answer = {

@@ -11,8 +11,8 @@ from typing import Any
 
 import pytest
 
-from claim_check.consume.batch import Permits
 from claim_check.consume.message import Message
+from claim_check.consume.permits import Permits
 from claim_check.consume.transaction import Transaction
 from claim_check.delivery import MessageAttribute
 from claim_check.envelope import Claim, Inline

@@ -51,7 +51,7 @@ class Setup:
         self.parallel = parallel
         self.faults, self.calls = self.objects.faults, self.objects.faults.calls
 
-    def put(self, payload: bytes | Path | BinaryIO = CONTENT, **progress: Any) -> Claim:  # noqa: ANN401 - of `opened`
+    def put(self, payload: bytes | Path | BinaryIO = CONTENT, **progress: Any) -> Claim:
         """Put one payload, in a process of its own."""
         store = PayloadWriter(
             self.objects,
@@ -266,13 +266,13 @@ def test_memory_stays_flat_in_parts(tmp_path: Path) -> None:
     class Draining(InMemoryObjects):
         """Reads parts as a connection does, and keeps nothing."""
 
-        def upload_part(self, *, body: IO[bytes], number: int, sha256: str, **_: Any) -> UploadedPart:  # noqa: ANN401 - the rest of the port
+        def upload_part(self, *, body: IO[bytes], number: int, sha256: str, **_: Any) -> UploadedPart:
             """Let the bytes go."""
             while body.read(16 * 1024):
                 pass
             return UploadedPart(number=number, tag="", sha256=sha256)
 
-        def complete_upload_if_absent(self, **_: Any) -> None:  # noqa: ANN401 - as above
+        def complete_upload_if_absent(self, **_: Any) -> None:
             """Say yes."""
 
     def peak(size: int) -> int:
@@ -354,7 +354,7 @@ def test_an_upload_that_took_longer_than_before_send_is_no_pointer(setup: Setup)
 
 @pytest.mark.parametrize("when", ["before", "after"])
 @pytest.mark.parametrize("name", ["start_upload", "upload_part", "complete_upload_if_absent"])
-def test_a_lost_answer_is_repeated_by_the_call(setup: Setup, name: str, when: Any) -> None:  # noqa: ANN401 - a Literal
+def test_a_lost_answer_is_repeated_by_the_call(setup: Setup, name: str, when: Any) -> None:
     setup.faults.fail(name, Unavailable("no answer"), when=when, times=2)
     claim = setup.put()
     assert setup.objects.content(BUCKET, claim.key) == CONTENT
@@ -425,7 +425,7 @@ def test_when_a_part_fails_the_others_end_before_the_abort() -> None:
     class OneFails(InMemoryObjects):
         """Refuses the second part while the first is on its way."""
 
-        def upload_part(self, *, body: IO[bytes], number: int, **_: Any) -> UploadedPart:  # noqa: ANN401 - the rest of the port
+        def upload_part(self, *, body: IO[bytes], number: int, **_: Any) -> UploadedPart:
             """Read for minutes, or refuse."""
             if number == 2:
                 begun.wait(60)
@@ -477,7 +477,7 @@ def test_ctrl_c_ends_parts_that_are_on_their_way() -> None:
     class Slow(InMemoryObjects):
         """Takes a byte now and then."""
 
-        def upload_part(self, *, body: IO[bytes], **_: Any) -> UploadedPart:  # noqa: ANN401 - the rest of the port
+        def upload_part(self, *, body: IO[bytes], **_: Any) -> UploadedPart:
             """Read for minutes."""
             begun.set()
             while True:

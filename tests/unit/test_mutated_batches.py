@@ -39,10 +39,10 @@ REFUSED = "the dead-letter queue refused"
 class HereAndNow:
     """An executor that runs what is submitted at once."""
 
-    def __init__(self, **_: Any) -> None:  # noqa: ANN401 - what ThreadPoolExecutor takes
+    def __init__(self, **_: Any) -> None:
         """Take any options."""
 
-    def submit(self, function: Any, *args: Any, **kwargs: Any) -> Future[Any]:  # noqa: ANN401 - any call
+    def submit(self, function: Any, *args: Any, **kwargs: Any) -> Future[Any]:
         """Run it."""
         future: Future[Any] = Future()
         try:
@@ -51,7 +51,7 @@ class HereAndNow:
             future.set_exception(error)
         return future
 
-    def shutdown(self, **_: Any) -> None:  # noqa: ANN401 - what ThreadPoolExecutor takes
+    def shutdown(self, **_: Any) -> None:
         """Nothing runs."""
 
 
@@ -125,7 +125,7 @@ def test_no_mutated_batch_is_answered_wrongly(fifo: bool, part: int, monkeypatch
     assert min(answered, refused, stopped) > answered / 200, "every kind of answer was seen"
 
 
-def mutated(rng: random.Random, event: Any) -> Any:  # noqa: ANN401 - Lambda's event
+def mutated(rng: random.Random, event: Any) -> Any:
     """One to three mutations, as far as there is something to mutate."""
     for _ in range(rng.randrange(1, 4)):
         try:
@@ -135,7 +135,7 @@ def mutated(rng: random.Random, event: Any) -> Any:  # noqa: ANN401 - Lambda's e
     return event
 
 
-def judged(world: World, event: Any) -> list[str] | None:  # noqa: ANN401 - Lambda's event
+def judged(world: World, event: Any) -> list[str] | None:
     """Hand the event over, and judge the answer: the failed ids; None if the batch was refused as a whole."""
     consumer = world.consumer(handler)
     try:

@@ -105,7 +105,7 @@ def test_a_mutated_message_affects_no_other(fifo: bool, part: int, monkeypatch: 
             raise
 
 
-def failures(world: World, event: Any) -> list[str]:  # noqa: ANN401 - Lambda's event
+def failures(world: World, event: Any) -> list[str]:
     """What is delivered again."""
     answer = world.consumer().handle_lambda(event, remaining_seconds=60.0)
     return [item["itemIdentifier"] for item in answer["batchItemFailures"]]
@@ -114,7 +114,9 @@ def failures(world: World, event: Any) -> list[str]:  # noqa: ANN401 - Lambda's 
 def test_an_unforeseen_error_of_the_decoding_costs_one_message(monkeypatch: pytest.MonkeyPatch) -> None:
     world = World()
     sent, bad = world.send(), world.send_body("bad")
-    monkeypatch.setattr("claim_check.consume.message.decode", lambda body: decode(body) if body != "bad" else {}[body])
+    monkeypatch.setattr(
+        "claim_check.consume.acceptance.decode", lambda body: decode(body) if body != "bad" else {}[body]
+    )
     assert world.deliver() == []
     assert world.effects(sent) == 1
     assert world.dead_lettered() == [(bad, ErrorCode.INVALID_ENVELOPE)]

@@ -61,7 +61,7 @@ JUNK: list[Any] = [
 Mutation = Callable[[random.Random, Any], Any]
 
 
-def paths_of(value: Any, path: tuple[Any, ...] = ()) -> list[tuple[Any, ...]]:  # noqa: ANN401 - JSON
+def paths_of(value: Any, path: tuple[Any, ...] = ()) -> list[tuple[Any, ...]]:
     """Every place in a JSON value but the root."""
     children: list[tuple[Any, Any]] = []
     if isinstance(value, dict):
@@ -71,7 +71,7 @@ def paths_of(value: Any, path: tuple[Any, ...] = ()) -> list[tuple[Any, ...]]:  
     return [found for key, child in children for found in ((*path, key), *paths_of(child, (*path, key)))]
 
 
-def mutate_tree(rng: random.Random, tree: Any) -> Any:  # noqa: ANN401 - JSON
+def mutate_tree(rng: random.Random, tree: Any) -> Any:
     """Remove, replace, double or move something in it."""
     places = paths_of(tree)
     if not places:
@@ -111,7 +111,7 @@ def mutate_text(rng: random.Random, text: str) -> str:
     return text[:at] + chr(rng.randrange(0x110000)) + text[at:]
 
 
-def mutate_body(rng: random.Random, event: Any) -> Any:  # noqa: ANN401 - Lambda's event
+def mutate_body(rng: random.Random, event: Any) -> Any:
     """Change something inside the JSON of one body."""
     record = rng.choice(event["Records"])
     try:
@@ -122,7 +122,7 @@ def mutate_body(rng: random.Random, event: Any) -> Any:  # noqa: ANN401 - Lambda
     return event
 
 
-def mutate_raw_body(rng: random.Random, event: Any) -> Any:  # noqa: ANN401 - Lambda's event
+def mutate_raw_body(rng: random.Random, event: Any) -> Any:
     """Change the text of one body."""
     record = rng.choice(event["Records"])
     record["body"] = mutate_text(rng, record["body"])
@@ -191,7 +191,7 @@ def test_no_mutation_is_acknowledged_wrongly_or_escapes(part: int) -> None:
             raise
 
 
-def check(world: World, event: Any) -> None:  # noqa: ANN401 - Lambda's event
+def check(world: World, event: Any) -> None:
     """Hand the event over; the answer is right for every record of it."""
     try:
         answer = world.consumer().handle_lambda(event, remaining_seconds=SECONDS)

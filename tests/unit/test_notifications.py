@@ -79,7 +79,7 @@ def event_of(name: str) -> ObjectEvent:
     return event
 
 
-def record_of(name: str, **changes: Any) -> dict[str, Any]:  # noqa: ANN401 - fields of the object
+def record_of(name: str, **changes: Any) -> dict[str, Any]:
     """The record of a sample, with other fields of its object; None removes one."""
     record: dict[str, Any] = json.loads(sample(name))["Records"][0]
     fields = record["s3"]["object"] | changes
@@ -87,7 +87,7 @@ def record_of(name: str, **changes: Any) -> dict[str, Any]:  # noqa: ANN401 - fi
     return record
 
 
-def read_one(record: object) -> Any:  # noqa: ANN401 - whatever it is
+def read_one(record: object) -> Any:
     """What one record is read as."""
     (parsed,) = parse(json.dumps({"Records": [record]}))
     return parsed

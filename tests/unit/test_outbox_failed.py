@@ -133,7 +133,7 @@ def world(monkeypatch: pytest.MonkeyPatch) -> OutboxWorld:
     return world
 
 
-def run(*words: str, input: str | None = None) -> Any:  # noqa: A002, ANN401 - typer's name and result
+def run(*words: str, input: str | None = None) -> Any:  # noqa: A002 - typer's name and result
     """The command's result."""
     return CliRunner().invoke(app, ["outbox", *words], input=input)
 

@@ -52,7 +52,7 @@ def test_equal_content_is_one_object_unless_messages_have_ids(payloads: PayloadS
     assert payloads.put(PDF, message_id="m-1") == claims[2] != claims[0]
 
 
-def forged(claim: Claim, **parts: Any) -> Claim:  # noqa: ANN401 - of a key
+def forged(claim: Claim, **parts: Any) -> Claim:
     """A claim with another key."""
     known: dict[str, Any] = {"event_type": "Payload", "idempotency_key": claim.sha256, "sha256": claim.sha256}
     return replace(claim, key=object_keys.object_key(**known, **parts))

@@ -35,7 +35,7 @@ class Setup:
         )
         self.calls = self.objects.faults.calls
 
-    def put(self, content: bytes = CONTENT, **fields: Any) -> Claim:  # noqa: ANN401 - arguments of `put`
+    def put(self, content: bytes = CONTENT, **fields: Any) -> Claim:
         """Put one payload."""
         identity: dict[str, Any] = {
             "tenant_id": "t-1",

@@ -8,8 +8,8 @@ from contextlib import contextmanager
 
 import pytest
 
-from claim_check.consume.batch import Permits
 from claim_check.consume.message import Message
+from claim_check.consume.permits import Permits
 from claim_check.consume.transaction import Transaction
 from claim_check.metrics import Metric
 from claim_check.runtime import Deadline

@@ -10,8 +10,9 @@ from typing import Any
 
 import pytest
 
+from claim_check.consume.calling import expecting
 from claim_check.consume.inbox import Guard, InboxRow, Refused, WriteRefused
-from claim_check.consume.message import Message, expecting
+from claim_check.consume.message import Message
 from claim_check.consume.processor import Handler
 from claim_check.consume.transaction import Condition, Table, TableWrite, Transaction
 from claim_check.delivery import MessageAttribute

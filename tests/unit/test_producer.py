@@ -58,7 +58,7 @@ PDF = b"%PDF-1.7"
 class Setup:
     """A producer on fakes that share one list of calls."""
 
-    def __init__(self, queue_url: str = STANDARD, **options: Any) -> None:  # noqa: ANN401 - the producer's own options
+    def __init__(self, queue_url: str = STANDARD, **options: Any) -> None:
         """Start empty."""
         self.clock, self.faults, self.url = ManualClock(), Faults(), queue_url
         self.objects = InMemoryObjects(self.clock, self.faults)
@@ -90,12 +90,12 @@ def setup() -> Setup:
     return Setup()
 
 
-def event(payload: bytes | Path | io.BytesIO = PDF, **fields: Any) -> Event:  # noqa: ANN401 - an event's own fields
+def event(payload: bytes | Path | io.BytesIO = PDF, **fields: Any) -> Event:
     base = {"tenant_id": "t-1", "event_type": "DocumentUploaded", "content_type": "application/pdf"}
     return Event(payload=payload, **(base | fields))
 
 
-def document(size: int = 10, **fields: Any) -> Event:  # noqa: ANN401 - an event's own fields
+def document(size: int = 10, **fields: Any) -> Event:
     """A JSON event whose payload has ``size`` bytes."""
     return Event.json("x" * (size - 2), **({"tenant_id": "t-1", "event_type": "Noted"} | fields))
 
@@ -670,7 +670,7 @@ def test_waves_on_their_way_are_bounded(monkeypatch: pytest.MonkeyPatch) -> None
     setup, prepared, most = Setup(parallel=2), 0, 0
     stage_all = setup.producer._stage_all
 
-    def counted(drafts: Any, threads: ParallelCalls) -> Any:  # noqa: ANN401 - private types
+    def counted(drafts: Any, threads: ParallelCalls) -> Any:
         nonlocal prepared, most
         prepared += len(drafts)
         most = max(most, prepared - len(setup.telemetry.lines))

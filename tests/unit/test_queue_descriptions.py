@@ -25,7 +25,7 @@ def sqs() -> Iterator[Stubber]:
         stubber.assert_no_pending_responses()
 
 
-def client(sqs: Stubber) -> Any:  # noqa: ANN401 - a client of SQS
+def client(sqs: Stubber) -> Any:
     """The client that answers."""
     return sqs.client
 

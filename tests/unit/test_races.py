@@ -174,7 +174,7 @@ def test_two_consumers_get_one_message_at_once(handler: Handler) -> None:
         event = world.queue.lambda_event(world.queue_url)
         barrier = threading.Barrier(2, timeout=60)
 
-        def invoke(world: World = world, event: Any = event, barrier: threading.Barrier = barrier) -> list[str]:  # noqa: ANN401 - Lambda's event
+        def invoke(world: World = world, event: Any = event, barrier: threading.Barrier = barrier) -> list[str]:
             consumer = world.consumer(handler)
             barrier.wait()
             answer = consumer.handle_lambda(event, remaining_seconds=REMAINING_SECONDS)
@@ -376,7 +376,7 @@ def deadly(name: str) -> Handler:
     return handler
 
 
-def deliver_to_mortal(world: World, handler: Handler, **options: Any) -> None:  # noqa: ANN401 - options of World.consumer
+def deliver_to_mortal(world: World, handler: Handler, **options: Any) -> None:
     """One invocation; when its process dies, nothing of it has an effect any more."""
     dead = threading.Event()
 

@@ -42,7 +42,7 @@ class Command:
         self.settings: list[ReconcilerSettings] = []
         monkeypatch.setattr(command_module, "payload_reconciliation", self._make)
 
-    def _make(self, settings: ReconcilerSettings, **options: Any) -> PayloadReconciliation:  # noqa: ANN401 - of the function
+    def _make(self, settings: ReconcilerSettings, **options: Any) -> PayloadReconciliation:
         self.settings.append(settings)
         assert options.pop("dry_run"), "the command deletes nothing"
         world = self.world
@@ -55,7 +55,7 @@ class Command:
             **{**options, "runtime": world.runtime},
         )
 
-    def run(self, *arguments: str) -> Any:  # noqa: ANN401 - click's result
+    def run(self, *arguments: str) -> Any:
         """Run it."""
         absent = {name: None for name in os.environ if name.startswith("CLAIM_CHECK_")}
         result = CliRunner().invoke(app, ["reconcile", *arguments], env={**absent, **DEPLOYED})
@@ -169,7 +169,7 @@ def consumer(name: str, bucket: str = BUCKET) -> dict[str, str]:
     }
 
 
-def find(*functions: Mapping[str, str], **options: Any) -> ReconcilerSettings:  # noqa: ANN401 - of the function
+def find(*functions: Mapping[str, str], **options: Any) -> ReconcilerSettings:
     """Settings that are found where these functions are deployed."""
     deployed = FakeLambda({str(place): one for place, one in enumerate(functions)})
     with pytest.MonkeyPatch.context() as patch:

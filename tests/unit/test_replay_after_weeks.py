@@ -32,7 +32,7 @@ PLAN = RetentionPlan(
 class Weeks(ArchiveWorld):
     """A world in which what is too old is gone: messages, objects, archive and rows."""
 
-    def inbox(self, **options: Any) -> Inbox:  # noqa: ANN401 - those of the world
+    def inbox(self, **options: Any) -> Inbox:
         """The consumer's inbox, which remembers as long as the plan says."""
         return Inbox(
             options.get("table") or self.table,

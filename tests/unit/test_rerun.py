@@ -65,7 +65,7 @@ class Command:
         self.world.clock.advance(DEPLOYED - self.world.clock.now())
         self.world.work_with(documents)
 
-    def run(self, *arguments: str, code: int = 0, name: str = "rerun", **changed: str | None) -> Any:  # noqa: ANN401 - JSON, or what was printed
+    def run(self, *arguments: str, code: int = 0, name: str = "rerun", **changed: str | None) -> Any:
         """Run it."""
         absent = {name: None for name in os.environ if name.startswith("CLAIM_CHECK_")}
         variables = {
@@ -196,7 +196,7 @@ def test_an_event_without_its_payload_stays_completed(command: Command) -> None:
 
 @pytest.mark.parametrize("when", ["before", "after"])
 @pytest.mark.parametrize("call", ["replace", "send_batch"])
-def test_the_next_call_continues_after_a_crash(command: Command, call: str, when: Any) -> None:  # noqa: ANN401 - a literal
+def test_the_next_call_continues_after_a_crash(command: Command, call: str, when: Any) -> None:
     sent = [command.world.send() for _ in range(3)]
     command.complete(*sent)
     command.world.faults.fail(call, KeyboardInterrupt(), when=when)
@@ -226,7 +226,7 @@ def test_an_event_that_is_being_processed_is_left_alone(command: Command) -> Non
 
     original = command.world.objects.head
 
-    def head(**place: Any) -> Any:  # noqa: ANN401 - the port's
+    def head(**place: Any) -> Any:
         command.world.table.rows[before.key] = taken
         return original(**place)
 
@@ -242,7 +242,7 @@ def test_two_calls_at_once_do_not_process_an_event_twice(command: Command, monke
     world.work_with(lambda message, _: handled.append(message.message_id))
     select = CompletedEvents.find
 
-    def find(self: CompletedEvents, *arguments: Any) -> list[InboxRow]:  # noqa: ANN401 - the method's
+    def find(self: CompletedEvents, *arguments: Any) -> list[InboxRow]:
         rows = select(self, *arguments)
         monkeypatch.setattr(CompletedEvents, "find", select)
         command.run("--go")

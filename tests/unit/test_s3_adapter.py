@@ -35,19 +35,19 @@ from claim_check.payloads.objects import ObjectExists, UploadedPart, UploadGone,
 SHA256 = hashlib.sha256(b"abc").hexdigest()
 
 
-def new_client() -> Any:  # noqa: ANN401 - a boto3 client
+def new_client() -> Any:
     session = boto3.Session(aws_access_key_id="test", aws_secret_access_key="test", region_name="eu-west-1")
     return make_client(session, "s3")
 
 
 @pytest.fixture(scope="module")
-def client() -> Any:  # noqa: ANN401 - a boto3 client
+def client() -> Any:
     """One client for all."""
     return new_client()
 
 
 @pytest.fixture
-def stub(client: Any) -> Iterator[Stubber]:  # noqa: ANN401 - a boto3 client
+def stub(client: Any) -> Iterator[Stubber]:
     """Answers in place of S3."""
     with Stubber(client) as stubber:
         yield stubber
@@ -95,7 +95,7 @@ def put(store: S3ObjectStore) -> str | None:
         ("SignatureDoesNotMatch", 403, PublishError),
     ],
 )
-def test_errors_of_a_put(client: Any, stub: Stubber, code: str, status: int, error: type[Exception]) -> None:  # noqa: ANN401
+def test_errors_of_a_put(client: Any, stub: Stubber, code: str, status: int, error: type[Exception]) -> None:
     stub.add_client_error("put_object", code, "key payloads/secret", status)
     with pytest.raises(error) as caught:
         put(S3ObjectStore(client))
@@ -103,7 +103,7 @@ def test_errors_of_a_put(client: Any, stub: Stubber, code: str, status: int, err
     assert "secret" not in str(caught.value)
 
 
-def test_304_to_a_put_is_worth_a_warning(client: Any, stub: Stubber, caplog: pytest.LogCaptureFixture) -> None:  # noqa: ANN401
+def test_304_to_a_put_is_worth_a_warning(client: Any, stub: Stubber, caplog: pytest.LogCaptureFixture) -> None:
     stub.add_client_error("put_object", "304", "", 304)
     with caplog.at_level(logging.WARNING), pytest.raises(ObjectExists):
         put(S3ObjectStore(client))
@@ -134,7 +134,7 @@ def test_304_to_a_put_is_worth_a_warning(client: Any, stub: Stubber, caplog: pyt
         ("", 500, Unavailable),
     ],
 )
-def test_errors_of_a_read(client: Any, stub: Stubber, code: str, status: int, error: type[Exception]) -> None:  # noqa: ANN401
+def test_errors_of_a_read(client: Any, stub: Stubber, code: str, status: int, error: type[Exception]) -> None:
     stub.add_client_error("get_object", code, "key payloads/secret", status)
     with pytest.raises(error) as caught:
         S3ObjectStore(client).open(bucket="bucket", key="key", version_id="v")
@@ -146,7 +146,7 @@ def test_errors_of_a_read(client: Any, stub: Stubber, code: str, status: int, er
     "code, status, error",
     [("404", 404, None), ("405", 405, None), ("403", 403, AccessDenied), ("503", 503, Unavailable)],
 )
-def test_errors_of_a_head(client: Any, stub: Stubber, code: str, status: int, error: type[Exception] | None) -> None:  # noqa: ANN401
+def test_errors_of_a_head(client: Any, stub: Stubber, code: str, status: int, error: type[Exception] | None) -> None:
     stub.add_client_error("head_object", code, "", status)
     if error is None:
         assert S3ObjectStore(client).head(bucket="bucket", key="key") is None
@@ -157,7 +157,7 @@ def test_errors_of_a_head(client: Any, stub: Stubber, code: str, status: int, er
 
 @pytest.mark.parametrize("code, error", [("InvalidArgument", None), ("ExpiredToken", AccessDenied)])
 def test_a_head_that_is_answered_400_asks_why(
-    client: Any,  # noqa: ANN401
+    client: Any,
     stub: Stubber,
     code: str,
     error: type[Exception] | None,
@@ -176,7 +176,7 @@ class Failing:
         """Fail with ``error``."""
         self._error = error
 
-    def __getattr__(self, name: str) -> Any:  # noqa: ANN401 - any call
+    def __getattr__(self, name: str) -> Any:
         """Every call fails."""
 
         def call(**_: object) -> None:
@@ -216,7 +216,7 @@ def test_an_error_of_our_own_body_stays_what_it_is() -> None:
         put(S3ObjectStore(Failing(wrapped)))  # type: ignore[arg-type]
 
 
-def test_a_put_is_conditional_and_checked(client: Any, stub: Stubber) -> None:  # noqa: ANN401
+def test_a_put_is_conditional_and_checked(client: Any, stub: Stubber) -> None:
     expected = {
         "Bucket": "bucket",
         "Key": "key",
@@ -242,7 +242,7 @@ def test_a_put_is_conditional_and_checked(client: Any, stub: Stubber) -> None:  
         {},
     ],
 )
-def test_a_composite_checksum_is_not_the_objects(client: Any, stub: Stubber, checksum: dict[str, str]) -> None:  # noqa: ANN401
+def test_a_composite_checksum_is_not_the_objects(client: Any, stub: Stubber, checksum: dict[str, str]) -> None:
     stub.add_response("head_object", {"ContentLength": 3, "LastModified": datetime.now(UTC), **checksum})
     found = S3ObjectStore(client).head(bucket="b", key="k")
     assert found is not None
@@ -260,7 +260,7 @@ def test_a_composite_checksum_is_not_the_objects(client: Any, stub: Stubber, che
     ],
 )
 def test_the_end_that_a_lifecycle_rule_gives_an_object_is_read(
-    client: Any,  # noqa: ANN401
+    client: Any,
     stub: Stubber,
     header: str | None,
     end: datetime | None,
@@ -336,7 +336,7 @@ def test_failures_of_the_client_in_parts(operation: str) -> None:
         PARTS[operation](S3ObjectStore(Failing(wrapped)))  # type: ignore[arg-type]
 
 
-def test_parts_are_checked_and_only_the_completion_is_conditional(client: Any, stub: Stubber) -> None:  # noqa: ANN401
+def test_parts_are_checked_and_only_the_completion_is_conditional(client: Any, stub: Stubber) -> None:
     start = {"Bucket": "bucket", "Key": "key", "ContentType": "text/csv", "Metadata": {"tenant-id": "t-1"}}
     listed = [{"PartNumber": 7, "ETag": '"tag"', "ChecksumSHA256": BASE64}]
     stub.add_response("create_multipart_upload", {"UploadId": "u"}, start | {"ChecksumAlgorithm": "SHA256"})
@@ -360,7 +360,7 @@ def test_parts_are_checked_and_only_the_completion_is_conditional(client: Any, s
     PARTS["abort_multipart_upload"](store)
 
 
-def body_of(raw: Any, length: int) -> S3Body:  # noqa: ANN401 - urllib3's response or a stand-in
+def body_of(raw: Any, length: int) -> S3Body:
     return S3Body(StreamingBody(raw, length))
 
 
@@ -401,13 +401,13 @@ def test_a_body_that_breaks_off_is_unavailable(error: Exception | None) -> None:
 class Sent:
     """What went over the wire, with S3's answer to it."""
 
-    def __init__(self, client: Any, answer: bytes = b"") -> None:  # noqa: ANN401 - a boto3 client
+    def __init__(self, client: Any, answer: bytes = b"") -> None:
         """Listen to a client."""
         self.requests: list[Any] = []
         self._content = answer
         client.meta.events.register("before-send.s3.*", self.answer)
 
-    def answer(self, request: Any, **_: object) -> AWSResponse:  # noqa: ANN401 - botocore's request
+    def answer(self, request: Any, **_: object) -> AWSResponse:
         """Take a request down and answer 200."""
         self.requests.append(request)
         raw: Any = urllib3.HTTPResponse(io.BytesIO(self._content), preload_content=False)

@@ -28,12 +28,12 @@ class Command:
         self.settings: list[ProducerSettings] = []
         monkeypatch.setattr("claim_check_ops.send._producer", self._producer)
 
-    def _producer(self, settings: ProducerSettings) -> Any:  # noqa: ANN401 - a producer
+    def _producer(self, settings: ProducerSettings) -> Any:
         self.settings.append(settings)
         self.world = World(settings.queue_url) if settings.queue_url != self.world.url else self.world
         return self.world.producer
 
-    def run(self, *arguments: str, queue_url: str = STANDARD, stdin: bytes = b"") -> Any:  # noqa: ANN401 - click's result
+    def run(self, *arguments: str, queue_url: str = STANDARD, stdin: bytes = b"") -> Any:
         """Run it."""
         absent = {name: None for name in os.environ if name.startswith("CLAIM_CHECK_")}
         environment = {

@@ -53,7 +53,7 @@ class World:
         return [sent.result for sent in self.sent]
 
 
-def checked(*names: Path | str, **fields: Any) -> list[File]:  # noqa: ANN401 - of an event
+def checked(*names: Path | str, **fields: Any) -> list[File]:
     base: dict[str, Any] = {"tenant_id": "t-1", "event_type": "DocumentUploaded", "max_bytes": 100 * MIB}
     return checked_files([str(name) for name in names], **(base | {"content_type": None, "message_id": None} | fields))
 

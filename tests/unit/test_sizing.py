@@ -9,7 +9,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from claim_check.consume.batch import Permits
+from claim_check.consume.permits import Permits
 from claim_check.limits import (
     FUNCTION_BASE_MEMORY_MIB,
     GIB,

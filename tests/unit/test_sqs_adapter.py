@@ -19,14 +19,14 @@ URL = "https://sqs.eu-west-1.amazonaws.com/0/documents"
 
 
 @pytest.fixture(scope="module")
-def client() -> Any:  # noqa: ANN401 - a boto3 client
+def client() -> Any:
     """One client for all."""
     session: Any = boto3.Session(aws_access_key_id="test", aws_secret_access_key="test", region_name="eu-west-1")
     return session.client("sqs", config=config_for("sqs"))
 
 
 @pytest.fixture
-def stub(client: Any) -> Iterator[Stubber]:  # noqa: ANN401 - a boto3 client
+def stub(client: Any) -> Iterator[Stubber]:
     """Answers in place of SQS."""
     with Stubber(client) as stubber:
         yield stubber
@@ -37,7 +37,7 @@ def message(body: str = "x") -> OutgoingMessage:
     return OutgoingMessage(body=body, attributes={})
 
 
-def test_an_entry_carries_everything(client: Any, stub: Stubber) -> None:  # noqa: ANN401
+def test_an_entry_carries_everything(client: Any, stub: Stubber) -> None:
     trace = "Root=1-5759e988-bd862e3fe1be46a994272793;Sampled=1"
     entry = {
         "Id": "0",
@@ -60,7 +60,7 @@ def test_an_entry_carries_everything(client: Any, stub: Stubber) -> None:  # noq
     assert SqsQueue(client).send_batch(URL, [outgoing]) == [SendResult(sqs_message_id="s")]
 
 
-def test_results_are_in_the_order_of_the_messages_whatever_the_answers_order(client: Any, stub: Stubber) -> None:  # noqa: ANN401
+def test_results_are_in_the_order_of_the_messages_whatever_the_answers_order(client: Any, stub: Stubber) -> None:
     answer = {
         "Successful": [
             {"Id": "2", "MessageId": "s2", "MD5OfMessageBody": "m"},
@@ -94,7 +94,7 @@ def test_results_are_in_the_order_of_the_messages_whatever_the_answers_order(cli
         ("KmsAccessDenied", 400, PublishError),
     ],
 )
-def test_errors_of_a_whole_call(client: Any, stub: Stubber, code: str, status: int, error: type[Exception]) -> None:  # noqa: ANN401
+def test_errors_of_a_whole_call(client: Any, stub: Stubber, code: str, status: int, error: type[Exception]) -> None:
     stub.add_client_error("send_message_batch", code, "secret", status)
     with pytest.raises(error) as caught:
         SqsQueue(client).send_batch(URL, [message()])
@@ -109,7 +109,7 @@ def test_a_refusal_after_a_lost_answer_does_not_say_that_nothing_was_sent(whole_
     refused = {"Id": "0", "Code": "AccessDenied", "SenderFault": True}
 
     class Client:
-        def send_message_batch(self, **_: object) -> Any:  # noqa: ANN401 - an answer
+        def send_message_batch(self, **_: object) -> Any:
             if whole_call:
                 raise ClientError({"Error": {"Code": "AccessDenied"}, "ResponseMetadata": repeated}, "SendMessageBatch")
             return {"Failed": [refused], "ResponseMetadata": repeated}
@@ -123,7 +123,7 @@ def test_a_refusal_after_a_lost_answer_does_not_say_that_nothing_was_sent(whole_
 
 
 # FIELD: awslabs/amazon-sqs-java-extended-client-lib#9, awslabs/amazon-sqs-python-extended-client-lib#28
-def test_receipt_handles_go_as_they_came(client: Any, stub: Stubber) -> None:  # noqa: ANN401
+def test_receipt_handles_go_as_they_came(client: Any, stub: Stubber) -> None:
     handle = "AQEB...-abc-def-..SEPARATOR..-/+="
     stub.add_response(
         "change_message_visibility_batch",
@@ -155,7 +155,7 @@ def visibility_call(stub: Stubber, sent: list[VisibilityChange], failed: tuple[i
 
 
 # FIELD: aws-powertools/powertools-lambda-java#663 (chunks of ten), NangoHQ/nango#7334 (Failed is looked at)
-def test_visibility_goes_in_tens_and_what_failed_once_more(client: Any, stub: Stubber) -> None:  # noqa: ANN401
+def test_visibility_goes_in_tens_and_what_failed_once_more(client: Any, stub: Stubber) -> None:
     wanted = changes(25)
     visibility_call(stub, wanted[:10], failed=(3,))
     visibility_call(stub, wanted[10:20])
@@ -164,7 +164,7 @@ def test_visibility_goes_in_tens_and_what_failed_once_more(client: Any, stub: St
     assert SqsQueue(client).change_visibility(URL, wanted) == [wanted[24]]
 
 
-def test_visibility_never_raises(client: Any, stub: Stubber) -> None:  # noqa: ANN401
+def test_visibility_never_raises(client: Any, stub: Stubber) -> None:
     wanted = changes(12)
     stub.add_client_error("change_message_visibility_batch", "InternalError", "", 500)
     visibility_call(stub, wanted[10:])
@@ -175,13 +175,13 @@ def test_visibility_never_raises(client: Any, stub: Stubber) -> None:  # noqa: A
 # --- Receiving --------------------------------------------------------------------------------------------------------
 
 
-def receive(client: Any, **how: Any) -> Any:  # noqa: ANN401 - a boto3 client
+def receive(client: Any, **how: Any) -> Any:
     wanted = {"count": 10, "wait_seconds": 20, "visibility_seconds": 60, "attempt_id": None, **how}
     return SqsQueue(client).receive_batch(URL, **wanted)
 
 
 @pytest.mark.parametrize("attempt", [None, "attempt-1"])
-def test_a_receive_asks_for_everything(client: Any, stub: Stubber, attempt: str | None) -> None:  # noqa: ANN401
+def test_a_receive_asks_for_everything(client: Any, stub: Stubber, attempt: str | None) -> None:
     wanted = {
         "QueueUrl": URL,
         "MaxNumberOfMessages": 3,
@@ -235,7 +235,7 @@ def test_a_receive_asks_for_everything(client: Any, stub: Stubber, attempt: str 
         ("KmsAccessDenied", 400, ReceiveRefused),
     ],
 )
-def test_errors_of_a_receive(client: Any, stub: Stubber, code: str, status: int, error: type[Exception]) -> None:  # noqa: ANN401
+def test_errors_of_a_receive(client: Any, stub: Stubber, code: str, status: int, error: type[Exception]) -> None:
     stub.add_client_error("receive_message", code, "secret", status)
     with pytest.raises(error) as caught:
         receive(client)
@@ -244,7 +244,7 @@ def test_errors_of_a_receive(client: Any, stub: Stubber, code: str, status: int,
 
 
 # FIELD: co-go/sqs-extended-client-go#153 (Failed is looked at), and what failed is tried once more
-def test_deletes_go_in_tens_and_what_failed_once_more(client: Any, stub: Stubber) -> None:  # noqa: ANN401
+def test_deletes_go_in_tens_and_what_failed_once_more(client: Any, stub: Stubber) -> None:
     handles = [f"h{number}" for number in range(12)]
 
     def call(sent: list[str], failed: tuple[int, ...] = ()) -> None:
@@ -263,7 +263,7 @@ def test_deletes_go_in_tens_and_what_failed_once_more(client: Any, stub: Stubber
     assert SqsQueue(client).delete_batch(URL, handles) == [handles[3]]
 
 
-def test_a_delete_never_raises(client: Any, stub: Stubber) -> None:  # noqa: ANN401
+def test_a_delete_never_raises(client: Any, stub: Stubber) -> None:
     stub.add_client_error("delete_message_batch", "InternalError", "", 500)
     stub.add_client_error("delete_message_batch", "AccessDenied", "", 403)
     assert SqsQueue(client).delete_batch(URL, ["h"]) == ["h"]

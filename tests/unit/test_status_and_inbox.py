@@ -51,7 +51,7 @@ VARIABLES = {
 }
 
 
-def row(state: InboxState, identity: str, **fields: Any) -> InboxRow:  # noqa: ANN401 - fields of InboxRow
+def row(state: InboxState, identity: str, **fields: Any) -> InboxRow:
     """A row of an event, worked on a minute ago."""
     known: dict[str, Any] = {
         "key": tables.inbox_key(consumer="documents", tenant_id="t-1", idempotency_key=identity),
@@ -99,7 +99,7 @@ class Services:
     cloudwatch: FakeCloudWatch = field(default_factory=FakeCloudWatch)
     functions: FakeLambda = field(default_factory=lambda: FakeLambda(mapped_queue="documents"))
 
-    def client(self, service: str) -> Any:  # noqa: ANN401 - a client of boto3
+    def client(self, service: str) -> Any:
         """A client of a service."""
         return {"sqs": self.sqs, "cloudwatch": self.cloudwatch, "lambda": self.functions, "sts": FakeSts()}[service]
 
@@ -123,7 +123,7 @@ def seen(
     metrics: Mapping[tuple[str, str], list[float]] = MappingProxyType({}),
     polling: tuple[str, ...] = ("Enabled",),
     missing: str | None = None,
-    **how: Any,  # noqa: ANN401 - arguments of `Services.region`
+    **how: Any,
 ) -> Component:
     """The consumer."""
     services = Services(FakeSqs(queues or {}, missing=missing), FakeCloudWatch(metrics))

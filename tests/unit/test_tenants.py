@@ -42,20 +42,20 @@ class Services:
         """Open an object that is named after the tenant."""
         self.objects_of(tenant).open(bucket="bucket", key=tenant).body.close()
 
-    def _assume(self, request: Any, **_: object) -> AWSResponse:  # noqa: ANN401 - botocore's request
+    def _assume(self, request: Any, **_: object) -> AWSResponse:
         asked = {name: value for name, (value,) in parse_qs(request.body).items()}
         self.assumed.append(asked)
         expiration = (datetime.now(UTC) + self._valid).isoformat()
         return _answer(request, ASSUMED.format(key=asked["RoleSessionName"], expiration=expiration).encode())
 
-    def _get(self, request: Any, **_: object) -> AWSResponse:  # noqa: ANN401 - botocore's request
+    def _get(self, request: Any, **_: object) -> AWSResponse:
         signed = re.search(rb"Credential=([^/]+)/", request.headers["Authorization"])
         assert signed
         self.read.append((request.url.rpartition("/")[2], signed[1].decode()))
         return _answer(request, b"")
 
 
-def _answer(request: Any, content: bytes) -> AWSResponse:  # noqa: ANN401 - botocore's request
+def _answer(request: Any, content: bytes) -> AWSResponse:
     raw: Any = urllib3.HTTPResponse(io.BytesIO(content), preload_content=False)
     headers: Any = {"Content-Length": str(len(content))}
     return AWSResponse(request.url, 200, headers, raw)

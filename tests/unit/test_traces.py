@@ -94,7 +94,7 @@ def test_the_trace_of_opentelemetry_comes_first(attribute: MessageAttribute, tra
 # --- Spans ----------------------------------------------------------------------------------------------------------
 
 
-def event(payload: bytes = b"content", **fields: Any) -> Event:  # noqa: ANN401 - of Event
+def event(payload: bytes = b"content", **fields: Any) -> Event:
     """An event whose payload goes to S3."""
     return Event(tenant_id=TENANT, event_type=EVENT_TYPE, payload=payload, content_type="a/b", **fields)
 

@@ -185,7 +185,7 @@ def test_a_handlers_mistake_in_a_write_is_its_failure(world: World) -> None:
         ({"a": {"b": [None]}}, 3 + 1 + (3 + 1 + (3 + 1 + 1) + 1) + 1),
     ],
 )
-def test_the_size_of_a_value(value: Any, size: int) -> None:  # noqa: ANN401 - any plain value
+def test_the_size_of_a_value(value: Any, size: int) -> None:
     assert value_size(value) == size
 
 

@@ -184,7 +184,7 @@ def test_the_schema_accepts_a_full_declaration() -> None:
 # --- HTTP -------------------------------------------------------------------------------------------------------------
 
 
-def handle(setup: UploadWorld, **request: Any) -> Any:  # noqa: ANN401 - JSON
+def handle(setup: UploadWorld, **request: Any) -> Any:
     """Hand a raw request over."""
     return UploadApi(setup.uploads()).handle({"routeKey": GRANT_ROUTE, **request})
 

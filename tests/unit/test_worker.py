@@ -8,8 +8,8 @@ from typing import Any
 
 import pytest
 
-from claim_check.consume.batch import Permits
 from claim_check.consume.message import Message
+from claim_check.consume.permits import Permits
 from claim_check.consume.processor import Handler
 from claim_check.consume.transaction import Transaction
 from claim_check.delivery import MessageAttribute
@@ -585,7 +585,7 @@ def test_a_mistake_while_reading_starts_nothing_of_that_receive(fifo: World, mon
     started = make_worker(fifo, concurrency=3)
     read, failures = started.worker._consumer.read, iter([False, True])
 
-    def mistaken(delivery: Any) -> Any:  # noqa: ANN401 - passed through
+    def mistaken(delivery: Any) -> Any:
         if next(failures, False):
             raise RuntimeError("a bug")
         return read(delivery)
@@ -654,7 +654,7 @@ def test_a_possibly_crashing_message_waits_for_those_that_run_and_nothing_new_st
 # --- Stopping ---------------------------------------------------------------------------------------------------------
 
 
-def stopped_while(world: World, gate: Gate, handler: Handler, **options: Any) -> Any:  # noqa: ANN401 - a Started
+def stopped_while(world: World, gate: Gate, handler: Handler, **options: Any) -> Any:
     """Start a worker, and ask it to stop while its handlers wait."""
     started = make_worker(world, handler, ends=False, **options).start()
     gate.reached(options.get("concurrency", 1))
@@ -808,7 +808,7 @@ def test_what_is_released_into_a_poll_of_our_own_is_handed_back_again(world: Wor
     started = make_worker(world, handle, concurrency=2, ends=False, grace_seconds=0.05)
     receive = world.queue.receive_batch
 
-    def long_poll(*where: Any, **how: Any) -> Any:  # noqa: ANN401 - the port's
+    def long_poll(*where: Any, **how: Any) -> Any:
         found = receive(*where, **how)
         while not found and polling.is_set():
             waiting.set()

@@ -65,7 +65,7 @@ class Fake:
         self.stops = 0
         self.made: dict[str, Any] = {}
 
-    def make(self, settings: Any, **options: Any) -> Fake:  # noqa: ANN401 - as `claim_check.aws.wiring.worker`
+    def make(self, settings: Any, **options: Any) -> Fake:
         """Stand in for `claim_check.aws.wiring.worker`."""
         self.made = {"settings": settings, **options}
         return self

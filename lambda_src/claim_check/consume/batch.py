@@ -8,135 +8,26 @@ process. It runs alone at the end of the batch, so that a crash does not affect 
 from __future__ import annotations
 
 import math
-import threading
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor, wait
 from contextlib import contextmanager
 from contextvars import copy_context
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any, Final, Protocol, TypeAlias
+from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
+from claim_check.consume.outcomes import MessageProcessor, Outcome, Reading
 from claim_check.delivery import Delivery, MessageQueue, VisibilityChange, from_lambda, is_fifo
 from claim_check.errors import InfrastructureUnavailable, InvalidEnvelope, MalformedBatch, PermanentError
-from claim_check.limits import LEASE_SLACK_SECONDS, SQS_MAX_BATCH_ENTRIES, STOP_SECONDS, STREAM_BYTES_PER_RECORD
+from claim_check.limits import LEASE_SLACK_SECONDS, SQS_MAX_BATCH_ENTRIES, STOP_SECONDS
 from claim_check.metrics import Metric
 from claim_check.retry import DEFAULT_BACKOFF
 from claim_check.runtime import Deadline, Runtime, span
 
 if TYPE_CHECKING:
-    from claim_check.consume.inbox import HeldLease
-    from claim_check.settings import ConsumerSettings, IngestSettings
+    pass
 
 MUCH_LONGER: Final = 2
 """How many times longer the queue's visibility timeout must be before it is worth a call to shorten it."""
-
-
-@dataclass(frozen=True, slots=True)
-class Reading:
-    """A received message, decoded as far as it could be.
-
-    Attributes:
-        identity: Messages of one identity are handled one after the other.
-        error: Why it cannot be handled; None if it can.
-    """
-
-    delivery: Delivery
-    identity: str
-    content: Any
-    error: PermanentError | None = None
-
-
-@dataclass(frozen=True, slots=True)
-class Outcome:
-    """The result of handling a received message.
-
-    Attributes:
-        name: The metric that counts it; None counts nothing.
-        acknowledged: It may be deleted.
-        hide_seconds: How long it stays hidden; None leaves what the queue says.
-        infrastructure: The infrastructure caused the failure.
-        set_aside: It may crash the process: to be handled again in this batch, alone.
-        group_continues: Messages behind it in its FIFO group are handled although it is not acknowledged.
-    """
-
-    name: str | None
-    acknowledged: bool = False
-    hide_seconds: int | None = None
-    infrastructure: bool = False
-    set_aside: bool = False
-    group_continues: bool = False
-
-
-class MessageProcessor(Protocol):
-    """Handles single messages."""
-
-    def read(self, delivery: Delivery) -> Reading:
-        """Decode a message; raises `PermanentError` if it cannot be decoded."""
-
-    def process(
-        self,
-        reading: Reading,
-        *,
-        deadline: Deadline,
-        lease_seconds: float,
-        alone: bool,
-        on_lease: Callable[[HeldLease], object] | None = None,
-    ) -> Outcome:
-        """Handle a message; never raises for what a message or a handler does.
-
-        Args:
-            reading: The message.
-            deadline: When the handler must stop.
-            lease_seconds: How long a lease lasts: past the end of this process's time, unless it is extended.
-            alone: Whether nothing else runs beside it; a possibly crashing message runs only alone.
-            on_lease: Receives the lease before the attempt starts, to extend it; may refuse the attempt by raising.
-        """
-
-
-class Permits:
-    """Divides a function's memory or temporary storage for payloads among messages that are handled in parallel."""
-
-    def __init__(self, settings: ConsumerSettings | IngestSettings) -> None:
-        self._access = settings.payload_access
-        self._expansion = settings.expansion
-        self.total = settings.temp_budget_bytes if self._access == "file" else settings.memory_budget_bytes
-        self._held: list[tuple[Deadline, int]] = []
-        self._changed = threading.Condition()
-
-    @contextmanager
-    def hold(self, content_length: int, deadline: Deadline) -> Iterator[bool]:
-        """Hold what a payload needs; yields False if it was not free before the deadline."""
-        need = self.need(content_length)
-        held = (deadline, need)
-        with self._changed:
-            granted = self._changed.wait_for(lambda: self._free() >= need, timeout=deadline.remaining())
-            if granted:
-                self._held.append(held)
-        try:
-            yield granted
-        finally:
-            if granted:
-                with self._changed:
-                    self._held.remove(held)
-                    self._changed.notify_all()
-
-    def need(self, content_length: int) -> int:
-        """Bytes that one payload takes of the budget; never more than all of it."""
-        match self._access:
-            case "none":
-                need = 0
-            case "stream":
-                need = STREAM_BYTES_PER_RECORD
-            case "memory" | "file":
-                need = int(content_length * self._expansion)
-        return min(need, self.total)
-
-    def _free(self) -> int:
-        """What is left of the budget.
-
-        Handlers whose time is up do not count: one that never returns would keep all later messages from this process.
-        """
-        return self.total - sum(need for deadline, need in self._held if deadline.remaining() > 0)
 
 
 _Group: TypeAlias = Sequence[tuple[int, Reading]]

@@ -6,22 +6,24 @@ Errors of messages and handlers are never raised: every path returns an `Outcome
 from __future__ import annotations
 
 import math
-import traceback
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, replace
 from functools import partial
-from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
 from claim_check import errors
-from claim_check.consume.batch import Outcome, Permits, Reading
+from claim_check.consume.acceptance import read
+from claim_check.consume.calling import check_expected, synchronous
+from claim_check.consume.commit import TransactionConflict, commit, repeat
+from claim_check.consume.failures import Reason, reason_of
 from claim_check.consume.inbox import HeldLease, Lease, NotTaken, Verdict, kept_message, last_reason
-from claim_check.consume.message import Message, PayloadReader, check_expected, read, reading_twice, synchronous
-from claim_check.consume.transaction import CommitUnavailable, TransactionConflict, commit, repeat
+from claim_check.consume.message import Message
+from claim_check.consume.outcomes import Outcome, Reading
+from claim_check.consume.payload_reader import PayloadReader, reading_twice
+from claim_check.consume.permits import Permits
 from claim_check.errors import ConsumeError, ErrorCode, LostLease, PermanentError, PublishError, RetryLater, Unavailable
 from claim_check.limits import MIB, SQS_MAX_VISIBILITY_SECONDS, START_SECONDS
-from claim_check.metrics import METRIC_DIMENSION, Metric
-from claim_check.object_keys import is_name
+from claim_check.metrics import Metric
 from claim_check.payloads.verified_stream import verified
 from claim_check.retry import DEFAULT_BACKOFF
 from claim_check.runtime import Runtime, published_to, span, trace_error
@@ -41,14 +43,6 @@ Handler: TypeAlias = Callable[[Message, Any], object]
 
 
 @dataclass(frozen=True, slots=True)
-class Reason:
-    """Why a message failed: an error code, and a text that may be logged."""
-
-    code: str
-    text: str
-
-
-@dataclass(frozen=True, slots=True)
 class _Task:
     """A message that is being handled."""
 
@@ -59,25 +53,8 @@ class _Task:
     log_fields: Mapping[str, str | float | None]
 
 
-_LIBRARY_ERRORS: Final = frozenset(
-    value for value in vars(errors).values() if isinstance(value, type) and issubclass(value, ConsumeError)
-) - {ConsumeError, PermanentError, errors.HandlerFailed, RetryLater} | {
-    CommitUnavailable,
-    TransactionConflict,
-    errors.TransactionLimit,
-    errors.InvalidSetting,
-}
-"""Errors whose texts are logged and stored. The text of a handler's own error may contain confidential data."""
-
-
-_METRICS: Final = (METRIC_DIMENSION, *vars(Metric).values())
-"""A handler's error code, which is counted as a metric, is none of these."""
-
 _MAX_DELAY_SECONDS: Final = SQS_MAX_VISIBILITY_SECONDS - 3600
 """Longest delay that a handler can choose: SQS's maximum counts from the receive."""
-
-_REASON_BYTES: Final = 1024
-"""Longest text of an error in the inbox row."""
 
 
 class Processor:
@@ -121,7 +98,7 @@ class Processor:
         alone: bool,
         on_lease: Callable[[HeldLease], object] | None = None,
     ) -> Outcome:
-        """See `claim_check.consume.batch.MessageProcessor.process`."""
+        """See `claim_check.consume.outcomes.MessageProcessor.process`."""
         log_fields = _log_fields(reading.delivery, reading.content)
         task = _Task(reading.delivery, deadline, lease_seconds, on_lease, log_fields)
         self._log_step(task, "received")
@@ -346,31 +323,6 @@ class Processor:
         trace_error(reason.code)
         self._telemetry.count(reason.code)
         self._telemetry.log("error", reason.text, errorCode=reason.code, **task.log_fields)
-
-
-def reason_of(error: Exception, *handlers: Callable[..., object]) -> Reason:
-    """Code and loggable text of an error: the text of the library's own errors, type and line of all others.
-
-    The line is the last one in the package of one of the handlers. The name of a violated constraint of PostgreSQL and
-    the error code of AWS are added.
-    """
-    code: object = error.code if isinstance(error, ConsumeError) else None
-    if not isinstance(code, str) or not is_name(code) or code in _METRICS:
-        code = ErrorCode.HANDLER_FAILED
-    if type(error) in _LIBRARY_ERRORS:
-        text = str(error)
-    else:
-        packages = {str(handler.__module__).partition(".")[0] for handler in handlers}
-        frames = list(traceback.walk_tb(error.__traceback__))
-        own = [one for one in frames if one[0].f_globals.get("__name__", "").partition(".")[0] in packages]
-        place = [f" at {Path(frame.f_code.co_filename).name}:{line}" for frame, line in own or frames][-1:]
-        constraint = getattr(getattr(error.__cause__ or error, "diag", None), "constraint_name", None)
-        place += [f", constraint {constraint}"] if constraint else []
-        match getattr(error, "response", None):
-            case {"Error": {"Code": str(answer)}} if is_name(answer):  # botocore's: its class is often `ClientError`
-                place += [f", {answer}"]
-        text = "".join([f"{type(error).__module__}.{type(error).__qualname__}", *place])
-    return Reason(code, text.encode(errors="replace")[:_REASON_BYTES].decode(errors="ignore"))
 
 
 def _log_fields(delivery: Delivery, envelope: Envelope | None) -> dict[str, str | float | None]:

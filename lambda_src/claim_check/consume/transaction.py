@@ -2,16 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from collections.abc import Set as AbstractSet
 from dataclasses import dataclass, field, replace
 from decimal import Decimal
-from typing import Any, Final, Literal, TypeVar
+from typing import Any, Final, Literal
 
-from claim_check.errors import CommitFailed, ConsumeError, TransactionLimit, Unavailable
+from claim_check.errors import CommitFailed, ConsumeError, TransactionLimit
 from claim_check.limits import DYNAMODB_MAX_ITEM_BYTES, TRANSACTION_MAX_BYTES, TRANSACTION_MAX_ITEMS
-from claim_check.retry import Backoff
-from claim_check.runtime import Deadline, Runtime, span
+from claim_check.runtime import Deadline
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -33,13 +32,9 @@ class TableWrite:
 
 INBOX_ROW_BYTES: Final = 16 * 1024
 """Kept free for the inbox row, which is part of every transaction."""
-
-_COMMIT_BACKOFF: Final = Backoff(base=0.1, cap=1.0)
 _CONTAINER_BYTES: Final = 3
 
 _FIX: Final = "Fix: stage the rest in chunks under the event's id before the commit, and flip a pointer in it"
-
-_Answer = TypeVar("_Answer")
 
 
 @dataclass(frozen=True, slots=True)
@@ -262,46 +257,6 @@ class Transaction:
             if (one.table, one.key, one.update, one.names) == (write.table, write.key, write.update, write.names):
                 return place
         return None
-
-
-class CommitUnavailable(CommitFailed):
-    """Conflicts or throttles lasted until the deadline. The attempt is refunded."""
-
-    refunded = True
-
-
-class TransactionConflict(CommitUnavailable):
-    """Another transaction changed the same rows: the attempt can begin anew at once."""
-
-
-def commit(write: Callable[[], _Answer], deadline: Deadline, runtime: Runtime) -> _Answer:
-    """Commit, repeating the same request through conflicts and throttles while there is time.
-
-    Raises:
-        CommitUnavailable: The table was not available before the deadline.
-        DeadlineExceeded: No time was left to start.
-    """
-    deadline.check()
-
-    def traced() -> _Answer:
-        with span("commit"):
-            return write()
-
-    return repeat(traced, Unavailable, deadline, runtime)
-
-
-def repeat(call: Callable[[], _Answer], temporary: type[ConsumeError], deadline: Deadline, runtime: Runtime) -> _Answer:
-    """Call a function, and again while it raises ``temporary`` and there is time; then raise `CommitUnavailable`."""
-    failures = 0
-    while True:
-        try:
-            return call()
-        except temporary as error:
-            failures += 1
-            pause = _COMMIT_BACKOFF.pause(failures, runtime.random())
-            if deadline.remaining() <= pause:
-                raise CommitUnavailable(str(error)) from None
-            runtime.sleep(pause)
 
 
 def _write(

@@ -14,7 +14,7 @@ import psycopg
 from psycopg.pq import TransactionStatus
 from psycopg.rows import tuple_row
 
-from claim_check.consume.transaction import CommitUnavailable
+from claim_check.consume.commit import CommitUnavailable
 from claim_check.delivery import MessageAttribute
 from claim_check.errors import ReadRefused, Unavailable
 from claim_check.outbox.rows import BATCH, WRITE_RETRY, OutboxRow, staged_before

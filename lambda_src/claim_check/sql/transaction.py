@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any, Final
 import psycopg
 from psycopg.pq import TransactionStatus
 
-from claim_check.consume.transaction import CommitUnavailable, TransactionConflict
+from claim_check.consume.commit import CommitUnavailable, TransactionConflict
 from claim_check.errors import CommitFailed, ConsumeError, DeadlineExceeded, InvalidSetting
 from claim_check.sql.database import CONFLICTS, code_of, is_temporary
 

@@ -13,7 +13,8 @@ from functools import partial
 from queue import SimpleQueue
 from typing import TYPE_CHECKING, Final
 
-from claim_check.consume.batch import Outcome, deferred_after
+from claim_check.consume.batch import deferred_after
+from claim_check.consume.outcomes import Outcome
 from claim_check.errors import InvalidSetting, LostLease, Unavailable, WorkerStopped
 from claim_check.limits import (
     SQS_MAX_BATCH_ENTRIES,

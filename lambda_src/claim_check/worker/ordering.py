@@ -10,8 +10,8 @@ from typing import TYPE_CHECKING, Final
 from claim_check.limits import SQS_MAX_BATCH_ENTRIES
 
 if TYPE_CHECKING:
-    from claim_check.consume.batch import Outcome, Reading
     from claim_check.consume.inbox import HeldLease
+    from claim_check.consume.outcomes import Outcome, Reading
     from claim_check.runtime import Deadline
 
 _FILL_SECONDS: Final = 0.02

@@ -9,8 +9,8 @@ from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Final, Literal
 
 from claim_check import object_keys, tables
+from claim_check.consume.acceptance import read
 from claim_check.consume.inbox import last_reason
-from claim_check.consume.message import read
 from claim_check.dead_letters.archive import UnreadableDelivery
 from claim_check.dead_letters.messages import DeadLetterReason, dead_letter_reason
 from claim_check.envelope import Claim, Envelope, Inline, UnverifiedClaim

@@ -1,0 +1,54 @@
+"""Repeats a commit through conflicts and throttles, in DynamoDB and in PostgreSQL."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Final, TypeVar
+
+from claim_check.errors import CommitFailed, ConsumeError, Unavailable
+from claim_check.retry import Backoff
+from claim_check.runtime import Deadline, Runtime, span
+
+_COMMIT_BACKOFF: Final = Backoff(base=0.1, cap=1.0)
+
+_Answer = TypeVar("_Answer")
+
+
+class CommitUnavailable(CommitFailed):
+    """Conflicts or throttles lasted until the deadline. The attempt is refunded."""
+
+    refunded = True
+
+
+class TransactionConflict(CommitUnavailable):
+    """Another transaction changed the same rows: the attempt can begin anew at once."""
+
+
+def commit(write: Callable[[], _Answer], deadline: Deadline, runtime: Runtime) -> _Answer:
+    """Commit, repeating the same request through conflicts and throttles while there is time.
+
+    Raises:
+        CommitUnavailable: The table was not available before the deadline.
+        DeadlineExceeded: No time was left to start.
+    """
+    deadline.check()
+
+    def traced() -> _Answer:
+        with span("commit"):
+            return write()
+
+    return repeat(traced, Unavailable, deadline, runtime)
+
+
+def repeat(call: Callable[[], _Answer], temporary: type[ConsumeError], deadline: Deadline, runtime: Runtime) -> _Answer:
+    """Call a function, and again while it raises ``temporary`` and there is time; then raise `CommitUnavailable`."""
+    failures = 0
+    while True:
+        try:
+            return call()
+        except temporary as error:
+            failures += 1
+            pause = _COMMIT_BACKOFF.pause(failures, runtime.random())
+            if deadline.remaining() <= pause:
+                raise CommitUnavailable(str(error)) from None
+            runtime.sleep(pause)

@@ -1,0 +1,150 @@
+"""Opens the payload of an event, after checking its size and its media type."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from io import BytesIO
+from pathlib import Path
+from typing import TYPE_CHECKING, BinaryIO, TypeVar
+
+from claim_check.envelope import Claim, Envelope, Inline, UnverifiedClaim
+from claim_check.errors import (
+    ChecksumMismatch,
+    PayloadTooLarge,
+    PermanentError,
+    UnsupportedContentType,
+)
+from claim_check.limits import DAY_SECONDS, S3_MAX_OBJECT_BYTES
+from claim_check.metrics import Metric
+from claim_check.payloads.verified_stream import VerifiedStream
+from claim_check.runtime import Deadline, Runtime, Telemetry, span
+
+if TYPE_CHECKING:
+    from claim_check.payloads.objects import ByteStream, ObjectStore, OpenedObject, StoredObject
+    from claim_check.settings import ConsumerSettings
+
+_Result = TypeVar("_Result")
+
+
+def reading_twice(handle: Callable[[], _Result], telemetry: Telemetry, **fields: str | float | None) -> _Result:
+    """Handle a payload, and once more from the start if it differs: the bytes of one answer may have been damaged."""
+    try:
+        return handle()
+    except ChecksumMismatch:
+        telemetry.log("warning", "the payload differs; it is read once more", **fields)
+        return handle()
+
+
+@contextmanager
+def fetching(runtime: Runtime) -> Iterator[None]:
+    """Trace and measure a request for an object, whether it succeeds or not."""
+    began = runtime.monotonic()
+    try:
+        with span("fetch"):
+            yield
+    finally:
+        runtime.telemetry.count(Metric.FETCH_MILLISECONDS, (runtime.monotonic() - began) * 1000)
+
+
+def check_content_type(content_type: str, settings: ConsumerSettings) -> None:
+    """Refuse a media type that is not accepted, by itself or by its family; parameters and case do not matter.
+
+    Raises:
+        UnsupportedContentType: The consumer does not accept it.
+    """
+    media = content_type.partition(";")[0].strip().lower()
+    accepted = [one.lower() for one in settings.content_types]
+    if accepted and media not in accepted and f"{media.partition('/')[0]}/*" not in accepted:
+        raise UnsupportedContentType(f"contentType: this consumer takes {', '.join(sorted(accepted))}")
+
+
+class PayloadReader:
+    """Opens payloads for one consumer: size and type are checked first, then there is one request."""
+
+    def __init__(
+        self,
+        settings: ConsumerSettings,
+        objects: Callable[[str], ObjectStore],
+        runtime: Runtime,
+    ) -> None:
+        self._settings = settings
+        self._objects = objects
+        self._runtime = runtime
+
+    def open(self, envelope: Envelope, deadline: Deadline) -> VerifiedStream | None:
+        """Open the payload of an event: one GET for a claim. None for a consumer that never opens payloads.
+
+        Raises:
+            PayloadTooLarge, UnsupportedContentType: The consumer does not accept it.
+            ChecksumMismatch: Its length is not the claim's.
+            MissingPayload, AccessDenied, Unavailable: S3 did not return it.
+        """
+        payload = envelope.payload
+        length = payload.content_length
+        most = self._settings.max_payload_bytes
+        if length > most:
+            raise PayloadTooLarge(f"contentLength: {length} bytes; this consumer takes {most}")
+        check_content_type(payload.content_type, self._settings)
+        if self._settings.payload_access == "none":
+            return None
+        sha256 = None if isinstance(payload, UnverifiedClaim) else payload.sha256
+        checksum = None
+        if isinstance(payload, Inline):
+            body: ByteStream = BytesIO(payload.content)
+        else:
+            opened = self._fetch(envelope.tenant_id, payload)
+            body = opened.body
+            checksum = opened.info.checksum if sha256 is None else None
+        return VerifiedStream(body, content_length=length, sha256=sha256, checksum=checksum, checkpoint=deadline.check)
+
+    def derive(self, envelope: Envelope, content: bytes | Path | BinaryIO, content_type: str | None) -> Claim:
+        """Write another object of an event, for `Message.derive`."""
+        from claim_check.event import guess_content_type  # noqa: PLC0415 - most handlers write no payloads
+        from claim_check.payloads.source import opened  # noqa: PLC0415 - see above
+        from claim_check.payloads.writer import PayloadWriter  # noqa: PLC0415 - see above
+
+        objects = self._objects(envelope.tenant_id)
+        writer = PayloadWriter(
+            objects, bucket=self._settings.bucket, before_send_seconds=DAY_SECONDS, runtime=self._runtime
+        )
+        with opened(content, max_bytes=S3_MAX_OBJECT_BYTES, part_size=writer.part_size) as source:
+            return writer.put(
+                source,
+                tenant_id=envelope.tenant_id,
+                event_type=envelope.event_type,
+                idempotency_key=envelope.idempotency_key,
+                message_id=envelope.message_id,
+                content_type=content_type or guess_content_type(content),
+                generation=1,  # equal content must not share the object of the payload, which may be deleted earlier
+            )
+
+    def _fetch(self, tenant_id: str, claim: Claim | UnverifiedClaim) -> OpenedObject:
+        """One GET; length and type are checked by the answer's headers before anything is read."""
+        known = isinstance(claim, Claim)
+        with fetching(self._runtime):
+            opened = self._objects(tenant_id).open(
+                bucket=claim.bucket, key=claim.key, version_id=claim.version_id, checksum=not known
+            )
+        self._count_retention_left(opened.info)
+        try:
+            length = opened.info.content_length
+            if length != claim.content_length:
+                text = f"contentLength: the object has {length} bytes, the claim says {claim.content_length}"
+                raise ChecksumMismatch(text)
+            if known:  # Extended Clients do not set the type of their objects
+                check_content_type(opened.info.content_type, self._settings)
+        except PermanentError:
+            opened.body.close()
+            raise
+        return opened
+
+    def _count_retention_left(self, info: StoredObject) -> None:
+        """Measure the time until the object expires: by the header of S3, otherwise by its age and the retention."""
+        if info.expires_at is not None:
+            ends = info.expires_at.timestamp()
+        elif info.last_modified is not None:
+            ends = info.last_modified.timestamp() + self._settings.inbox_ttl_seconds
+        else:
+            return
+        self._runtime.telemetry.count(Metric.PAYLOAD_RETENTION_LEFT, (ends - self._runtime.now()) / DAY_SECONDS)

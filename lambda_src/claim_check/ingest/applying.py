@@ -1,0 +1,253 @@
+"""Applies single events of S3.
+
+For each event, the ledger row is read before the bucket, and written only if it has not changed since. So concurrent
+ingesters never replace a newer state with an older one.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import dataclass, replace
+from typing import TYPE_CHECKING, Any, Final, TypeAlias
+
+from claim_check.consume.calling import synchronous
+from claim_check.consume.commit import commit
+from claim_check.consume.inbox import WriteRefused
+from claim_check.consume.payload_reader import fetching
+from claim_check.consume.transaction import Transaction
+from claim_check.errors import (
+    ChecksumMismatch,
+    MissingPayload,
+    PayloadTooLarge,
+    Unavailable,
+)
+from claim_check.ingest.events import ObjectChange, ObjectEvent, ObjectState
+from claim_check.ingest.ledger import (
+    VERIFICATION,
+    Verdict,
+    already_applied,
+    effect_token,
+    is_from_the_future,
+    judge,
+    matches_event,
+    row_after,
+)
+from claim_check.metrics import Metric
+from claim_check.payloads.verified_stream import VerifiedStream, verified
+from claim_check.runtime import Runtime, span
+
+if TYPE_CHECKING:
+    from claim_check.ingest.ledger import LedgerRow, LedgerTable
+    from claim_check.payloads.objects import ObjectReader, OpenedObject, StoredObject
+    from claim_check.runtime import Deadline
+    from claim_check.settings import IngestSettings
+
+ApplyPut: TypeAlias = Callable[[ObjectChange, VerifiedStream | None, Transaction], object]
+"""Applies a created or overwritten object; the stream is None where the ingester reads no content."""
+
+ApplyDelete: TypeAlias = Callable[[ObjectChange, Transaction], object]
+"""Applies a removed object, also one that was never applied."""
+
+ROUNDS: Final = 6
+"""How often an event is judged again because its row, or its object, has changed meanwhile."""
+
+
+@dataclass(frozen=True, slots=True)
+class _Step:
+    """One judgement of one event.
+
+    Attributes:
+        exact: Whether the event's own state is applied, rather than what the bucket says.
+    """
+
+    event: ObjectEvent
+    row: LedgerRow | None
+    deadline: Deadline
+    exact: bool
+
+
+class Applier:
+    """Applies single events."""
+
+    def __init__(
+        self,
+        apply_put: ApplyPut,
+        apply_delete: ApplyDelete,
+        *,
+        settings: IngestSettings,
+        ledger: LedgerTable,
+        objects: ObjectReader,
+        runtime: Runtime,
+    ) -> None:
+        self.handlers = (synchronous(apply_put), synchronous(apply_delete))
+        self._apply_put, self._apply_delete = self.handlers
+        self._settings = settings
+        self._ledger = ledger
+        self._objects = objects
+        self._runtime = runtime
+        self._telemetry = runtime.telemetry
+
+    def apply(self, event: ObjectEvent, deadline: Deadline) -> bool:
+        """Apply an event, or find that there is nothing to apply: whether it had an effect.
+
+        Raises:
+            Exception: What the handler raised, or an error of `claim_check.errors`: nothing was recorded.
+        """
+        if is_from_the_future(event.sequencer, self._runtime.now()):
+            event = replace(event, sequencer=None)  # or all later events of this object would count as stale
+        for _ in range(ROUNDS):
+            deadline.check()
+            outcome = self._judge_and_apply(event, deadline)
+            self._telemetry.count(outcome or Metric.INGEST_CONFLICTS)
+            if outcome is not None:
+                return outcome in {Metric.INGESTED_PUTS, Metric.INGESTED_DELETES}
+        raise Unavailable("the ledger row, or the object, changed each time that it was read")
+
+    def _judge_and_apply(self, event: ObjectEvent, deadline: Deadline) -> str | None:
+        """Judge an event and do what follows: the metric that counts it; None if something else was written first."""
+        row = self._ledger.read(bucket=event.bucket, key=event.key.text)
+        verdict = judge(row, event, now=self._runtime.now(), tombstone_seconds=self._settings.tombstone_seconds)
+        match verdict:
+            case Verdict.DUPLICATE:
+                return Metric.DUPLICATE
+            case Verdict.STALE:
+                return Metric.INGEST_STALE
+            case Verdict.OUTDATED:
+                return Metric.INGEST_SUPERSEDED
+            case Verdict.APPLY:
+                return self._apply_event(_Step(event, row, deadline, exact=True))
+            case Verdict.UNDECIDED:
+                self._telemetry.count(Metric.INGEST_UNDECIDED)
+        return self._apply_bucket_state(_Step(event, row, deadline, exact=False))
+
+    def _apply_event(self, step: _Step) -> str | None:
+        """Apply the event's own state if the bucket confirms it: not only S3 may be able to send to the queue."""
+        if step.event.action == "put":
+            return self._put(step, step.event.state)
+        gone = self._objects.head(bucket=step.event.bucket, key=step.event.key.text) is None
+        return self._delete(step) if gone else Metric.INGEST_SUPERSEDED
+
+    def _apply_bucket_state(self, step: _Step) -> str | None:
+        """Apply the state that the bucket has now."""
+        event = step.event
+        found = self._objects.head(bucket=event.bucket, key=event.key.text)
+        current = None if found is None else ObjectState.of(found)
+        if not matches_event(current, event):
+            return Metric.INGEST_SUPERSEDED
+        if already_applied(step.row, current):
+            if event.sequencer is None:
+                return Metric.DUPLICATE
+            # Record only the sequencer, so that earlier events are stale.
+            return self._commit(step, current, Transaction(step.deadline), Metric.DUPLICATE)
+        return self._delete(step) if current is None else self._put(step, current)
+
+    # --- Effects ----------------------------------------------------------------------------------------------------
+
+    def _put(self, step: _Step, wanted: ObjectState) -> str | None:
+        """Apply an object if it is still the wanted one."""
+        self._check_size(wanted.size)
+        transaction = Transaction(step.deadline)
+        if self._settings.payload_access == "none":
+            info = self._objects.head(**_object_to_read(step.event, wanted))
+            if info is None:
+                return Metric.INGEST_SUPERSEDED if step.exact else None
+            self._check_length(step, info)
+            stream = None
+        else:
+            opened = self._open(step.event, wanted)
+            if opened is None:
+                return Metric.INGEST_SUPERSEDED if step.exact else None
+            info, stream = opened.info, self._stream(step, opened)
+        change = _change(step, info)
+        with verified(stream), span("handler"):
+            if step.row is None or step.row.kind != VERIFICATION:
+                self._apply_put(change, stream, transaction)
+        return self._commit(step, ObjectState.of(info), transaction, Metric.INGESTED_PUTS)
+
+    def _delete(self, step: _Step) -> str | None:
+        transaction = Transaction(step.deadline)
+        with span("handler"):
+            self._apply_delete(_change(step, None), transaction)
+        return self._commit(step, None, transaction, Metric.INGESTED_DELETES)
+
+    def _open(self, event: ObjectEvent, wanted: ObjectState) -> OpenedObject | None:
+        try:
+            with fetching(self._runtime):
+                return self._objects.open(**_object_to_read(event, wanted), checksum=True)
+        except MissingPayload:
+            return None
+
+    def _stream(self, step: _Step, opened: OpenedObject) -> VerifiedStream:
+        try:
+            self._check_length(step, opened.info)
+        except Exception:
+            opened.body.close()
+            raise
+        return VerifiedStream(
+            opened.body,
+            content_length=opened.info.content_length,
+            sha256=None,
+            checksum=opened.info.checksum,
+            checkpoint=step.deadline.check,
+        )
+
+    def _check_length(self, step: _Step, info: StoredObject) -> None:
+        size, expected = info.content_length, step.event.size if step.exact else None
+        if expected is not None and expected != size:
+            raise ChecksumMismatch(f"size: the object has {size} bytes, the event says {expected}")
+        self._check_size(size)
+        self._telemetry.count(Metric.PAYLOAD_BYTES, size)
+
+    def _check_size(self, size: int | None) -> None:
+        if size is not None and size > self._settings.max_object_bytes:
+            raise PayloadTooLarge(f"size: {size} bytes; this ingester takes {self._settings.max_object_bytes}")
+
+    # --- Commit -----------------------------------------------------------------------------------------------------
+
+    def _commit(self, step: _Step, current: ObjectState | None, transaction: Transaction, metric: str) -> str | None:
+        """Record the state with its effect; None if the row is not as it was read, and nothing was written."""
+        row = row_after(
+            step.row,
+            step.event,
+            current,
+            exact=step.exact,
+            revision=self._runtime.new_id(),
+            now=self._runtime.now(),
+            tombstone_seconds=self._settings.tombstone_seconds,
+            pad=self._settings.pad,
+        )
+        seen, writes = None if step.row is None else step.row.revision, transaction.end()
+        refused = commit(lambda: self._ledger.write(row, seen=seen, writes=writes), step.deadline, self._runtime)
+        if isinstance(refused, WriteRefused):
+            raise transaction.refusal(refused.index)
+        ours = refused is None or (refused.row is not None and refused.row.revision == row.revision)
+        return metric if ours else None
+
+
+def _object_to_read(event: ObjectEvent, wanted: ObjectState) -> dict[str, Any]:
+    """The very version or, without one, the current object only if it still has the entity tag."""
+    version = wanted.version_id
+    etag = wanted.etag if version is None else None
+    return {"bucket": event.bucket, "key": event.key.text, "version_id": version, "etag": etag}
+
+
+def _change(step: _Step, info: StoredObject | None) -> ObjectChange:
+    event = step.event
+    common: dict[str, Any] = {
+        "bucket": event.bucket,
+        "key": event.key,
+        "kind": event.kind,
+        "effect_token": effect_token(step.row, event),
+        "sequencer": event.sequencer,
+        "occurred_at": event.occurred_at,
+    }
+    if info is None:
+        return ObjectChange(**common, version_id=event.version_id if step.exact else None)
+    return ObjectChange(
+        **common,
+        version_id=info.version_id,
+        etag=info.etag,
+        size=info.content_length,
+        content_type=info.content_type,
+        metadata=info.metadata,
+    )

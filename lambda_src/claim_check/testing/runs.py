@@ -1,0 +1,194 @@
+"""Delivers events to a handler in memory, with the real producer, consumer and inbox rules."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterable, Iterator
+from contextlib import closing, contextmanager
+from datetime import UTC, datetime
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, get_args
+from urllib.parse import quote_plus
+from uuid import uuid4
+
+from claim_check.consume.batch import Consumer
+from claim_check.consume.dead_lettering import DeadLetterSender
+from claim_check.consume.inbox import Inbox
+from claim_check.consume.processor import Processor
+from claim_check.consume.transaction import TableWrite
+from claim_check.delivery import OutgoingMessage
+from claim_check.envelope import format_time
+from claim_check.errors import InvalidSetting
+from claim_check.event import Event, guess_content_type
+from claim_check.ingest.ingester import S3Ingester
+from claim_check.limits import DAY_SECONDS, DEFAULT_MAX_ATTEMPTS, GIB
+from claim_check.settings import ConsumerSettings, IngestSettings, PayloadAccess
+from claim_check.testing.inbox import InMemoryInbox
+from claim_check.testing.ledger import InMemoryLedger
+from claim_check.testing.objects import InMemoryObjects
+from claim_check.testing.results import Result
+from claim_check.testing.world import BUCKET, World, producer_of
+
+if TYPE_CHECKING:
+    from claim_check.consume.inbox import InboxTable
+    from claim_check.consume.processor import Handler
+    from claim_check.ingest.applying import ApplyDelete, ApplyPut
+
+
+def run(
+    handler: Handler,
+    payload: bytes = b"",
+    *,
+    tenant_id: str = "tenant-1",
+    event_type: str = "Event",
+    max_attempts: int = DEFAULT_MAX_ATTEMPTS,
+    payload_access: PayloadAccess = "stream",
+    crashes: int = 0,
+    database: str | None = None,
+    **fields: Any,  # noqa: ANN401 - of Event
+) -> Result:
+    """Publish one event and deliver it to a handler until it is processed or dead-lettered. Waiting takes no time.
+
+    Args:
+        handler: Yours.
+        payload: Content of the event, which travels through the payload store.
+        tenant_id: Tenant.
+        event_type: Event type.
+        max_attempts: As for `run_batch`.
+        payload_access: As for `run_batch`.
+        crashes: As for `run_batch`.
+        database: As for `run_batch`.
+        fields: Other fields of `Event`, such as ``content_type``; its ``message_id`` is ``event-1`` by default.
+
+    Raises:
+        InvalidSetting: ``payload_access`` is unknown, or a call would not run the handler (a generator function).
+    """
+    event = Event(event_type, tenant_id=tenant_id, payload=payload, **{"message_id": "event-1", **fields})
+    return run_batch(
+        handler,
+        [event],
+        max_attempts=max_attempts,
+        payload_access=payload_access,
+        crashes=crashes,
+        database=database,
+    )
+
+
+def run_batch(
+    handler: Handler,
+    events: Iterable[Event],
+    *,
+    max_attempts: int = DEFAULT_MAX_ATTEMPTS,
+    payload_access: PayloadAccess = "stream",
+    crashes: int = 0,
+    database: str | None = None,
+) -> Result:
+    """Publish events and deliver them, up to ten at once, until each is processed or dead-lettered.
+
+    Args:
+        handler: Yours.
+        events: The events. If one has a ``group_id``, the queue is a FIFO queue, and all need one.
+        max_attempts: Attempts before a message is dead-lettered.
+        payload_access: How the handler uses payloads, as in the settings of its pipeline.
+        crashes: How often the process ends after the handler has returned and before its writes are committed. The
+            message is then delivered again.
+        database: For a handler that writes to PostgreSQL: the URL of a database for tests, which gets the tables of
+            this library. The handler's writes are committed there, and the result does not list them.
+
+    Raises:
+        InvalidSetting: ``payload_access`` is unknown, or a call would not run the handler (a generator function).
+    """
+    if payload_access not in (known := get_args(PayloadAccess)):
+        raise InvalidSetting(f"payload_access = {payload_access!r}: must be one of {', '.join(known)}")
+    events = list(events)
+    world = World(fifo=any(event.group_id for event in events), crashes=crashes)
+    objects, runtime, writes = InMemoryObjects(world.clock), world.runtime, list[TableWrite]()
+    producer = producer_of(world, objects)
+    for event in events:
+        published = producer.publish(event)
+        world.names[published.sqs_message_id] = published.message_id
+    name = "test" if database is None else f"test-{uuid4()}"  # rows of earlier tests are still there
+    settings = ConsumerSettings(
+        consumer=name,
+        bucket=BUCKET,
+        queue_url=world.queue_url,
+        inbox_table="inbox",
+        inbox_ttl_seconds=30 * DAY_SECONDS,
+        payload_access=payload_access,
+        memory_budget_bytes=GIB,
+        temp_budget_bytes=GIB,
+    )
+    with _inbox_table(database, writes) as table:
+        processor = Processor(
+            world.watched(handler),
+            settings,
+            inbox=Inbox(table, consumer=name, ttl_seconds=30 * DAY_SECONDS, max_attempts=max_attempts, runtime=runtime),
+            objects=lambda _: objects,
+            dead_lettering=DeadLetterSender(world.queues, world.dlq_url),
+            runtime=runtime,
+        )
+        world.settle(Consumer(processor, world.queues, queue_url=world.queue_url, concurrency=1, runtime=runtime))
+    return world.result(writes)
+
+
+def run_ingest(apply_put: ApplyPut, apply_delete: ApplyDelete, *changes: tuple[str, bytes | None]) -> Result:
+    """Write and remove objects of a bucket, and deliver the notification of each change to the handlers of an ingest.
+
+    Args:
+        apply_put: Your handler of created and overwritten objects.
+        apply_delete: Your handler of removed objects.
+        changes: The key of an object and its new content, or None to remove it.
+    """
+    world, ledger = World(), InMemoryLedger()
+    objects = InMemoryObjects(world.clock)
+    settings = IngestSettings(
+        name="test",
+        bucket=BUCKET,
+        queue_url=world.queue_url,
+        dlq_url=world.dlq_url,
+        ledger_table="ledger",
+        apply_put="",
+        apply_delete="",
+        concurrency=1,
+    )
+    ingester = S3Ingester(
+        world.watched(apply_put),
+        world.watched(apply_delete),
+        settings=settings,
+        ledger=ledger,
+        objects=objects,
+        queue=world.queues,
+        runtime=world.runtime,
+    )
+    for number, (key, content) in enumerate(changes, 1):
+        objects.delete(BUCKET, key)
+        if content is not None:
+            objects._write(BUCKET, key, content, guess_content_type(Path(key)), {})  # noqa: SLF001 - as any client does
+        record = {
+            "eventSource": "aws:s3",
+            "eventName": "ObjectRemoved:Delete" if content is None else "ObjectCreated:Put",
+            "eventTime": format_time(datetime.fromtimestamp(world.clock.now(), UTC)),
+            "s3": {
+                "bucket": {"name": BUCKET},
+                "object": {"key": quote_plus(key, safe="/"), "sequencer": f"{number:018X}"},
+            },
+        }
+        message = OutgoingMessage(body=json.dumps({"Records": [record]}), attributes={})
+        (sent,) = world.queues.send_batch(world.queue_url, [message])
+        world.names[str(sent.sqs_message_id)] = key
+        world.settle(ingester)
+    return world.result(ledger.applied)
+
+
+@contextmanager
+def _inbox_table(database: str | None, writes: list[TableWrite]) -> Iterator[InboxTable]:
+    """A store in memory that commits to ``writes``, or one in a database."""
+    if database is None:
+        yield InMemoryInbox(applied=writes)
+        return
+    from claim_check.sql import Connection, Database, PostgresInbox  # noqa: PLC0415 - psycopg is an extra
+    from claim_check.sql.migrations import migrate  # noqa: PLC0415 - likewise
+
+    with closing(Database(lambda: Connection.connect(database, autocommit=True))) as opened:
+        migrate(opened)
+        yield PostgresInbox(opened)

@@ -1,0 +1,85 @@
+"""The clock, the queues and the producer that the tests of an application run on."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from functools import wraps
+from typing import TYPE_CHECKING, Any, Final
+
+from claim_check.consume.batch import Consumer
+from claim_check.consume.calling import synchronous
+from claim_check.consume.transaction import TableWrite
+from claim_check.limits import DAY_SECONDS
+from claim_check.payloads.writer import PayloadWriter
+from claim_check.publish.producer import Producer
+from claim_check.testing.clock import ManualClock
+from claim_check.testing.faults import Crash
+from claim_check.testing.objects import InMemoryObjects
+from claim_check.testing.queue import InMemoryQueues
+from claim_check.testing.results import Result
+from claim_check.wire_format import ATTRIBUTE_DEAD_LETTERED, ORIGINAL_MESSAGE_ID
+
+if TYPE_CHECKING:
+    pass
+
+_QUEUE: Final = "https://sqs.test/000000000000/events"
+BUCKET: Final = "payloads"
+
+
+class World:
+    """Clock and queues of a test, and the calls of its handlers."""
+
+    def __init__(self, *, fifo: bool = False, crashes: int = 0) -> None:
+        suffix = ".fifo" if fifo else ""
+        self.queue_url, self.dlq_url = f"{_QUEUE}{suffix}", f"{_QUEUE}-dlq{suffix}"
+        self.clock = ManualClock()
+        self.queues = InMemoryQueues(self.clock)
+        self.runtime = self.clock.runtime()
+        self.names: dict[str, str] = {}
+        """Ids of events, or keys of objects, by the SQS ids of their messages."""
+        self._errors: list[Exception | None] = []
+        self._crashes = crashes
+
+    def watched(self, handler: Callable[..., Any]) -> Callable[..., Any]:
+        """The handler, with each call and its error recorded."""
+        call = synchronous(handler)
+
+        @wraps(call)
+        def watched(*arguments: object) -> object:
+            self._errors.append(None)
+            try:
+                result = call(*arguments)
+            except Exception as error:
+                self._errors[-1] = error
+                raise
+            if self._crashes:
+                self._crashes -= 1
+                raise Crash("the process ends")
+            return result
+
+        return watched
+
+    def settle(self, consumer: Consumer) -> None:
+        """Deliver messages until the queue is empty."""
+        while waiting := self.queues.messages(self.queue_url):
+            batch, now = self.queues.lambda_event(self.queue_url), self.clock.now()
+            if not batch["Records"]:
+                self.clock.advance(min(one.visible_at for one in waiting if one.visible_at > now) - now)
+                continue
+            with suppress(Crash):
+                self.queues.apply(self.queue_url, batch, consumer.handle_lambda(batch, remaining_seconds=900))
+
+    def result(self, writes: Sequence[TableWrite]) -> Result:
+        """What became of all messages."""
+        copies = [one.message.attributes[ATTRIBUTE_DEAD_LETTERED].value for one in self.queues.messages(self.dlq_url)]
+        reasons = [json.loads(copy) for copy in copies]
+        codes = {self.names[reason[ORIGINAL_MESSAGE_ID]]: reason["errorCode"] for reason in reasons}
+        return Result(writes, len(self._errors), self._errors[-1] if self._errors else None, codes)
+
+
+def producer_of(world: World, objects: InMemoryObjects) -> Producer:
+    """A producer that stores every payload in ``objects``."""
+    writer = PayloadWriter(objects, bucket=BUCKET, before_send_seconds=DAY_SECONDS, runtime=world.runtime)
+    return Producer(writer, world.queues, queue_url=world.queue_url, runtime=world.runtime, inline="never")
