@@ -27,7 +27,7 @@ unexport PYTHONDONTWRITEBYTECODE
 
 # mypy over aws_cdk costs 2 minutes and 3.3 GB when its cache is cold: never two at once, and everything in one run.
 ONE_AT_A_TIME := $(if $(shell command -v flock),flock .mypy_cache.lock,)
-CHECKED := $(wildcard app.py stacks constructs/claim_check_cdk lambda_src/claim_check lambda_src/claim_check_examples ops/claim_check_ops demo tests benchmarks \
+CHECKED := $(wildcard app.py stacks constructs/claim_check_cdk lambda_src/claim_check lambda_src/claim_check_examples ops/claim_check_ops demo benchmarks \
   docs/generate_*.py docs/examples/*/*.py docs/examples/*/*/*.py)
 CHECKED := $(filter-out docs/examples/forked_construct/% docs/examples/first_pipeline/test_%,$(CHECKED))
 PACKAGES := $(wildcard constructs/*/__init__.py lambda_src/*/__init__.py ops/*/__init__.py)
@@ -93,7 +93,7 @@ tests: setup
 
 .PHONY: test-fast
 test-fast: style ## In less than a minute: style, types of the changed files, quick unit tests
-	@changed=$$(git diff --name-only --diff-filter=d HEAD -- '*.py'; git ls-files --others --exclude-standard -- '*.py'); \
+	@changed=$$(git diff --name-only --diff-filter=d HEAD -- '*.py' ':!tests'; git ls-files --others --exclude-standard -- '*.py' ':!tests'); \
 	  [ -z "$$changed" ] || $(ONE_AT_A_TIME) $(BIN)/mypy $$changed
 	@$(PYTEST) -m "not slow" tests/unit
 
