@@ -172,8 +172,10 @@ class World:
         """An event; its object is stored unless it travels inline."""
         identity = identity or f"event-{next(self._identities)}"
         sha256 = hashlib.sha256(content).hexdigest()
-        payload: Inline | Claim = Inline(content_type="application/json", body=content.decode())
-        if not inline:
+        payload: Inline | Claim
+        if inline:
+            payload = Inline(content_type="application/json", body=content.decode())
+        else:
             key = object_keys.object_key(
                 tenant_id=TENANT, event_type=EVENT_TYPE, idempotency_key=identity, sha256=sha256
             )

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Any, Final
 from claim_check.consume.batch import Consumer
 from claim_check.consume.calling import expecting
 from claim_check.consume.message import Message
+from claim_check.consume.router import Router
 from claim_check.consume.transaction import Condition, Table, Transaction
 from claim_check.envelope import Claim, Envelope, Inline, UnverifiedClaim, UnverifiedInline
 from claim_check.errors import (
@@ -26,6 +27,7 @@ from claim_check.errors import (
     EventTooLarge,
     InfrastructureUnavailable,
     InvalidEvent,
+    InvalidPayload,
     InvalidSetting,
     MissingPayload,
     Overtaken,
@@ -66,6 +68,7 @@ __all__ = [
     "InfrastructureUnavailable",
     "Inline",
     "InvalidEvent",
+    "InvalidPayload",
     "InvalidSetting",
     "Message",
     "MissingPayload",
@@ -77,6 +80,7 @@ __all__ = [
     "PublishError",
     "Published",
     "RetryLater",
+    "Router",
     "Table",
     "Transaction",
     "TransactionLimit",

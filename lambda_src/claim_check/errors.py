@@ -22,10 +22,13 @@
         │   ├── InvalidNotification
         │   ├── InvalidEnvelope, UnsupportedVersion, UntrustedReference, UnverifiedPayload, Conflict, Stale
         │   ├── AlreadyStaged, ClaimMismatch, EndpointRefused
-        │   └── ChecksumMismatch, PayloadTooLarge, UnsupportedContentType
+        │   ├── ChecksumMismatch, PayloadTooLarge, UnsupportedContentType
+        │   └── InvalidPayload          the content is malformed, or does not validate
+        │       └── InvalidJson, InvalidText
         ├── MissingPayload              retried, then dead-lettered
         ├── AccessDenied                one short retry, then dead-lettered
         ├── DeadlineExceeded            retried
+        │   ├── NoTurn                  other messages used the memory: retried, the attempt is refunded
         │   └── WorkerStopped           the worker was asked to stop: retried, the attempt is refunded
         ├── HandlerFailed
         │   └── RetryLater              a handler chooses the time of the next attempt
@@ -39,8 +42,12 @@ Error texts never hold payloads, object keys or presigned URLs.
 
 from __future__ import annotations
 
+import time
 from http import HTTPStatus
+from json import JSONDecodeError
 from typing import ClassVar, Final
+
+from claim_check.retry_after import retry_after_seconds
 
 
 class ErrorCode:
@@ -51,6 +58,7 @@ class ErrorCode:
     CHECKSUM_MISMATCH: Final = "ChecksumMismatch"
     PAYLOAD_TOO_LARGE: Final = "PayloadTooLarge"
     UNSUPPORTED_CONTENT_TYPE: Final = "UnsupportedContentType"
+    INVALID_PAYLOAD: Final = "InvalidPayload"
     INVALID_ENVELOPE: Final = "InvalidEnvelope"
     UNSUPPORTED_VERSION: Final = "UnsupportedVersion"
     UNTRUSTED_REFERENCE: Final = "UntrustedReference"
@@ -262,7 +270,7 @@ class ChecksumMismatch(PermanentError):
 
 
 class PayloadTooLarge(PermanentError):
-    """The payload exceeds the maximum of this consumer."""
+    """The payload exceeds the maximum of this consumer, or its memory or temporary storage."""
 
     code = ErrorCode.PAYLOAD_TOO_LARGE
 
@@ -271,6 +279,36 @@ class UnsupportedContentType(PermanentError):
     """This consumer does not accept the media type of the payload."""
 
     code = ErrorCode.UNSUPPORTED_CONTENT_TYPE
+
+
+class InvalidPayload(PermanentError, ValueError):
+    """The content of the payload is malformed, or does not validate.
+
+    Handlers can raise it, too. Its text is logged: name the line or the field, but no value.
+    """
+
+    code = ErrorCode.INVALID_PAYLOAD
+
+
+class InvalidJson(InvalidPayload, JSONDecodeError):
+    """The payload is not valid JSON."""
+
+    def __str__(self) -> str:
+        """The place and the cause."""
+        return f"payload: not valid JSON in line {self.lineno}, column {self.colno}: {self.msg.removesuffix(' at')}"
+
+
+class InvalidText(InvalidPayload, UnicodeDecodeError):
+    """The payload is not valid text in its encoding."""
+
+    def __init__(self, error: UnicodeDecodeError, text: str) -> None:
+        """Take over the attributes of Python's error, whose own text and arguments quote the payload."""
+        UnicodeDecodeError.__init__(self, error.encoding, error.object, error.start, error.end, error.reason)
+        self.args = (text,)
+
+    def __str__(self) -> str:
+        """The line and the encoding."""
+        return str(self.args[0])
 
 
 class MissingPayload(ConsumeError):
@@ -296,13 +334,13 @@ class RetryLater(HandlerFailed):
     """A handler raises it to choose the time of the next attempt, such as that of a header ``Retry-After``.
 
     Attributes:
-        seconds: Time until the next attempt; up to 11 hours.
+        seconds: Time until the next attempt; up to 11 hours. None leaves the usual pause.
     """
 
-    def __init__(self, text: str, *, seconds: float) -> None:
-        """Give the reason and the time."""
+    def __init__(self, text: str, *, seconds: float | str | None) -> None:
+        """Give the reason, and the time: seconds, or the text of the header, which can be a date or be missing."""
         super().__init__(text)
-        self.seconds = seconds
+        self.seconds = retry_after_seconds(seconds, time.time())
 
 
 class EndpointFailed(RetryLater):
@@ -346,6 +384,12 @@ class DeadlineExceeded(ConsumeError):
     """The time of the function is used up; payload streams and the transaction can no longer be used."""
 
     code = ErrorCode.DEADLINE_EXCEEDED
+
+
+class NoTurn(DeadlineExceeded):
+    """Other messages used the memory or the temporary storage for too long. This one is delivered again."""
+
+    refunded = True
 
 
 class WorkerStopped(DeadlineExceeded):

@@ -156,6 +156,15 @@ RECONCILE_TICK_SECONDS: Final = 1800
 STREAM_BYTES_PER_RECORD: Final = 4 * MIB
 """Memory that one streamed payload needs, whatever its size."""
 
+MAX_READ_AHEAD_BYTES: Final = 112 * MIB
+"""Most memory for the ranges of a large payload that are downloaded in parallel: more would be faster than SHA-256."""
+
+SMALL_PAYLOAD_BYTES: Final = 1 * MIB
+"""A payload up to this size stays in memory: it needs no temporary file, and never waits for other messages."""
+
+DEFAULT_MEMORY_MIB: Final = 512
+"""Memory of a consumer for which none is set."""
+
 FUNCTION_BASE_MEMORY_MIB: Final = 192
 """Memory of the interpreter, the AWS clients and the library before any payload."""
 

@@ -187,12 +187,16 @@ ALLOWED_FIELDS: Final = frozenset(
         "state",
         "tenantId",
         "traceId",
+        "traceback",
     }
 )
-"""Fields a log line may have. None can hold a payload, an object key or a URL; anything else is dropped."""
+"""Fields a log line may have. Anything else is dropped.
+
+None can hold a payload, an object key or a URL, except ``traceback``, which needs the setting ``tracebacks``.
+"""
 
 MAX_FIELD_LENGTH: Final = 1024
-"""Longer texts are cut."""
+"""Longer texts are cut, except tracebacks, which have their own limit."""
 
 LARGEST_OF_BATCH: Final = frozenset(
     {Metric.MESSAGE_AGE, Metric.FETCH_MILLISECONDS, Metric.OLDEST_DEAD_LETTER, Metric.OUTBOX_LAG, Metric.OUTBOX_FAILED}
@@ -221,7 +225,7 @@ def unit_of(metric: str) -> str:
 def allowed(fields: dict[str, str | float | None]) -> dict[str, str | float]:
     """The fields that may be logged, texts cut to `MAX_FIELD_LENGTH`, without the empty ones."""
     return {
-        name: value[:MAX_FIELD_LENGTH] if isinstance(value, str) else value
+        name: value[:MAX_FIELD_LENGTH] if isinstance(value, str) and name != "traceback" else value
         for name, value in fields.items()
         if name in ALLOWED_FIELDS and value is not None
     }

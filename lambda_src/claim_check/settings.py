@@ -8,6 +8,7 @@ are, lists of words with commas, everything else as JSON.
 from __future__ import annotations
 
 import json
+import os
 import types
 from collections.abc import Collection, Mapping
 from dataclasses import MISSING, dataclass, field, fields, is_dataclass
@@ -19,10 +20,12 @@ from claim_check.limits import (
     DEFAULT_INLINE_LIMIT_BYTES,
     DEFAULT_MAX_ATTEMPTS,
     DEFAULT_MAX_PAYLOAD_BYTES,
+    DEFAULT_MEMORY_MIB,
     DEFAULT_MULTIPART_THRESHOLD_BYTES,
     DEFAULT_OUTBOX_ATTEMPTS,
     DEFAULT_OUTBOX_SECONDS,
     DEFAULT_STUCK_SECONDS,
+    FUNCTION_BASE_MEMORY_MIB,
     INGEST_GRACE_SECONDS,
     INGEST_RECONCILE_RATE,
     LAMBDA_MIN_TEMP_MIB,
@@ -53,10 +56,11 @@ WireFormat = Literal["claim-check", "extended-client"]
 InlineMode = Literal["auto", "never"]
 
 PayloadAccess = Literal["none", "stream", "memory", "file"]
-"""How a handler uses payloads, which decides memory and temporary storage.
+"""What is set aside for payloads before a handler runs.
 
-``none``: never opens them (needs only the message). ``stream``: reads chunks. ``memory``: holds a whole payload.
-``file``: downloads it to temporary storage.
+``stream``: nothing; the handler reads in any way, and memory or temporary storage is reserved when it asks for it.
+``memory`` and ``file``: memory or temporary storage for all concurrent payloads at their largest. ``none``: the handler
+never opens payloads.
 """
 
 OnPoison = Literal["block", "continue"]
@@ -325,6 +329,15 @@ class ForeignMessages:
         return any(bucket == name and key.startswith(prefix) for name, _, prefix in parts)
 
 
+_LEAST_PAYLOAD_MEMORY_MIB: Final = 16
+
+
+def memory_for_payloads(memory_mib: int | None = None) -> int:
+    """Bytes of a function's memory that are for payloads; by default of the function that is running."""
+    memory_mib = memory_mib or int(os.environ.get("AWS_LAMBDA_FUNCTION_MEMORY_SIZE") or DEFAULT_MEMORY_MIB)
+    return max(memory_mib - FUNCTION_BASE_MEMORY_MIB, _LEAST_PAYLOAD_MEMORY_MIB) * MIB
+
+
 @dataclass(frozen=True, kw_only=True)
 class ConsumerSettings(TelemetrySettings):
     """Settings of a consumer.
@@ -337,11 +350,13 @@ class ConsumerSettings(TelemetrySettings):
         inbox_table: Table of the inbox: the name of a DynamoDB table, or the URL of a PostgreSQL database.
         inbox_ttl_seconds: Retention of inbox rows.
         handler: ``package.module:function``. Default: the function that the code passes.
-        payload_access: How the handler reads payloads: ``none``, ``stream``, ``memory`` or ``file``.
-        memory_budget_bytes: Memory for payloads.
+        payload_access: ``stream`` allows every way of reading. ``memory`` and ``file`` reserve room for each payload in
+            advance. ``none`` opens no payloads.
+        memory_budget_bytes: Memory for payloads. Default: in Lambda the function's memory less 192 MiB,
+            elsewhere 320 MiB.
         temp_budget_bytes: Temporary storage for payloads.
         direct_calls: Whether frequent calls to DynamoDB and SQS bypass the clients of boto3, which saves CPU time.
-        expansion: Memory or storage that the handler needs for each byte of a payload.
+        expansion: Memory or storage that the handler needs for each byte of a payload, with ``memory`` and ``file``.
         concurrency: Messages that are processed at the same time.
         max_attempts: Attempts before a message is dead-lettered.
         visibility_seconds: Visibility timeout of the queue; 0 if it is not known.
@@ -352,6 +367,7 @@ class ConsumerSettings(TelemetrySettings):
         foreign: Which messages of Amazon's Extended Clients are accepted. Default: none.
         payload_role: ARN of a role that is assumed to read payloads, limited to the tenant of each message. Default:
             payloads are read with the consumer's own role.
+        tracebacks: Whether errors are logged with their tracebacks and texts, which can quote payloads.
     """
 
     consumer: str
@@ -362,7 +378,7 @@ class ConsumerSettings(TelemetrySettings):
     handler: str | None = None
     dlq_url: str | None = None
     payload_access: PayloadAccess = "stream"
-    memory_budget_bytes: int = 64 * MIB
+    memory_budget_bytes: int = field(default_factory=memory_for_payloads)
     temp_budget_bytes: int = LAMBDA_MIN_TEMP_MIB * MIB
     direct_calls: bool = True
     expansion: float = 1.0
@@ -375,6 +391,7 @@ class ConsumerSettings(TelemetrySettings):
     tenants: tuple[str, ...] = ()
     foreign: ForeignMessages | None = None
     payload_role: str | None = None
+    tracebacks: bool = False
 
     def __post_init__(self) -> None:
         """Keep the consumer's own bucket for payloads whose hash is known.
@@ -564,27 +581,31 @@ class IngestSettings(LedgerSettings):
         apply_put: ``package.module:function`` for created and overwritten objects.
         apply_delete: ``package.module:function`` for removed objects.
         dlq_url: Dead-letter queue. Without one, messages are retried until they expire.
-        payload_access: How ``apply_put`` reads objects: ``none``, ``stream``, ``memory`` or ``file``.
-        memory_budget_bytes: Memory for objects.
+        payload_access: ``stream`` allows every way of reading. ``memory`` and ``file`` reserve room for each object in
+            advance. ``none`` opens no objects.
+        memory_budget_bytes: Memory for objects. Default: in Lambda the function's memory less 192 MiB,
+            elsewhere 320 MiB.
         temp_budget_bytes: Temporary storage for objects.
-        expansion: Memory or storage that the handler needs for each byte of an object.
+        expansion: Memory or storage that the handler needs for each byte of an object, with ``memory`` and ``file``.
         concurrency: Messages that are processed at the same time.
         max_attempts: Attempts before a message is dead-lettered.
         visibility_seconds: Visibility timeout of the queue; 0 if it is not known.
         max_object_bytes: Maximum size of an object.
+        tracebacks: Whether errors are logged with their tracebacks and texts, which can quote payloads.
     """
 
     apply_put: str
     apply_delete: str
     dlq_url: str | None = None
     payload_access: PayloadAccess = "stream"
-    memory_budget_bytes: int = 64 * MIB
+    memory_budget_bytes: int = field(default_factory=memory_for_payloads)
     temp_budget_bytes: int = LAMBDA_MIN_TEMP_MIB * MIB
     expansion: float = 1.0
     concurrency: AtLeastOne = SQS_MAX_BATCH_ENTRIES
     max_attempts: AtLeastOne = DEFAULT_MAX_ATTEMPTS
     visibility_seconds: int = 0
     max_object_bytes: int = DEFAULT_MAX_PAYLOAD_BYTES
+    tracebacks: bool = False
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -38,7 +38,7 @@ class FileFacts:
     rows: int | None
 
 
-def examine(stream: io.RawIOBase, *, content_type: str) -> FileFacts:
+def examine(stream: io.BufferedReader, *, content_type: str) -> FileFacts:
     """Read a stream to its end.
 
     Args:
@@ -68,7 +68,7 @@ def detect(head: bytes) -> str:
     return "application/octet-stream"
 
 
-def count_records(stream: io.RawIOBase) -> int:
+def count_records(stream: io.BufferedReader) -> int:
     """Number of records in a CSV, blank lines not counted; raises like `examine`."""
     text = io.TextIOWrapper(io.BufferedReader(stream, CHUNK_BYTES), encoding="utf-8-sig", newline="")
     length = 0

@@ -101,22 +101,6 @@ def test_a_handler_without_a_statement_is_recorded(pipeline: Pipeline) -> None:
     assert pipeline.row == ("COMPLETED", 1, None)
 
 
-def test_no_transaction_is_open_while_a_payload_is_read(pipeline: Pipeline) -> None:
-    def late(message: Message, tx: Transaction) -> None:
-        tx.connection.execute("SELECT 1")
-        message.read()
-
-    def halfway(message: Message, tx: Transaction) -> None:
-        message.open().read(3)
-        with pytest.raises(ValueError, match="before the first statement"):
-            tx.connection.execute("SELECT 1")
-        message.open()
-
-    for handler in (late, halfway):
-        assert pipeline.deliver(handler) == []
-        assert pipeline.row == ("FAILED", 1, ErrorCode.HANDLER_FAILED)
-
-
 def test_a_payload_that_the_handler_does_not_read_is_verified_before_the_transaction(pipeline: Pipeline) -> None:
     def ignore(_: Message, tx: Transaction) -> None:
         insert_x(tx)
@@ -213,17 +197,6 @@ def test_handlers_use_pipelines_copy_and_cursors_of_the_server(pipeline: Pipelin
 
     assert sorted(pipeline.deliver(pipelined)) == ["a", "b"]
     assert sorted(pipeline.deliver(copied)) == ["a", "b", "c"]
-
-
-def test_a_handler_that_was_refused_its_first_statement_loses_no_other(pipeline: Pipeline) -> None:
-    def insist(message: Message, tx: Transaction) -> None:
-        stream = message.open()
-        with pytest.raises(ValueError, match="before the first statement"):
-            tx.connection.execute("SELECT 1")
-        stream.read()
-        insert_x(tx)
-
-    assert pipeline.deliver(insist) == ["x"]
 
 
 def test_what_a_handler_sets_on_its_connection_ends_with_its_transaction(pipeline: Pipeline) -> None:

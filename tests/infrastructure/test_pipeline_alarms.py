@@ -20,6 +20,7 @@ from tests.infrastructure.kit import findings, make_function, make_stack, resour
 
 UNALARMED_CODES: Final = {
     ErrorCode.PAYLOAD_TOO_LARGE: "Affects one message, which is dead-lettered: see DeadLetters.",
+    ErrorCode.INVALID_PAYLOAD: "Affects one message, which is dead-lettered: see DeadLetters.",
     ErrorCode.UNSUPPORTED_CONTENT_TYPE: "Affects one message, which is dead-lettered: see DeadLetters.",
     ErrorCode.UNVERIFIED_PAYLOAD: "Affects one message of a foreign client, which is dead-lettered: see DeadLetters.",
     ErrorCode.INVALID_NOTIFICATION: "Affects one message of an ingest, which is dead-lettered: see IngestDeadLetters.",

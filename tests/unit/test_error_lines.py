@@ -206,6 +206,11 @@ def _crashing(world: Told) -> tuple[Handler, dict[str, Any]]:
     return thorough, {"max_attempts": 1}
 
 
+def _no_json(world):
+    world.post(world.put())
+    return lambda message, _: message.json(), {}
+
+
 def _uncommitted(world: Told) -> tuple[Handler, dict[str, Any]]:
     world.post(world.put())
     world.table.refuse_write = 0
@@ -270,6 +275,7 @@ CASES: Mapping[str, tuple[str, Make]] = {
     "other bytes": (ErrorCode.CHECKSUM_MISMATCH, _tampered),
     "too large": (ErrorCode.PAYLOAD_TOO_LARGE, _too_large),
     "other media type": (ErrorCode.UNSUPPORTED_CONTENT_TYPE, _wrong_type),
+    "no JSON": (ErrorCode.INVALID_PAYLOAD, _no_json),
     "no envelope": (ErrorCode.INVALID_ENVELOPE, _no_envelope),
     "a field of another kind": (ErrorCode.INVALID_ENVELOPE, _wrong_field),
     "event of a newer version": (ErrorCode.UNSUPPORTED_VERSION, _new_version),

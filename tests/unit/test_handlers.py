@@ -390,16 +390,6 @@ def test_an_error_of_boto3_has_the_code_of_aws_and_no_text() -> None:
     assert text.endswith(", AccessDenied")
 
 
-def test_tracebacks_are_printed_only_on_the_embedded_aws(
-    monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
-) -> None:
-    run(in_the_standard_library, max_attempts=1)
-    assert capsys.readouterr().err == ""
-    monkeypatch.setenv("CLAIM_CHECK_TRACEBACKS", "true")
-    run(in_the_standard_library, max_attempts=1)
-    assert "KeyError: 'NOT_SET'" in capsys.readouterr().err
-
-
 @pytest.mark.parametrize("in_lambda", [False, True])
 def test_only_a_cold_start_of_lambda_pauses_garbage_collection(
     *, in_lambda: bool, monkeypatch: pytest.MonkeyPatch

@@ -926,7 +926,6 @@ def test_a_message_that_came_often_runs_alone_after_the_others(world: IngestWorl
 
 
 def test_what_waits_for_memory_in_vain_is_the_infrastructures_fault(world: IngestWorld) -> None:
-    ingester = world.ingester()
-    permits = ingester.processor._permits  # type: ignore[attr-defined]
-    permits._changed.wait_for = lambda *_, **__: False
+    ingester = world.ingester(payload_access="memory")
+    ingester.processor._permits.wait = lambda *_, **__: False
     assert world.handle(world.bucket.put(KEY, b"x"), ingester=ingester).infrastructure

@@ -102,7 +102,8 @@ def test_the_runtime_can_hold_all_records_at_once(sizing: Sizing) -> None:
             expansion=sizing.expansion,
         )
     )
-    assert sizing.concurrent_records * permits.need(sizing.max_payload) <= permits.total
+    for need, total in zip(permits.need(sizing.max_payload), permits.total, strict=True):
+        assert sizing.concurrent_records * need <= total
 
 
 @given(sizing=sizings())

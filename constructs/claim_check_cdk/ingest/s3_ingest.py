@@ -155,6 +155,7 @@ class S3Ingest(Construct):
         access_logs_bucket: s3.IBucket | None = None,
         encryption_key: kms.IKey | None = None,
         tracing: bool = True,
+        log_tracebacks: bool = False,
         log_retention: logs.RetentionDays = logs.RetentionDays.ONE_MONTH,
         function_options: Mapping[str, Any] | None = None,
     ) -> None:
@@ -187,8 +188,9 @@ class S3Ingest(Construct):
                 ledger remembers deleted objects. By default `RetentionTerms()`, and through EventBridge also what it
                 retries and keeps.
             sequencer_pad: Side on which the shorter of two sequencers is padded; fixed when a ledger is created.
-            payload_access: What ``apply_put`` does with objects; decides memory and temporary storage. By default it
-                streams them; with ``none`` their content is not read.
+            payload_access: By default ``apply_put`` reads objects in any way, and large ones take turns. ``memory`` and
+                ``file`` size memory or temporary storage for all concurrent objects at their largest. With ``none``
+                their content is not read.
             max_object: Largest object. By default 512 MiB.
             expansion_factor: How much larger an object becomes in the handler's memory, for ``memory`` and ``file``.
             concurrent_records: Notifications that one invocation processes concurrently. By default the batch size, at
@@ -212,6 +214,8 @@ class S3Ingest(Construct):
             encryption_key: Customer managed key for everything the ingest makes; S3 is allowed to use it. By default
                 the services' own keys.
             tracing: Whether X-Ray samples invocations. By default it does.
+            log_tracebacks: Whether errors are logged with their tracebacks and texts, which can quote payloads. By
+                default logs have only the type, the file and the line of an error.
             log_retention: How long logs are kept. By default one month.
             function_options: More arguments of each ``lambda_.Function``, such as ``vpc`` and ``layers``. By default
                 none.
@@ -331,7 +335,12 @@ class S3Ingest(Construct):
         self.ingester = self._make_ingester(
             handler_environment or {},
             size,
-            settings={"apply_put": apply_put, "apply_delete": apply_delete, "max_attempts": max_attempts},
+            settings={
+                "apply_put": apply_put,
+                "apply_delete": apply_delete,
+                "max_attempts": max_attempts,
+                "tracebacks": log_tracebacks or None,
+            },
             timeout=timeout,
         )
         self.function: lambda_.Function = self.ingester.function

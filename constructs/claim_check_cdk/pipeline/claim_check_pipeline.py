@@ -87,7 +87,7 @@ class ClaimCheckPipeline(Construct):
             ``bucket.grant_put`` for ``message.derive``.
     """
 
-    def __init__(
+    def __init__(  # noqa: PLR0915 - most are the checks of its arguments
         self,
         scope: Construct,
         construct_id: str,
@@ -131,6 +131,7 @@ class ClaimCheckPipeline(Construct):
         access_logs_bucket: s3.IBucket | None = None,
         encryption_key: kms.IKey | None = None,
         tracing: bool = True,
+        log_tracebacks: bool = False,
         log_retention: logs.RetentionDays = logs.RetentionDays.ONE_MONTH,
         function_options: Mapping[str, Any] | None = None,
     ) -> None:
@@ -166,11 +167,12 @@ class ClaimCheckPipeline(Construct):
                 defect of your code cannot read those of other tenants. By default the function's role can read all
                 payloads of the pipeline.
             content_types: Accepted content types, lower case. By default all.
-            payload_access: What the handler does with payloads; decides memory and temporary storage. By default
-                it streams them.
+            payload_access: By default the handler reads payloads in any way, and large ones take turns. ``memory`` and
+                ``file`` size memory or temporary storage for all concurrent payloads at their largest. With ``none``
+                the function cannot read payloads.
             max_payload: Largest payload. By default 512 MiB.
-            expansion_factor: How much larger a payload becomes in the handler's memory, for ``memory`` and ``file``. By
-                default 1.
+            expansion_factor: How much larger a payload becomes in the handler's memory, for ``memory`` and ``file``:
+                about 10 for parsed JSON. By default 1.
             concurrent_records: Records that one invocation processes concurrently. By default the batch size, at most
                 10.
             memory_size_mib: Memory, MiB; too little fails and shows the sum. By default what is needed, at least 512.
@@ -195,6 +197,8 @@ class ClaimCheckPipeline(Construct):
             access_logs_bucket: Receives the access logs of the pipeline's own bucket. By default there are none.
             encryption_key: Customer managed key for everything the pipeline creates. By default the services' own keys.
             tracing: Whether X-Ray samples invocations. By default it does; that costs no import.
+            log_tracebacks: Whether errors are logged with their tracebacks and texts, which can quote payloads. By
+                default logs have only the type, the file and the line of an error.
             log_retention: How long logs are kept. By default one month.
             function_options: More arguments of ``aws_lambda.Function``, such as ``vpc`` or ``layers``. By default none.
 
@@ -265,6 +269,7 @@ class ClaimCheckPipeline(Construct):
         )
         check_environment(mistakes, "handler_environment", handler_environment or {})
         check_filters(mistakes, event_types=event_types, tenants=tenants, content_types=content_types)
+        self._log_tracebacks = log_tracebacks
         self._size = size_function(
             mistakes,
             access=payload_access,
@@ -443,6 +448,7 @@ class ClaimCheckPipeline(Construct):
             tenants=sorted(self._tenants or ()) or None,
             foreign=self._foreign.settings() if self._foreign else None,
             payload_role=self.payload_role.role_arn if self.payload_role else None,
+            tracebacks=self._log_tracebacks or None,
         ) | ProducerSettings.to_environment(max_message_bytes=self.queue.max_message_bytes)  # for `claim-check send`
 
     def subscribe(self, topic: Topic, *, filters: Mapping[str, Any] | None = None) -> None:

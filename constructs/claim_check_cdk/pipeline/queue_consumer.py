@@ -16,7 +16,6 @@ from constructs import Construct
 from claim_check.limits import (
     DEFAULT_MAX_ATTEMPTS,
     DEFAULT_MAX_PAYLOAD_BYTES,
-    FUNCTION_BASE_MEMORY_MIB,
     LAMBDA_MIN_TEMP_MIB,
     MIB,
     SQS_MAX_BATCH_ENTRIES,
@@ -24,7 +23,7 @@ from claim_check.limits import (
     STOP_SECONDS,
 )
 from claim_check.retry import Backoff, receive_count_for
-from claim_check.settings import PayloadAccess
+from claim_check.settings import PayloadAccess, memory_for_payloads
 from claim_check_cdk.pipeline.message_queue import VISIBILITY_FACTOR
 from claim_check_cdk.pipeline.parts import PipelineQueue
 from claim_check_cdk.pipeline.payload_bucket import check_names
@@ -69,7 +68,7 @@ class FunctionSize:
         """Settings of the library that correspond to this size."""
         return {
             "payload_access": self.sizing.access,
-            "memory_budget_bytes": (self.memory_mib - FUNCTION_BASE_MEMORY_MIB) * MIB,
+            "memory_budget_bytes": memory_for_payloads(self.memory_mib),
             "temp_budget_bytes": self.temp_mib * MIB,
             "expansion": self.sizing.expansion,
             "concurrency": self.sizing.concurrent_records,

@@ -10,6 +10,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from claim_check.limits import (
+    DEFAULT_MEMORY_MIB,
     FUNCTION_BASE_MEMORY_MIB,
     LAMBDA_MAX_MEMORY_MIB,
     LAMBDA_MAX_TEMP_MIB,
@@ -19,7 +20,7 @@ from claim_check.limits import (
 )
 from claim_check.settings import PayloadAccess
 
-COMFORTABLE_MEMORY_MIB: Final = 512
+COMFORTABLE_MEMORY_MIB: Final = DEFAULT_MEMORY_MIB
 """Memory that a function gets at least when it is computed: Lambda's CPU share grows with it."""
 
 _STEP_MIB: Final = 64

@@ -48,9 +48,6 @@ if TYPE_CHECKING:
     from claim_check.webhooks import Webhooks
     from claim_check.worker.loop import Worker
 
-_READ_AHEAD_SHARE: Final = 5
-"""A fifth of the memory that payloads do not need is used to read ahead. The handler keeps the rest."""
-
 _WITHIN_A_REQUEST: Final = Retry(attempts=3, budget=5)
 """An HTTP API waits 30 s at most; its clients repeat what was not answered."""
 
@@ -249,13 +246,13 @@ def consumer(
     from claim_check.consume.batch import Consumer
     from claim_check.consume.dead_lettering import DeadLetterSender
     from claim_check.consume.inbox import UNLIMITED_ATTEMPTS, Inbox
+    from claim_check.consume.permits import read_ahead_bytes
     from claim_check.consume.processor import Processor
     from claim_check.payloads.ranges import ReadAhead
 
     clients = clients or shared()
     runtime = runtime or _runtime(settings, settings.consumer)
-    each = settings.max_payload_bytes * settings.expansion if settings.payload_access == "memory" else 0
-    read_ahead = ReadAhead(int(settings.memory_budget_bytes - settings.concurrency * each) // _READ_AHEAD_SHARE)
+    read_ahead = ReadAhead(read_ahead_bytes(settings))
     queue = SqsQueue(_client(clients, "sqs", direct=settings.direct_calls))
     own = S3ObjectStore(clients.s3, read_ahead=read_ahead)
     objects_of: Callable[[str], ObjectStore] = own.of_tenant

@@ -1,27 +1,25 @@
-"""Calls a handler, and compares the claim of its message with the application's own record."""
+"""Calls a handler, after the checks that it declares: its event types, and the claims that it expects."""
 
 from __future__ import annotations
 
 import inspect
-import os
-import traceback
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Mapping
 from functools import partial, wraps
 from types import AsyncGeneratorType, GeneratorType
-from typing import TYPE_CHECKING, Any, Final, TypeAlias, TypeVar
+from typing import Any, Final, TypeAlias, TypeVar
 
 from claim_check.envelope import Claim, Envelope
 from claim_check.errors import (
     ClaimMismatch,
     HandlerFailed,
     InvalidSetting,
+    UnsupportedVersion,
 )
 
-if TYPE_CHECKING:
-    pass
-
-
 _ATTRIBUTE: Final = "__claim_check_expects__"
+
+ROUTES: Final = "__claim_check_routes__"
+"""Attribute of a `Router`: its handlers by event type. As an attribute, it passes decorators that use `wraps`."""
 
 ExpectedClaim: TypeAlias = "Callable[[Envelope], Claim | Awaitable[Claim | None] | None]"
 """Looks up the claim that the domain has on record for a message; None if it has none."""
@@ -51,7 +49,42 @@ def expecting(find: ExpectedClaim) -> Callable[[_Handler], _Handler]:
     return mark
 
 
-def check_expected(handler: object, envelope: Envelope) -> None:
+def route_of(routes: Mapping[str, Callable[..., Any]], event_type: str) -> Callable[..., Any]:
+    """The handler of an event type.
+
+    Raises:
+        UnsupportedVersion: There is none.
+    """
+    if event_type not in routes:
+        raise UnsupportedVersion(
+            f"eventType: {event_type} has no route; the router has {', '.join(sorted(routes)) or 'none'}. "
+            f'Fix: add @router.on("{event_type}")'
+        )
+    return routes[event_type]
+
+
+def functions_of(handler: Callable[..., Any]) -> list[Callable[..., Any]]:
+    """The functions of the application behind a handler."""
+    routes = getattr(handler, ROUTES, None)
+    if routes is None:
+        return [handler]
+    return [function for route in routes.values() for function in functions_of(route)]
+
+
+def check_before_download(handler: object, envelope: Envelope) -> None:
+    """Check that a message has a route, and the claim that its handler expects.
+
+    Raises:
+        UnsupportedVersion: A router has no handler for its event type.
+        ClaimMismatch: The application has recorded another claim.
+    """
+    routes = getattr(handler, ROUTES, None)
+    _check_expected(handler, envelope)
+    if routes is not None:
+        check_before_download(route_of(routes, envelope.event_type), envelope)
+
+
+def _check_expected(handler: object, envelope: Envelope) -> None:
     """Compare a message's claim with the domain's record, if the handler names one.
 
     Raises:
@@ -100,8 +133,6 @@ def synchronous(handler: Callable[..., Any]) -> Callable[..., Any]:
             while inspect.isawaitable(result):
                 result = _run(result)
         except (Exception, SystemExit, KeyboardInterrupt):
-            if os.environ.get("CLAIM_CHECK_TRACEBACKS"):  # set on the embedded AWS only: they may quote payloads
-                traceback.print_exc()
             raise
         except BaseException as error:
             raise HandlerCanceled(type(error).__qualname__).with_traceback(error.__traceback__) from error

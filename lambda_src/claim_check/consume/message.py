@@ -2,36 +2,25 @@
 
 from __future__ import annotations
 
-import errno
-import json
-import shutil
 from collections.abc import Callable
+from io import TextIOWrapper
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, BinaryIO, Final
+from typing import Any, BinaryIO, TypeVar
 
 from claim_check.envelope import Claim, Envelope, UnverifiedClaim
-from claim_check.errors import (
-    InvalidSetting,
-    PayloadTooLarge,
-    Unavailable,
-)
-from claim_check.limits import KIB
-from claim_check.payloads.verified_stream import VerifiedStream
+from claim_check.errors import InvalidSetting, PayloadTooLarge
+from claim_check.payloads import parsing
+from claim_check.payloads.verified_stream import VerifiedStream, open_stream, payload_of
 from claim_check.runtime import Deadline
 
-if TYPE_CHECKING:
-    pass
-
-CHUNK_BYTES: Final = 256 * KIB
-
-_NO_ROOM: Final = frozenset({errno.ENOSPC, errno.EDQUOT, errno.EMFILE, errno.ENFILE})
+_Model = TypeVar("_Model")
 
 
 class Message:
     """One message to be handled.
 
-    Its payload is read once, by `open`, `read`, `text`, `json` or `download`. What a handler leaves unread is read and
-    verified before anything is committed: bytes that do not match the claim never lead to an effect.
+    Read its payload in any way, and as often as you need. What a handler leaves unread is read and verified before
+    anything is committed: bytes that do not match the claim never lead to an effect.
 
     Attributes:
         message_id: Identity of the event.
@@ -66,7 +55,7 @@ class Message:
         effect_token: str,
         redriven: bool,
         last_error: str | None,
-        read_limit: int,
+        read_limit: int | None = None,
         derive: Callable[[bytes | Path | BinaryIO, str | None], Claim],
     ) -> None:
         """Created by the consumer; ``stream`` is None if the consumer opens no payloads."""
@@ -91,7 +80,6 @@ class Message:
         self._deadline = deadline
         self._read_limit = read_limit
         self._derive = derive
-        self._opened = False
 
     @property
     def sha256(self) -> str:
@@ -114,48 +102,80 @@ class Message:
         return self._deadline.remaining()
 
     def open(self) -> VerifiedStream:
-        """The payload as a binary stream, in constant memory; reading its last byte verifies it.
+        """The payload as a binary file. Each call returns a new one, at the start of the payload.
 
-        Wrap it in `io.TextIOWrapper` for lines of text.
+        Reading it from start to end takes constant memory and no disk. If a reader seeks, as those of ZIP, Excel,
+        Parquet and PDF do, the payload goes to a temporary file.
 
         Raises:
-            ValueError: It was opened before, or this consumer opens no payloads.
+            InvalidSetting: This consumer opens no payloads.
         """
-        if self._stream is None:
-            raise ValueError("this consumer is set to payload access 'none'; choose 'stream', 'memory' or 'file'")
-        if self._opened:
-            raise ValueError("the payload can be read once, and only before the first SQL statement")
-        self._opened = True
-        return self._stream
+        return open_stream(payload_of(self._readable()))
 
-    def read(self, limit: int | None = None) -> bytes:
-        """The whole payload, verified.
+    def open_text(self, encoding: str | None = None, *, errors: str = "strict") -> TextIOWrapper:
+        """The payload as a text file, in constant memory. Line ends are kept as they are, which suits `csv`.
+
+        Reading it raises `InvalidPayload`, with the line, if the bytes are not valid in the encoding.
 
         Args:
-            limit: Bytes to accept at most; by default what this function's memory was sized for.
+            encoding: The encoding of a payload without a byte order mark. By default the ``charset`` of its content
+                type, else UTF-8.
+            errors: As for Python's `open`; ``replace`` accepts invalid bytes.
+        """
+        return self._readable().open_text(encoding, errors=errors)
+
+    def read(self, limit: int | None = None) -> bytes:
+        """The whole payload, verified. Waits while other messages use the memory that it needs.
+
+        Args:
+            limit: Bytes to accept at most; by default what the function's memory can hold.
 
         Raises:
             PayloadTooLarge: The payload is longer.
             ChecksumMismatch: The bytes are not those of the claim.
         """
-        allowed = self._read_limit if limit is None else limit
-        if self.content_length > allowed:
+        limit = self._read_limit if limit is None else limit
+        if limit is not None and self.content_length > limit:
             raise PayloadTooLarge(
-                f"payload: {self.content_length} bytes exceed the {allowed} that may be read into memory; "
-                "stream it with open(), or set payload access 'memory'"
+                f"payload: {self.content_length} bytes exceed the limit of read(), {limit}. "
+                "Fix: raise the limit, or stream it with open()"
             )
-        stream = self.open()
-        content = stream.read()
-        stream.finish()
-        return content or b""
+        return parsing.read_bytes(payload_of(self._readable()), refuse=limit is None)
 
-    def text(self, encoding: str = "utf-8") -> str:
-        """The whole payload as text; limits and errors like `read`."""
-        return self.read().decode(encoding)
+    def text(self, encoding: str | None = None, *, errors: str = "strict") -> str:
+        """The whole payload as text, without its byte order mark. Waits for memory like `read`.
+
+        Args:
+            encoding: As for `open_text`.
+            errors: As for `open_text`.
+
+        Raises:
+            InvalidPayload: The bytes are not valid in the encoding. It is also a `UnicodeDecodeError`.
+            PayloadTooLarge: The text would not fit into the function's memory.
+        """
+        return self._readable().text(encoding, errors=errors)
 
     def json(self) -> Any:  # noqa: ANN401 - any JSON
-        """The whole payload as JSON; limits and errors like `read`."""
-        return json.loads(self.read())
+        """The whole payload as JSON. Waits for memory like `read`.
+
+        Raises:
+            InvalidPayload: It is not valid JSON. For an error of syntax, it is also a `json.JSONDecodeError`.
+            PayloadTooLarge: The parsed values would not fit into the function's memory.
+        """
+        return self._readable().json()
+
+    def parse(self, model: type[_Model]) -> _Model:
+        """The whole payload as JSON that pydantic 2 has validated. Waits for memory like `read`.
+
+        Args:
+            model: A model of pydantic, or another type that it validates, such as a dataclass or ``list[Order]``.
+
+        Raises:
+            InvalidPayload: It is not valid JSON, or does not validate. The text names the fields, but no values.
+            PayloadTooLarge: The model would not fit into the function's memory.
+            InvalidSetting: pydantic is not installed.
+        """
+        return self._readable().parse(model)
 
     def derive(self, content: bytes | Path | BinaryIO, *, content_type: str | None = None) -> Claim:
         """Write data that the handler made from the payload, such as the text of a scan, to S3.
@@ -177,40 +197,28 @@ class Message:
         return self._derive(content, content_type)
 
     def end_reading(self) -> None:
-        """Verify a payload that was not opened; from then on it cannot be read. Called before the first SQL statement.
+        """Download and verify the rest of the payload, which stays readable. Called at the first SQL statement."""
+        if self._stream is not None:
+            payload_of(self._stream).prepare_for_transaction()
 
-        Raises:
-            ValueError: It was opened, but not read to its end.
-        """
-        if self._stream is None or self._stream.verified:
-            return
-        if self._opened:
-            raise InvalidSetting(
-                "an SQL transaction would stay open while the payload is read. Fix: read() or download() all of it "
-                "before the first statement"
-            )
-        self._opened = True
-        self._stream.finish()
+    def download(self, path: Path | str) -> Path:
+        """Write the payload to a file, for a library or program that needs a path. Remove the file when you are done.
 
-    def download(self, path: Path) -> Path:
-        """Write the payload to a file; when this returns, the file's bytes are verified.
+        When this returns, the file's bytes are verified.
 
         Args:
-            path: File to be written, in temporary storage that was sized for it (payload access ``file``).
+            path: File to be written.
 
         Raises:
             ChecksumMismatch: The bytes are not those of the claim; the file is removed.
+            PayloadTooLarge: The payload is larger than the disk.
             Unavailable: The disk is full, or too many files are open: no fault of the message, so the attempt does not
                 count.
         """
-        stream = self.open()
-        try:
-            with path.open("wb") as file:
-                shutil.copyfileobj(stream, file, CHUNK_BYTES)
-            stream.finish()
-        except BaseException as error:  # an interrupt, too, must leave no unverified file
-            path.unlink(missing_ok=True)
-            if isinstance(error, OSError) and error.errno in _NO_ROOM:
-                raise Unavailable(f"the payload cannot be downloaded: {error.strerror}") from error
-            raise
-        return path
+        payload_of(self._readable()).save(Path(path))
+        return Path(path)
+
+    def _readable(self) -> VerifiedStream:
+        if self._stream is None:
+            raise InvalidSetting("this consumer is set to payload access 'none'. Fix: remove that setting")
+        return self._stream

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
+from functools import partial
 from io import BytesIO
 from pathlib import Path
 from typing import TYPE_CHECKING, BinaryIO, TypeVar
@@ -17,23 +18,52 @@ from claim_check.errors import (
 )
 from claim_check.limits import DAY_SECONDS, S3_MAX_OBJECT_BYTES
 from claim_check.metrics import Metric
-from claim_check.payloads.verified_stream import VerifiedStream
-from claim_check.runtime import Deadline, Runtime, Telemetry, span
+from claim_check.payloads.download import Download
+from claim_check.payloads.payload import Payload
+from claim_check.payloads.room import StartOver
+from claim_check.runtime import Runtime, Telemetry, span
 
 if TYPE_CHECKING:
-    from claim_check.payloads.objects import ByteStream, ObjectStore, OpenedObject, StoredObject
+    from claim_check.consume.permits import Permit
+    from claim_check.payloads.objects import ObjectStore, OpenedObject, StoredObject
     from claim_check.settings import ConsumerSettings
 
 _Result = TypeVar("_Result")
 
 
-def reading_twice(handle: Callable[[], _Result], telemetry: Telemetry, **fields: str | float | None) -> _Result:
-    """Handle a payload, and once more from the start if it differs: the bytes of one answer may have been damaged."""
-    try:
-        return handle()
-    except ChecksumMismatch:
-        telemetry.log("warning", "the payload differs; it is read once more", **fields)
-        return handle()
+def handle_payload(
+    handle: Callable[[], _Result], permit: Permit, telemetry: Telemetry, **fields: str | float | None
+) -> _Result:
+    """Handle a payload, and again from the start where that helps.
+
+    That is once if the payload differs, since the bytes of one answer may have been damaged, and after `StartOver`.
+    """
+    differed = False
+    while True:
+        try:
+            return handle()
+        except ChecksumMismatch:
+            if differed:
+                raise
+            differed = True
+            telemetry.log("warning", "the payload differs; it is read once more", **fields)
+            continue
+        except StartOver as request:
+            permit.spool_first |= request.spooled
+        telemetry.log("info", "the handler starts over when its payload is ready", **fields)
+        permit.start_over()  # not in the except block, whose traceback keeps the handler's data in memory
+
+
+def payload_for(download: Download, content_type: str, permit: Permit) -> Payload:
+    """A payload that uses the room and the time of a message."""
+    payload = Payload(download, content_type=content_type, room=permit, checkpoint=permit.deadline.check)
+    if permit.spool_first:
+        try:
+            payload.spool()
+        except BaseException:
+            payload.close()
+            raise
+    return payload
 
 
 @contextmanager
@@ -72,7 +102,7 @@ class PayloadReader:
         self._objects = objects
         self._runtime = runtime
 
-    def open(self, envelope: Envelope, deadline: Deadline) -> VerifiedStream | None:
+    def open(self, envelope: Envelope, permit: Permit) -> Payload | None:
         """Open the payload of an event: one GET for a claim. None for a consumer that never opens payloads.
 
         Raises:
@@ -88,15 +118,12 @@ class PayloadReader:
         check_content_type(payload.content_type, self._settings)
         if self._settings.payload_access == "none":
             return None
-        sha256 = None if isinstance(payload, UnverifiedClaim) else payload.sha256
-        checksum = None
         if isinstance(payload, Inline):
-            body: ByteStream = BytesIO(payload.content)
+            body = partial(BytesIO, payload.content)
+            download = Download(body(), length=length, sha256=payload.sha256, fetch_again=body)
         else:
-            opened = self._fetch(envelope.tenant_id, payload)
-            body = opened.body
-            checksum = opened.info.checksum if sha256 is None else None
-        return VerifiedStream(body, content_length=length, sha256=sha256, checksum=checksum, checkpoint=deadline.check)
+            download = self._download(envelope.tenant_id, payload)
+        return payload_for(download, payload.content_type, permit)
 
     def derive(self, envelope: Envelope, content: bytes | Path | BinaryIO, content_type: str | None) -> Claim:
         """Write another object of an event, for `Message.derive`."""
@@ -118,6 +145,17 @@ class PayloadReader:
                 content_type=content_type or guess_content_type(content),
                 generation=1,  # equal content must not share the object of the payload, which may be deleted earlier
             )
+
+    def _download(self, tenant_id: str, claim: Claim | UnverifiedClaim) -> Download:
+        opened = self._fetch(tenant_id, claim)
+        sha256 = claim.sha256 if isinstance(claim, Claim) else None
+        return Download(
+            opened.body,
+            length=claim.content_length,
+            sha256=sha256,
+            checksum=opened.info.checksum if sha256 is None else None,
+            fetch_again=lambda: self._fetch(tenant_id, claim).body,
+        )
 
     def _fetch(self, tenant_id: str, claim: Claim | UnverifiedClaim) -> OpenedObject:
         """One GET; length and type are checked by the answer's headers before anything is read."""

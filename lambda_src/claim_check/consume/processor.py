@@ -9,22 +9,23 @@ import math
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, replace
 from functools import partial
-from typing import TYPE_CHECKING, Any, Final, TypeAlias
+from typing import TYPE_CHECKING, Any, TypeAlias
 
 from claim_check import errors
 from claim_check.consume.acceptance import read
-from claim_check.consume.calling import check_expected, synchronous
+from claim_check.consume.calling import check_before_download, synchronous
 from claim_check.consume.commit import TransactionConflict, commit, repeat
-from claim_check.consume.failures import Reason, reason_of
+from claim_check.consume.failures import Reason, delay_after, is_final, is_outage, is_refunded, reason_of
 from claim_check.consume.inbox import HeldLease, Lease, NotTaken, Verdict, kept_message, last_reason
 from claim_check.consume.message import Message
 from claim_check.consume.outcomes import Outcome, Reading
-from claim_check.consume.payload_reader import PayloadReader, reading_twice
-from claim_check.consume.permits import Permits
-from claim_check.errors import ConsumeError, ErrorCode, LostLease, PermanentError, PublishError, RetryLater, Unavailable
-from claim_check.limits import MIB, SQS_MAX_VISIBILITY_SECONDS, START_SECONDS
+from claim_check.consume.payload_reader import PayloadReader, handle_payload
+from claim_check.consume.permits import Permit, Permits, read_ahead_bytes
+from claim_check.errors import ErrorCode, LostLease, PermanentError, PublishError, Unavailable
+from claim_check.limits import SQS_MAX_VISIBILITY_SECONDS, START_SECONDS
 from claim_check.metrics import Metric
-from claim_check.payloads.verified_stream import verified
+from claim_check.payloads.payload import verified
+from claim_check.payloads.verified_stream import open_stream
 from claim_check.retry import DEFAULT_BACKOFF
 from claim_check.runtime import Runtime, published_to, span, trace_error
 from claim_check.wire_format import TEST_PREFIX
@@ -53,10 +54,6 @@ class _Task:
     log_fields: Mapping[str, str | float | None]
 
 
-_MAX_DELAY_SECONDS: Final = SQS_MAX_VISIBILITY_SECONDS - 3600
-"""Longest delay that a handler can choose: SQS's maximum counts from the receive."""
-
-
 class Processor:
     """Handles single messages by the protocol."""
 
@@ -81,7 +78,7 @@ class Processor:
         self._inbox = inbox
         self._payloads = PayloadReader(settings, objects, runtime)
         self._dead_lettering = dead_lettering
-        self._permits = Permits(settings)
+        self._permits = Permits(settings, read_ahead=read_ahead_bytes(settings))
         self._runtime = runtime
         self._telemetry = runtime.telemetry
 
@@ -105,14 +102,14 @@ class Processor:
         if reading.error is not None:
             return self._dead_letter_unclaimed(task, reading.error)
         envelope: Envelope = reading.content
-        with self._permits.hold(envelope.payload.content_length, deadline) as granted:
-            if not granted or deadline.remaining() < START_SECONDS:
+        with self._permits.hold(envelope.payload.content_length, deadline) as permit:
+            if permit is None or deadline.remaining() < START_SECONDS:
                 return Outcome(Metric.DEFERRED, hide_seconds=1)
-            return self._take_lease(task, envelope, alone=alone)
+            return self._take_lease(task, envelope, permit, alone=alone)
 
     # --- The gate ---------------------------------------------------------------------------------------------------
 
-    def _take_lease(self, task: _Task, envelope: Envelope, *, alone: bool) -> Outcome:
+    def _take_lease(self, task: _Task, envelope: Envelope, permit: Permit, *, alone: bool) -> Outcome:
         try:
             gate = self._inbox.gate(envelope, task.delivery, lease_seconds=task.lease_seconds)
         except Unavailable as error:
@@ -125,7 +122,7 @@ class Processor:
             return self._not_taken(gate.verdict, gate.row, task)
         if gate.possibly_crashing and not alone:
             return self._set_aside(gate, task)
-        return self._attempt(gate, task, envelope)
+        return self._attempt(gate, task, envelope, permit)
 
     def _not_taken(self, verdict: Verdict, row: InboxRow, task: _Task) -> Outcome:  # noqa: PLR0911 - one arrow of the protocol each
         match verdict:
@@ -171,7 +168,7 @@ class Processor:
 
     # --- An attempt: payload, handler, commit -----------------------------------------------------------------------
 
-    def _attempt(self, lease: Lease, task: _Task, envelope: Envelope) -> Outcome:
+    def _attempt(self, lease: Lease, task: _Task, envelope: Envelope, permit: Permit) -> Outcome:
         if (
             lease.possibly_crashing
             and self._dead_lettering is None
@@ -185,7 +182,7 @@ class Processor:
 
         def run() -> None:
             try:
-                self._run(lease, task, envelope)
+                self._run(lease, task, envelope, permit)
             except TransactionConflict:
                 held.close()  # extending it changes the row, a conflict for transactions that are REPEATABLE READ
                 raise
@@ -194,7 +191,7 @@ class Processor:
             if task.on_lease is not None:
                 task.on_lease(held)
             handle = partial(repeat, run, TransactionConflict, task.deadline, self._runtime)
-            reading_twice(handle, self._telemetry, **task.log_fields)
+            handle_payload(handle, permit, self._telemetry, **task.log_fields)
         except LostLease as error:
             return self._lost(task, error)
         except Exception as error:  # noqa: BLE001 - the boundary: whatever a handler raises becomes an outcome
@@ -207,26 +204,25 @@ class Processor:
             self._telemetry.log("info", "processed, unverified", **task.log_fields)
         return Outcome(Metric.PROCESSED, acknowledged=True)
 
-    def _run(self, lease: Lease, task: _Task, envelope: Envelope) -> None:
+    def _run(self, lease: Lease, task: _Task, envelope: Envelope, permit: Permit) -> None:
         deadline = task.deadline
         tested = envelope.idempotency_key.startswith(TEST_PREFIX)
         handler: Handler = (lambda *_: None) if tested else self._handler
-        check_expected(handler, envelope)
-        stream = self._payloads.open(envelope, deadline)
+        check_before_download(handler, envelope)
+        payload = self._payloads.open(envelope, permit)
         self._log_step(task, "payload opened")
         message = Message(
             envelope,
-            stream=stream,
+            stream=None if payload is None else open_stream(payload),
             deadline=deadline,
             attempt=lease.row.attempts,
             effect_token=lease.row.key,
             redriven=task.delivery.redriven,
             last_error=lease.row.last_message,
-            read_limit=self._settings.max_payload_bytes if self._settings.payload_access == "memory" else MIB,
             derive=partial(self._payloads.derive, envelope),
         )
         with self._inbox.transaction(deadline, message.end_reading) as transaction:
-            with verified(stream), span("handler"):
+            with verified(payload), span("handler"):
                 handler(message, transaction)
             self._log_step(task, "handled")
             writes, at = transaction.end(), self._runtime.now()
@@ -239,13 +235,14 @@ class Processor:
     # --- Failures ---------------------------------------------------------------------------------------------------
 
     def _failed(self, lease: Lease, task: _Task, error: Exception) -> Outcome:
-        reason = reason_of(error, self._handler)
-        if self._to_be_dead_lettered(error, lease.row.attempts):
+        reason = reason_of(error, self._handler, with_traceback=self._settings.tracebacks)
+        max_attempts = self._inbox.max_attempts if self._dead_lettering is not None else self._settings.max_attempts
+        if is_final(error, attempts=lease.row.attempts, max_attempts=max_attempts):
             if self._dead_lettering is not None:
                 return self._dead_letter(task, reason, partial(self._inbox.start_dead_lettering, lease.row))
             self._telemetry.count(Metric.GROUP_BLOCKED)
         self._log_error(task, reason)
-        refund = isinstance(error, ConsumeError) and error.refunded
+        refund = is_refunded(error)
         try:
             if self._inbox.fail(lease, code=reason.code, message=reason.text, refund=refund):
                 return Outcome(Metric.PROCESSED, acknowledged=True)
@@ -253,21 +250,14 @@ class Processor:
             return self._lost(task, lost)
         except Unavailable:
             return Outcome(Metric.RETRIED, hide_seconds=self._seconds_until(lease.row.lease_until), infrastructure=True)
-        if isinstance(error, RetryLater):
-            return Outcome(Metric.RETRIED, hide_seconds=min(_MAX_DELAY_SECONDS, math.ceil(error.seconds)))
-        return self._retry_later(task.delivery.receive_count if refund else lease.row.attempts, infrastructure=refund)
+        failures = task.delivery.receive_count if refund else lease.row.attempts
+        delay = delay_after(error, failures=failures, fraction=self._runtime.random())
+        return Outcome(Metric.RETRIED, hide_seconds=delay, infrastructure=is_outage(error))
 
     def _lost(self, task: _Task, error: LostLease) -> Outcome:
         """Another worker has the message: it is left as it is, and counted by the error's code."""
         self._log_error(task, Reason(error.code, str(error)))
         return Outcome(None)
-
-    def _to_be_dead_lettered(self, error: Exception, attempts: int) -> bool:
-        limit = self._inbox.max_attempts if self._dead_lettering is not None else self._settings.max_attempts
-        if not isinstance(error, ConsumeError):
-            return attempts >= limit
-        limit = min(limit, error.attempt_limit or limit)
-        return error.permanent or (not error.refunded and attempts >= limit)
 
     def _dead_letter(self, task: _Task, reason: Reason, start: Callable[..., InboxRow | None]) -> Outcome:
         """Send a copy to the dead-letter queue, after ``start`` has marked the inbox row.
@@ -322,7 +312,7 @@ class Processor:
     def _log_error(self, task: _Task, reason: Reason) -> None:
         trace_error(reason.code)
         self._telemetry.count(reason.code)
-        self._telemetry.log("error", reason.text, errorCode=reason.code, **task.log_fields)
+        self._telemetry.log("error", reason.text, errorCode=reason.code, traceback=reason.traceback, **task.log_fields)
 
 
 def _log_fields(delivery: Delivery, envelope: Envelope | None) -> dict[str, str | float | None]:

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any, Final, TypeAlias
 from claim_check.consume.calling import synchronous
 from claim_check.consume.commit import commit
 from claim_check.consume.inbox import WriteRefused
-from claim_check.consume.payload_reader import fetching
+from claim_check.consume.payload_reader import fetching, payload_for
 from claim_check.consume.transaction import Transaction
 from claim_check.errors import (
     ChecksumMismatch,
@@ -33,12 +33,15 @@ from claim_check.ingest.ledger import (
     row_after,
 )
 from claim_check.metrics import Metric
-from claim_check.payloads.verified_stream import VerifiedStream, verified
+from claim_check.payloads.download import Download
+from claim_check.payloads.payload import Payload, verified
+from claim_check.payloads.verified_stream import VerifiedStream, open_stream
 from claim_check.runtime import Runtime, span
 
 if TYPE_CHECKING:
+    from claim_check.consume.permits import Permit
     from claim_check.ingest.ledger import LedgerRow, LedgerTable
-    from claim_check.payloads.objects import ObjectReader, OpenedObject, StoredObject
+    from claim_check.payloads.objects import ByteStream, ObjectReader, OpenedObject, StoredObject
     from claim_check.runtime import Deadline
     from claim_check.settings import IngestSettings
 
@@ -62,8 +65,12 @@ class _Step:
 
     event: ObjectEvent
     row: LedgerRow | None
-    deadline: Deadline
+    permit: Permit
     exact: bool
+
+    @property
+    def deadline(self) -> Deadline:
+        return self.permit.deadline
 
 
 class Applier:
@@ -87,7 +94,7 @@ class Applier:
         self._runtime = runtime
         self._telemetry = runtime.telemetry
 
-    def apply(self, event: ObjectEvent, deadline: Deadline) -> bool:
+    def apply(self, event: ObjectEvent, permit: Permit) -> bool:
         """Apply an event, or find that there is nothing to apply: whether it had an effect.
 
         Raises:
@@ -96,14 +103,14 @@ class Applier:
         if is_from_the_future(event.sequencer, self._runtime.now()):
             event = replace(event, sequencer=None)  # or all later events of this object would count as stale
         for _ in range(ROUNDS):
-            deadline.check()
-            outcome = self._judge_and_apply(event, deadline)
+            permit.deadline.check()
+            outcome = self._judge_and_apply(event, permit)
             self._telemetry.count(outcome or Metric.INGEST_CONFLICTS)
             if outcome is not None:
                 return outcome in {Metric.INGESTED_PUTS, Metric.INGESTED_DELETES}
         raise Unavailable("the ledger row, or the object, changed each time that it was read")
 
-    def _judge_and_apply(self, event: ObjectEvent, deadline: Deadline) -> str | None:
+    def _judge_and_apply(self, event: ObjectEvent, permit: Permit) -> str | None:
         """Judge an event and do what follows: the metric that counts it; None if something else was written first."""
         row = self._ledger.read(bucket=event.bucket, key=event.key.text)
         verdict = judge(row, event, now=self._runtime.now(), tombstone_seconds=self._settings.tombstone_seconds)
@@ -115,10 +122,10 @@ class Applier:
             case Verdict.OUTDATED:
                 return Metric.INGEST_SUPERSEDED
             case Verdict.APPLY:
-                return self._apply_event(_Step(event, row, deadline, exact=True))
+                return self._apply_event(_Step(event, row, permit, exact=True))
             case Verdict.UNDECIDED:
                 self._telemetry.count(Metric.INGEST_UNDECIDED)
-        return self._apply_bucket_state(_Step(event, row, deadline, exact=False))
+        return self._apply_bucket_state(_Step(event, row, permit, exact=False))
 
     def _apply_event(self, step: _Step) -> str | None:
         """Apply the event's own state if the bucket confirms it: not only S3 may be able to send to the queue."""
@@ -152,16 +159,17 @@ class Applier:
             if info is None:
                 return Metric.INGEST_SUPERSEDED if step.exact else None
             self._check_length(step, info)
-            stream = None
+            payload = None
         else:
             opened = self._open(step.event, wanted)
             if opened is None:
                 return Metric.INGEST_SUPERSEDED if step.exact else None
-            info, stream = opened.info, self._stream(step, opened)
+            info = opened.info
+            payload = self._payload(step, opened)
         change = _change(step, info)
-        with verified(stream), span("handler"):
+        with verified(payload), span("handler"):
             if step.row is None or step.row.kind != VERIFICATION:
-                self._apply_put(change, stream, transaction)
+                self._apply_put(change, None if payload is None else open_stream(payload), transaction)
         return self._commit(step, ObjectState.of(info), transaction, Metric.INGESTED_PUTS)
 
     def _delete(self, step: _Step) -> str | None:
@@ -177,19 +185,22 @@ class Applier:
         except MissingPayload:
             return None
 
-    def _stream(self, step: _Step, opened: OpenedObject) -> VerifiedStream:
+    def _payload(self, step: _Step, opened: OpenedObject) -> Payload:
         try:
             self._check_length(step, opened.info)
         except Exception:
             opened.body.close()
             raise
-        return VerifiedStream(
-            opened.body,
-            content_length=opened.info.content_length,
-            sha256=None,
-            checksum=opened.info.checksum,
-            checkpoint=step.deadline.check,
+        info = opened.info
+
+        def fetch_again() -> ByteStream:
+            with fetching(self._runtime):
+                return self._objects.open(**_object_to_read(step.event, ObjectState.of(info))).body
+
+        download = Download(
+            opened.body, length=info.content_length, sha256=None, checksum=info.checksum, fetch_again=fetch_again
         )
+        return payload_for(download, info.content_type, step.permit)
 
     def _check_length(self, step: _Step, info: StoredObject) -> None:
         size, expected = info.content_length, step.event.size if step.exact else None

@@ -9,12 +9,11 @@ from typing import TYPE_CHECKING, Any, Final
 
 from claim_check.consume.batch import Consumer
 from claim_check.consume.dead_lettering import DeadLetterSender
-from claim_check.consume.failures import reason_of
+from claim_check.consume.failures import delay_after, is_final, is_outage, is_permanent, is_refunded, reason_of
 from claim_check.consume.outcomes import Outcome, Reading
-from claim_check.consume.payload_reader import reading_twice
+from claim_check.consume.payload_reader import handle_payload
 from claim_check.consume.permits import Permits
 from claim_check.errors import (
-    ConsumeError,
     ErrorCode,
     PublishError,
     Unavailable,
@@ -143,25 +142,26 @@ class _Processor:
             return False
         if record.bucket != self._settings.bucket:
             raise UntrustedReference("bucket: not this ingester's")
-        with self._permits.hold(record.size or 0, deadline) as granted:
-            if not granted:
+        with self._permits.hold(record.size or 0, deadline) as permit:
+            if permit is None:
                 raise Unavailable("no memory or temporary storage was free in time")
-            apply = partial(self._applier.apply, record, deadline)
-            return reading_twice(apply, self._telemetry, payloadKeyHash=record.key.hash)
+            apply = partial(self._applier.apply, record, permit)
+            return handle_payload(apply, permit, self._telemetry, payloadKeyHash=record.key.hash)
 
     def _failed(self, delivery: Delivery, errors: Sequence[tuple[Parsed, Exception]]) -> Outcome:
         """One answer for the message: what can succeed later is retried before anything is dead-lettered."""
         for record, error in errors:
             self._log(delivery, record, error)
-        infrastructure = [error for _, error in errors if isinstance(error, ConsumeError) and error.refunded]
-        if infrastructure:
-            return self._later(delivery.receive_count, infrastructure=len(infrastructure) == len(errors))
-        temporary = [error for _, error in errors if not (isinstance(error, ConsumeError) and error.permanent)]
+        raised = [error for _, error in errors]
+        temporary = [error for error in raised if not is_permanent(error)]
         if not temporary:
-            return self._dead_letter(delivery, errors[0][1], attempts=1)
-        return self._retried(delivery, temporary[0])
+            return self._dead_letter(delivery, raised[0], attempts=1)
+        if any(is_refunded(error) for error in temporary):
+            delay = self._delay(temporary, delivery.receive_count)
+            return Outcome(Metric.RETRIED, hide_seconds=delay, infrastructure=all(map(is_outage, raised)))
+        return self._retried(delivery, temporary)
 
-    def _retried(self, delivery: Delivery, error: Exception) -> Outcome:
+    def _retried(self, delivery: Delivery, errors: Sequence[Exception]) -> Outcome:
         """Count the failure; a message that failed often enough is dead-lettered."""
         expires = int(self._runtime.now()) + self._settings.tombstone_seconds
         try:
@@ -170,10 +170,14 @@ class _Processor:
             )
         except Unavailable:
             return self._later(delivery.receive_count, infrastructure=True)
-        limit = getattr(error, "attempt_limit", None) or self._settings.max_attempts
-        if failures >= min(limit, self._settings.max_attempts):
-            return self._dead_letter(delivery, error, attempts=failures)
-        return self._later(failures)
+        if is_final(errors[0], attempts=failures, max_attempts=self._settings.max_attempts):
+            return self._dead_letter(delivery, errors[0], attempts=failures)
+        return Outcome(Metric.RETRIED, hide_seconds=self._delay(errors, failures))
+
+    def _delay(self, errors: Sequence[Exception], failures: int) -> int:
+        """The longest delay that one of the events needs."""
+        fraction = self._runtime.random()
+        return max(delay_after(error, failures=failures, fraction=fraction) for error in errors)
 
     def _dead_letter(self, delivery: Delivery, error: Exception, *, attempts: int) -> Outcome:
         if self._dead_lettering is None:
@@ -196,7 +200,7 @@ class _Processor:
         return Outcome(Metric.RETRIED, hide_seconds=delay, infrastructure=infrastructure)
 
     def _log(self, delivery: Delivery, record: Parsed, error: Exception) -> None:
-        reason = reason_of(error, *self._applier.handlers)
+        reason = reason_of(error, *self._applier.handlers, with_traceback=self._settings.tracebacks)
         fields: dict[str, Any] = {}
         if isinstance(record, ObjectEvent):
             fields = {
@@ -211,6 +215,7 @@ class _Processor:
             "error",
             reason.text,
             errorCode=reason.code,
+            traceback=reason.traceback,
             queue=delivery.queue,
             sqsMessageId=delivery.sqs_message_id,
             receiveCount=delivery.receive_count,

@@ -10,21 +10,20 @@ from contextlib import closing
 from typing import TYPE_CHECKING, Final
 
 from claim_check.errors import Unavailable
-from claim_check.limits import MIB
+from claim_check.limits import MAX_READ_AHEAD_BYTES, MIB
 
 if TYPE_CHECKING:
     from claim_check.payloads.objects import ByteStream
 
 PIECE_BYTES: Final = MIB
 RANGE_BYTES: Final = 8 * MIB
-MAX_RANGES: Final = 14
-"""More connections would be faster than SHA-256."""
+MAX_RANGES: Final = MAX_READ_AHEAD_BYTES // RANGE_BYTES
 
 
 class ReadAhead:
     """Memory for ranges that were not read yet, which all streams of a store share."""
 
-    def __init__(self, memory_bytes: int = MAX_RANGES * RANGE_BYTES) -> None:
+    def __init__(self, memory_bytes: int = MAX_READ_AHEAD_BYTES) -> None:
         self.ranges = max(0, min(MAX_RANGES, memory_bytes // RANGE_BYTES))
         self._in_use = threading.Lock()
 

@@ -18,12 +18,14 @@ from typing import TYPE_CHECKING, BinaryIO, Final
 from claim_check.envelope import Claim
 from claim_check.event import Event, guess_content_type
 from claim_check.limits import DAY_SECONDS, S3_MAX_OBJECT_BYTES
+from claim_check.payloads.download import Download
+from claim_check.payloads.payload import Payload, verified
 from claim_check.payloads.source import opened
-from claim_check.payloads.verified_stream import VerifiedStream, verified
+from claim_check.payloads.verified_stream import VerifiedStream, open_stream
 from claim_check.payloads.writer import PayloadWriter
 
 if TYPE_CHECKING:
-    from claim_check.payloads.objects import ObjectStore
+    from claim_check.payloads.objects import ByteStream, ObjectStore
 
 EVENT_TYPE: Final = "Payload"
 """Event type in the object keys of payloads without an event."""
@@ -90,7 +92,7 @@ class PayloadStore:
 
     @contextmanager
     def open(self, claim: Claim, *, tenant_id: str | None = None) -> Iterator[VerifiedStream]:
-        """Open a payload as a binary stream, in constant memory.
+        """Open a payload as a binary file, which also has ``open_text``, ``text``, ``json`` and ``parse``.
 
         What the block leaves unread is read and verified when it ends.
 
@@ -107,7 +109,11 @@ class PayloadStore:
         if not isinstance(claim, Claim):
             raise TypeError(f"claim: of type {type(claim).__name__}. Fix: read JSON with Claim.from_json(text)")
         claim.check_place(bucket=self.bucket, tenant_id=tenant_id)
-        body = self._objects.open(bucket=claim.bucket, key=claim.key, version_id=claim.version_id).body
-        stream = VerifiedStream(body, content_length=claim.content_length, sha256=claim.sha256)
-        with verified(stream):
+
+        def fetch() -> ByteStream:
+            return self._objects.open(bucket=claim.bucket, key=claim.key, version_id=claim.version_id).body
+
+        download = Download(fetch(), length=claim.content_length, sha256=claim.sha256, fetch_again=fetch)
+        payload = Payload(download, content_type=claim.content_type)
+        with verified(payload), open_stream(payload) as stream:
             yield stream

@@ -1,35 +1,38 @@
-"""A payload being read, checked against its claim while it streams."""
+"""A payload as a binary file."""
 
 from __future__ import annotations
 
-import hashlib
+import errno
 import io
-import threading
+import os
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Any, Final, Self, TypeVar
 
-from claim_check.errors import ChecksumMismatch, PermanentError
-from claim_check.payloads import checksums
-from claim_check.payloads.objects import ByteStream
+from claim_check.limits import KIB
+from claim_check.payloads import parsing, text
+from claim_check.payloads.download import CHUNK_BYTES, Download
+from claim_check.payloads.payload import Payload
 
 if TYPE_CHECKING:
     from _typeshed import WriteableBuffer
 
     from claim_check.payloads.checksums import Checksum
+    from claim_check.payloads.objects import ByteStream
 
-CHUNK_BYTES: Final = 1024 * 1024
-"""Largest read of the body, which limits the memory that a reader needs."""
+_BUFFER_BYTES: Final = 128 * KIB
+
+_Model = TypeVar("_Model")
 
 
-class VerifiedStream(io.RawIOBase):
-    """A read-once stream that compares length and SHA-256 when the last byte is read.
+class VerifiedStream(io.BufferedReader):
+    """A payload as a binary file, which is compared with its claim while it is read.
 
-    The read that reaches the end raises instead of returning if the content is not the claim's, so its last bytes are
-    never handed out unverified. A failure is final: every later read raises it again.
+    Reading from start to end takes one request, constant memory, and no disk. The last bytes are returned only if the
+    content is the claim's. If a reader seeks, the payload is first copied to a temporary file and verified. A failure
+    is final: every later read raises it again.
 
-    The connection is released once the content is verified or failed. Closing early does not count as verified, and
-    leaves the connection open so that `finish` can still read and check the rest; `abandon` releases it.
+    Reads raise `ChecksumMismatch` if the content is not the claim's, `Unavailable` if the connection breaks,
+    `DeadlineExceeded` if time is up, and `PayloadTooLarge` if the temporary file would not fit.
     """
 
     def __init__(
@@ -41,7 +44,7 @@ class VerifiedStream(io.RawIOBase):
         checksum: Checksum | None = None,
         checkpoint: Callable[[], None] = lambda: None,
     ) -> None:
-        """Wrap a body that was not read yet.
+        """Wrap a body of your own that was not read yet. Such a stream cannot seek.
 
         Args:
             body: The bytes.
@@ -50,149 +53,120 @@ class VerifiedStream(io.RawIOBase):
             checksum: The store's own checksum, compared where there is no ``sha256``.
             checkpoint: Called before each request to the body; raises once nothing more may be read.
         """
-        super().__init__()
-        self._body = body
-        self._left = content_length
-        self._expected = sha256
-        self._checkpoint = checkpoint
-        self._hash = hashlib.sha256()
-        self._checksum = checksum
-        self._running = None if checksum is None else checksums.running(checksum.algorithm)
-        self._verified = False
-        self._failure: BaseException | None = None
-        self._lock = threading.Lock()
+        download = Download(body, length=content_length, sha256=sha256, checksum=checksum)
+        self._attach(Payload(download, checkpoint=checkpoint))
+
+    @classmethod
+    def _of(cls, payload: Payload) -> Self:
+        stream = cls.__new__(cls)
+        stream._attach(payload)  # noqa: SLF001 - its own class
+        return stream
+
+    def _attach(self, payload: Payload) -> None:
+        super().__init__(_Cursor(payload), _buffer_size(payload))
+        self._payload = payload
+
+    def __iter__(self) -> Iterator[bytes]:
+        """The lines."""
+        return iter(self.readline, b"")  # the base class takes a slower path for subclasses
 
     @property
     def verified(self) -> bool:
         """Whether every byte was read, and length and SHA-256 (or the store's checksum) match."""
-        return self._verified
+        return self._payload.verified
 
     @property
     def sha256(self) -> str | None:
         """SHA-256 of the content as it was read, once all of it was."""
-        return self._hash.hexdigest() if self._verified else None
+        return self._payload.sha256
 
     @property
     def failure(self) -> BaseException | None:
         """The error that ended the stream, if any."""
-        return self._failure
-
-    def readable(self) -> bool:
-        """Always true."""
-        return True
-
-    def read(self, size: int | None = -1, /) -> bytes:
-        """Read exactly ``size`` bytes, fewer only at the end; all that is left if it is negative or None.
-
-        Raises:
-            ChecksumMismatch: The content is not the claim's.
-            Unavailable: The connection broke.
-            DeadlineExceeded: Nothing more may be read.
-        """
-        self._refuse_closed()
-        wanted = self._left if size is None or size < 0 else size
-        piece = self._step(wanted) if size != 0 else b""
-        if not piece or len(piece) == wanted:
-            return piece
-        whole = io.BytesIO()  # hands its buffer over without a copy
-        while piece:
-            whole.write(piece)
-            piece = self._step(wanted - whole.tell()) if whole.tell() < wanted else b""
-        return whole.getvalue()
+        return self._payload.failure
 
     def readall(self) -> bytes:
         """Read all that is left."""
-        return self.read(-1)
+        return self.read()
 
-    def readinto(self, buffer: WriteableBuffer, /) -> int:
-        """Fill a buffer as far as one request to the body does; 0 at the end."""
-        self._refuse_closed()
-        view = memoryview(buffer).cast("B")
-        if not view:
-            return 0
-        piece = self._step(len(view))
-        view[: len(piece)] = piece
-        return len(piece)
+    def open_text(self, encoding: str | None = None, *, errors: str = "strict") -> io.TextIOWrapper:
+        """The payload from its start as a text file, like `Message.open_text`."""
+        payload = self._payload
+        start = open_stream(payload).read(text.LONGEST_MARK)
+        encoding = text.encoding_of(start, payload.content_type, encoding)
+        return text.open_text(_Cursor(payload), buffer_size=_buffer_size(payload), encoding=encoding, errors=errors)
+
+    def text(self, encoding: str | None = None, *, errors: str = "strict") -> str:
+        """The whole payload as text, like `Message.text`."""
+        return parsing.read_text(self._payload, encoding, errors)
+
+    def json(self) -> Any:  # noqa: ANN401 - any JSON
+        """The whole payload as JSON, like `Message.json`."""
+        return parsing.read_json(self._payload)
+
+    def parse(self, model: type[_Model]) -> _Model:
+        """The whole payload as a model of pydantic, like `Message.parse`."""
+        return parsing.read_model(self._payload, model)
 
     def finish(self) -> None:
-        """Read what was left unread, check it, and close; does so even after `close`.
-
-        Raises:
-            ChecksumMismatch: The content is not the claim's.
-            Unavailable: The connection broke.
-            DeadlineExceeded: Nothing more may be read.
-        """
-        while not self._verified:
-            self._step(CHUNK_BYTES)
-        super().close()
+        """Read what was left unread, check it, and close; does so even after `close`."""
+        self._payload.finish()
+        self.close()
 
     def abandon(self) -> None:
         """Close, and release the connection, even if not all was read."""
-        super().close()
-        self._body.close()
-
-    def _refuse_closed(self) -> None:
-        if self.closed:
-            raise ValueError("the payload's stream is closed")
-
-    def _step(self, size: int) -> bytes:
-        """One request to the body; empty at the verified end."""
-        with self._lock:
-            if self._failure is not None:
-                raise self._failure
-            if self._verified:
-                return b""
-            try:
-                return self._advance(min(size, CHUNK_BYTES))
-            except BaseException as error:
-                self._failure = error
-                self._body.close()
-                raise
-
-    def _advance(self, size: int) -> bytes:
-        self._checkpoint()
-        piece = self._body.read(min(size, self._left)) if self._left else b""
-        self._hash.update(piece)
-        if self._running is not None:
-            self._running.update(piece)
-        if self._left and not piece:
-            raise ChecksumMismatch(f"payload: {self._left} bytes shorter than its claim")
-        self._left -= len(piece)
-        if self._left < 0:
-            raise ChecksumMismatch("payload: longer than its claim")
-        if self._left == 0:
-            self._verify()
-        return piece
-
-    def _verify(self) -> None:
-        if self._body.read(1):
-            raise ChecksumMismatch("payload: longer than its claim")
-        if self._expected is not None and self._hash.hexdigest() != self._expected:
-            raise ChecksumMismatch("payload: its SHA-256 is not the claim's")
-        if self._checksum is not None and self._running is not None and self._running.digest() != self._checksum.value:
-            raise ChecksumMismatch(f"payload: its {self._checksum.algorithm} is not the one that S3 keeps of it")
-        self._verified = True
-        self._body.close()
+        self.close()
+        self._payload.close()
 
 
-@contextmanager
-def verified(stream: VerifiedStream | None) -> Iterator[None]:
-    """Run a block on a payload: what it leaves unread is read and verified when it ends.
+def open_stream(payload: Payload) -> VerifiedStream:
+    """A new stream at the start of a payload. Closing it does not affect other streams."""
+    return VerifiedStream._of(payload)  # noqa: SLF001 - not for users
 
-    If the stream failed, its error replaces the block's. If the block raises a permanent error, the rest of the
-    payload is verified first, since wrong bytes may be the cause.
-    """
-    if stream is None:
-        yield
-        return
-    try:
-        yield
-        stream.finish()
-    except Exception as error:
-        if stream.failure is not None:
-            raise stream.failure from error
-        if isinstance(error, PermanentError):
-            stream.finish()
-        raise
-    finally:
-        stream.abandon()
+
+def payload_of(stream: VerifiedStream) -> Payload:
+    """The payload that a stream reads."""
+    return stream._payload  # noqa: SLF001 - not for users
+
+
+def _buffer_size(payload: Payload) -> int:
+    return min(_BUFFER_BYTES, payload.length + 1)
+
+
+class _Cursor(io.RawIOBase):
+    """The position of one reader. Seeking only moves it, so finding the size of a payload costs nothing."""
+
+    def __init__(self, payload: Payload) -> None:
+        self._payload = payload
+        self._position = 0
+
+    def readable(self) -> bool:
+        return True
+
+    def seekable(self) -> bool:
+        return self._payload.seekable
+
+    def tell(self) -> int:
+        return self._position
+
+    def seek(self, offset: int, whence: int = io.SEEK_SET, /) -> int:
+        origins = {io.SEEK_SET: 0, io.SEEK_CUR: self._position, io.SEEK_END: self._payload.length}
+        if whence not in origins or origins[whence] + offset < 0:
+            raise OSError(errno.EINVAL, os.strerror(errno.EINVAL))  # as a file does; zipfile relies on it
+        self._position = origins[whence] + offset
+        return self._position
+
+    def readinto(self, buffer: WriteableBuffer, /) -> int:
+        view = memoryview(buffer).cast("B")
+        if not view:
+            return 0
+        piece = self._payload.read_at(self._position, min(len(view), CHUNK_BYTES))
+        view[: len(piece)] = piece
+        self._position += len(piece)
+        return len(piece)
+
+    def readall(self) -> bytes:
+        self._payload.reserve_memory(parsing.BYTES_FACTOR * max(0, self._payload.length - self._position))
+        content = self._payload.read_from(self._position)
+        self._position += len(content)
+        return content

@@ -7,7 +7,7 @@ from collections.abc import Iterable, Iterator
 from contextlib import closing, contextmanager
 from datetime import UTC, datetime
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, get_args
+from typing import TYPE_CHECKING, Any, BinaryIO, get_args
 from urllib.parse import quote_plus
 from uuid import uuid4
 
@@ -21,8 +21,8 @@ from claim_check.envelope import format_time
 from claim_check.errors import InvalidSetting
 from claim_check.event import Event, guess_content_type
 from claim_check.ingest.ingester import S3Ingester
-from claim_check.limits import DAY_SECONDS, DEFAULT_MAX_ATTEMPTS, GIB
-from claim_check.settings import ConsumerSettings, IngestSettings, PayloadAccess
+from claim_check.limits import DAY_SECONDS, DEFAULT_MAX_ATTEMPTS, DEFAULT_MEMORY_MIB
+from claim_check.settings import ConsumerSettings, IngestSettings, PayloadAccess, memory_for_payloads
 from claim_check.testing.inbox import InMemoryInbox
 from claim_check.testing.ledger import InMemoryLedger
 from claim_check.testing.objects import InMemoryObjects
@@ -37,7 +37,7 @@ if TYPE_CHECKING:
 
 def run(
     handler: Handler,
-    payload: bytes = b"",
+    payload: bytes | Path | BinaryIO = b"",
     *,
     tenant_id: str = "tenant-1",
     event_type: str = "Event",
@@ -45,19 +45,21 @@ def run(
     payload_access: PayloadAccess = "stream",
     crashes: int = 0,
     database: str | None = None,
+    memory_size_mib: int = DEFAULT_MEMORY_MIB,
     **fields: Any,  # noqa: ANN401 - of Event
 ) -> Result:
     """Publish one event and deliver it to a handler until it is processed or dead-lettered. Waiting takes no time.
 
     Args:
         handler: Yours.
-        payload: Content of the event, which travels through the payload store.
+        payload: Content of the event: bytes, the path of a file, or a binary file.
         tenant_id: Tenant.
         event_type: Event type.
         max_attempts: As for `run_batch`.
         payload_access: As for `run_batch`.
         crashes: As for `run_batch`.
         database: As for `run_batch`.
+        memory_size_mib: As for `run_batch`.
         fields: Other fields of `Event`, such as ``content_type``; its ``message_id`` is ``event-1`` by default.
 
     Raises:
@@ -71,6 +73,7 @@ def run(
         payload_access=payload_access,
         crashes=crashes,
         database=database,
+        memory_size_mib=memory_size_mib,
     )
 
 
@@ -82,8 +85,11 @@ def run_batch(
     payload_access: PayloadAccess = "stream",
     crashes: int = 0,
     database: str | None = None,
+    memory_size_mib: int = DEFAULT_MEMORY_MIB,
 ) -> Result:
     """Publish events and deliver them, up to ten at once, until each is processed or dead-lettered.
+
+    Errors are printed with their tracebacks to standard error, which pytest shows if the test fails.
 
     Args:
         handler: Yours.
@@ -94,6 +100,7 @@ def run_batch(
             message is then delivered again.
         database: For a handler that writes to PostgreSQL: the URL of a database for tests, which gets the tables of
             this library. The handler's writes are committed there, and the result does not list them.
+        memory_size_mib: The memory of the pipeline's function. A payload that it cannot hold is refused here, too.
 
     Raises:
         InvalidSetting: ``payload_access`` is unknown, or a call would not run the handler (a generator function).
@@ -115,8 +122,8 @@ def run_batch(
         inbox_table="inbox",
         inbox_ttl_seconds=30 * DAY_SECONDS,
         payload_access=payload_access,
-        memory_budget_bytes=GIB,
-        temp_budget_bytes=GIB,
+        memory_budget_bytes=memory_for_payloads(memory_size_mib),
+        tracebacks=True,
     )
     with _inbox_table(database, writes) as table:
         processor = Processor(
@@ -150,6 +157,7 @@ def run_ingest(apply_put: ApplyPut, apply_delete: ApplyDelete, *changes: tuple[s
         apply_put="",
         apply_delete="",
         concurrency=1,
+        tracebacks=True,
     )
     ingester = S3Ingester(
         world.watched(apply_put),

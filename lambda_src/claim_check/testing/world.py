@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 import json
+import sys
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from functools import wraps
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from claim_check.consume.batch import Consumer
 from claim_check.consume.calling import synchronous
@@ -14,6 +15,7 @@ from claim_check.consume.transaction import TableWrite
 from claim_check.limits import DAY_SECONDS
 from claim_check.payloads.writer import PayloadWriter
 from claim_check.publish.producer import Producer
+from claim_check.runtime import Level, Silent
 from claim_check.testing.clock import ManualClock
 from claim_check.testing.faults import Crash
 from claim_check.testing.objects import InMemoryObjects
@@ -21,11 +23,21 @@ from claim_check.testing.queue import InMemoryQueues
 from claim_check.testing.results import Result
 from claim_check.wire_format import ATTRIBUTE_DEAD_LETTERED, ORIGINAL_MESSAGE_ID
 
-if TYPE_CHECKING:
-    pass
-
 _QUEUE: Final = "https://sqs.test/000000000000/events"
 BUCKET: Final = "payloads"
+
+
+class _PrintedErrors(Silent):
+    """Prints each different error once to standard error, which pytest shows for a test that fails."""
+
+    def __init__(self) -> None:
+        self._printed: set[str] = set()
+
+    def log(self, level: Level, event: str, **fields: str | float | None) -> None:
+        text = f"An attempt failed with {fields.get('errorCode')}: {event}\n{fields.get('traceback') or ''}"
+        if level == "error" and text not in self._printed:
+            self._printed.add(text)
+            sys.stderr.write(text)
 
 
 class World:
@@ -36,7 +48,7 @@ class World:
         self.queue_url, self.dlq_url = f"{_QUEUE}{suffix}", f"{_QUEUE}-dlq{suffix}"
         self.clock = ManualClock()
         self.queues = InMemoryQueues(self.clock)
-        self.runtime = self.clock.runtime()
+        self.runtime = self.clock.runtime(telemetry=_PrintedErrors())
         self.names: dict[str, str] = {}
         """Ids of events, or keys of objects, by the SQS ids of their messages."""
         self._errors: list[Exception | None] = []

@@ -15,6 +15,7 @@ from claim_check_ops import terminal
 from claim_check_ops.local.batch_calls import allow_batch_calls
 from claim_check_ops.local.cdk_cli import LOCAL_CONTEXT, CdkCli, CdkCliError
 from claim_check_ops.local.embedded_aws import EmbeddedAws
+from claim_check_ops.local.function_output import followed
 from claim_check_ops.local.installation import EmbeddedAwsError
 from claim_check_ops.local.monitoring import monitored
 from claim_check_ops.local.postgres import CONTEXT, local_database
@@ -55,7 +56,7 @@ def up(
             outputs = deploy_app(aws, project, console, context=context)
             options = " ".join(f"--context {name}={value}" for name, value in (LOCAL_CONTEXT | context).items())
             variables = aws.environment() | ({"DATABASE_URL": url} if url else {})
-            with monitored(aws) as address, _interrupt() as interrupted:
+            with monitored(aws) as address, followed(aws, terminal.echo), _interrupt() as interrupted:
                 terminal.show(
                     {},
                     "Deployed. Outputs:",
@@ -67,6 +68,7 @@ def up(
                     *(f"  export {name}={shlex.quote(value)}" for name, value in variables.items()),
                     "Then, to deploy a change:",
                     f"  npx aws-cdk@2 deploy --all {options}",
+                    "Errors of your handlers, and what they print, appear here.",
                     as_json=False,
                 )
                 interrupted.wait()

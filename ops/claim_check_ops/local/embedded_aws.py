@@ -403,7 +403,8 @@ class EmbeddedAws:
             "AWS_ACCESS_KEY_ID": "test",
             "AWS_SECRET_ACCESS_KEY": "test",
             "AWS_EC2_METADATA_DISABLED": "true",
-            "CLAIM_CHECK_TRACEBACKS": "true",  # functions print the tracebacks of their handlers' errors
+            "CLAIM_CHECK_TRACEBACKS": "true",  # functions inherit these, and log the tracebacks of errors
+            "CLAIM_CHECK_INGEST_TRACEBACKS": "true",
         }
         return variables | ({"AUTH": "true", "USE_SSL": "1"} if self.enforce_iam else {})
 

@@ -14,7 +14,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from claim_check.errors import ChecksumMismatch, DeadlineExceeded, Unavailable
-from claim_check.payloads.verified_stream import CHUNK_BYTES, VerifiedStream
+from claim_check.payloads.download import CHUNK_BYTES
+from claim_check.payloads.verified_stream import VerifiedStream
 
 
 @dataclass
@@ -156,7 +157,7 @@ def test_checkpoint_runs_before_each_request_and_its_error_is_final() -> None:
         if len(calls) > 2:
             raise DeadlineExceeded("no time is left")
 
-    stream, source = stream_of(b"abcdef", checkpoint=checkpoint)
+    stream, source = stream_of(b"abcdef", checkpoint=checkpoint, pieces=[2, 2])
     assert stream.read(2) == b"ab"
     assert stream.read(2) == b"cd"
     with pytest.raises(DeadlineExceeded):
@@ -169,7 +170,7 @@ def test_checkpoint_runs_before_each_request_and_its_error_is_final() -> None:
 
 
 def test_closing_early_is_not_verified_and_finish_still_drains() -> None:
-    stream, source = stream_of(b"abcdef")
+    stream, source = stream_of(b"abcdef", pieces=[1])
     with stream:
         assert stream.read(1) == b"a"
     assert stream.closed
@@ -184,7 +185,7 @@ def test_closing_early_is_not_verified_and_finish_still_drains() -> None:
 
 
 def test_finish_after_an_early_close_finds_tampering() -> None:
-    stream, _ = stream_of(b"abcdeX", claimed=b"abcdef")
+    stream, _ = stream_of(b"abcdeX", claimed=b"abcdef", pieces=[1])
     with stream:
         stream.read(1)
     with pytest.raises(ChecksumMismatch):
@@ -200,7 +201,7 @@ def test_finish_closes_and_is_repeatable() -> None:
 
 
 def test_abandon_gives_the_connection_back() -> None:
-    stream, source = stream_of(b"abcdef")
+    stream, source = stream_of(b"abcdef", pieces=[1])
     stream.read(1)
     stream.abandon()
     assert source.closed

@@ -12,7 +12,6 @@ from typing import Any
 import pytest
 
 from claim_check.consume.message import Message
-from claim_check.consume.permits import Permits
 from claim_check.consume.transaction import Transaction
 from claim_check.delivery import MessageAttribute
 from claim_check.envelope import Claim, Inline
@@ -21,9 +20,7 @@ from claim_check.errors import (
     ChecksumMismatch,
     ErrorCode,
     InfrastructureUnavailable,
-    PayloadTooLarge,
 )
-from claim_check.limits import MIB
 from claim_check.metrics import Metric
 from claim_check.retry import Backoff
 from claim_check.settings import PayloadAccess
@@ -31,7 +28,6 @@ from claim_check.wire_format import ATTRIBUTE_DEAD_LETTERED, ATTRIBUTE_REDRIVE
 from tests.harness import (
     BUCKET,
     World,
-    settings,
 )
 from tests.protocol_handlers import (
     EVER,
@@ -255,30 +251,16 @@ def test_a_failure_with_access_none_keeps_its_own_reason(world: World) -> None:
 
 
 @pytest.mark.parametrize("access", ["stream", "memory", "file"])
-def test_a_payload_is_read_once(world: World, access: PayloadAccess) -> None:
+def test_a_payload_can_be_read_again(world: World, access: PayloadAccess) -> None:
     def handler(message: Message, tx: Transaction) -> None:
-        message.open()
-        with pytest.raises(ValueError, match="read once"):
-            message.open()
+        with message.open() as stream:
+            assert stream.read(2) == b"[1"
+        assert (message.read(), message.text(), message.json()) == (b"[1]", "[1]", [1])
         ignoring(message, tx)
 
-    sent = world.send()
+    sent = world.send(world.envelope(b"[1]"))
     assert world.deliver(world.consumer(handler, access=access)) == []
     assert world.effects(sent) == 1
-
-
-def test_read_is_limited_to_what_the_function_was_sized_for(world: World) -> None:
-    results: list[object] = []
-
-    def handler(message: Message, _tx: Transaction) -> None:
-        with pytest.raises(PayloadTooLarge, match="1048576 that may be read"):
-            message.read()
-        results.append(message.read(limit=message.content_length))
-
-    content = bytes(MIB + 1)
-    world.send(world.envelope(content))
-    assert world.deliver(world.consumer(handler)) == []
-    assert results == [content]
 
 
 def test_read_text_and_json_give_the_verified_payload(world: World) -> None:
@@ -331,7 +313,7 @@ def test_a_full_disk_is_no_fault_of_the_message(world: World, tmp_path: Path, mo
 
     sent = world.send()
     with monkeypatch.context() as patch:
-        patch.setattr(shutil, "copyfileobj", full)
+        patch.setattr(Path, "open", full)
         with pytest.raises(InfrastructureUnavailable):
             world.deliver(world.consumer(handler, access="file", max_attempts=1))
     assert (world.row(sent).last_code, world.row(sent).attempts) == (ErrorCode.UNAVAILABLE, 0)
@@ -340,15 +322,12 @@ def test_a_full_disk_is_no_fault_of_the_message(world: World, tmp_path: Path, mo
     assert world.effects(sent) == 1
 
 
-@pytest.mark.parametrize(
-    "access, length, need",
-    [("none", 50, 0), ("stream", 50, 100), ("memory", 50, 75), ("file", 50, 75), ("memory", 500, 100)],
-)
-def test_a_permit_is_what_the_access_needs_and_never_more_than_there_is(
-    access: PayloadAccess, length: int, need: int
-) -> None:
-    permits = Permits(settings(payload_access=access, memory_budget_bytes=100, temp_budget_bytes=100, expansion=1.5))
-    assert permits.need(length) == need
+def test_a_download_that_is_larger_than_the_disk_is_refused_at_once(world, tmp_path, monkeypatch):
+    usage = shutil.disk_usage(tmp_path)._replace(total=10)
+    monkeypatch.setattr(shutil, "disk_usage", lambda _: usage)
+    sent = world.send()
+    world.deliver(world.consumer(lambda message, _: message.download(str(tmp_path / "payload"))))
+    assert world.dead_lettered() == [(sent.sqs_message_id, ErrorCode.PAYLOAD_TOO_LARGE)]
 
 
 def test_an_empty_payload_is_verified_too(world: World) -> None:

@@ -1,0 +1,63 @@
+"""One handler for each event type."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import TYPE_CHECKING, Any, TypeVar
+
+from claim_check.consume.calling import ROUTES, route_of, synchronous
+from claim_check.errors import InvalidSetting
+from claim_check.object_keys import is_name
+
+if TYPE_CHECKING:
+    from claim_check.consume.message import Message
+
+_Handler = TypeVar("_Handler", bound=Callable[..., Any])
+
+
+class Router:
+    """A handler that calls another handler for each event type.
+
+    ::
+
+        router = Router()  # the pipeline's handler: "orders.handler:router"
+
+        @router.on("OrderPlaced")
+        def place(message, tx): ...
+
+    An event of another type is dead-lettered as `UnsupportedVersion` before its payload is downloaded.
+    """
+
+    def __init__(self) -> None:
+        """Start without routes."""
+        self._routes: dict[str, Callable[..., Any]] = {}
+        setattr(self, ROUTES, self._routes)
+
+    def on(self, *event_types: str) -> Callable[[_Handler], _Handler]:
+        """Decorate the handler of these event types. The function is not changed, so you can test it alone.
+
+        Args:
+            event_types: One or more names of event types.
+
+        Raises:
+            InvalidSetting: A name is not valid or has a handler already, or a call would not run the function.
+        """
+        if not event_types or not all(is_name(str(name)) for name in event_types):
+            raise InvalidSetting(
+                "router.on: needs event types of 1 to 128 letters, digits and . _ -. "
+                'Fix: write @router.on("OrderPlaced")'
+            )
+
+        def add(handler: _Handler) -> _Handler:
+            synchronous(handler)  # refuses what a call would not run
+            for event_type in event_types:
+                if event_type in self._routes:
+                    raise InvalidSetting(f"router.on: {event_type} has a handler already. Fix: call both from one")
+                self._routes[event_type] = handler
+            return handler
+
+        return add
+
+    def __call__(self, message: Message, tx: Any) -> object:  # noqa: ANN401 - the transaction of any store
+        """Call the handler of the message's event type."""
+        return synchronous(route_of(self._routes, message.event_type))(message, tx)

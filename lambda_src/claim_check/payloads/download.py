@@ -1,0 +1,127 @@
+"""One pass over the bytes of a payload, compared with its claim while they arrive."""
+
+from __future__ import annotations
+
+import hashlib
+import io
+from collections.abc import Callable
+from typing import TYPE_CHECKING, Final
+
+from claim_check.errors import ChecksumMismatch
+from claim_check.payloads import checksums
+
+if TYPE_CHECKING:
+    from claim_check.payloads.checksums import Checksum
+    from claim_check.payloads.objects import ByteStream
+
+CHUNK_BYTES: Final = 1024 * 1024
+"""Largest read of a body, which limits the memory that a reader needs."""
+
+
+class Download:
+    """Reads a body from its start. The read that reaches the end raises if the content is not the claim's.
+
+    A download can restart with a new request. The bytes that it returned before are then compared with the new ones, so
+    that `verified` covers every byte that it ever returned.
+
+    Attributes:
+        length: Bytes of the payload.
+        position: Bytes that were read since the start.
+        verified: Whether this pass is complete, and length and SHA-256 (or the store's checksum) match.
+        sha256: SHA-256 of the content, hexadecimal, once a pass was complete.
+    """
+
+    def __init__(
+        self,
+        body: ByteStream,
+        *,
+        length: int,
+        sha256: str | None,
+        checksum: Checksum | None = None,
+        fetch_again: Callable[[], ByteStream] | None = None,
+    ) -> None:
+        """Wrap a body that was not read yet.
+
+        Args:
+            body: The bytes.
+            length: Expected length.
+            sha256: Expected SHA-256, hexadecimal; None only if the producer did not record it.
+            checksum: The store's own checksum, compared where there is no ``sha256``.
+            fetch_again: Requests the same object again. Without it, the download cannot restart.
+        """
+        self.length = length
+        self.sha256: str | None = None
+        self._expected = sha256
+        self._checksum = checksum
+        self._fetch_again = fetch_again
+        self._body: ByteStream | None = body
+        self._earlier_passes: dict[int, bytes] = {}
+        """The SHA-256 of what each earlier pass returned, by the position at which it ended."""
+        self._begin()
+
+    @property
+    def can_restart(self) -> bool:
+        """Whether the object can be requested again."""
+        return self._fetch_again is not None
+
+    def read(self, size: int) -> bytes:
+        """Read up to ``size`` bytes with one call to the body; empty at the verified end.
+
+        Raises:
+            ChecksumMismatch: The content is not the claim's.
+            MissingPayload, AccessDenied, Unavailable: S3 did not return it.
+        """
+        if self.verified:
+            return b""
+        body = self._open_body()
+        stop = min((end for end in self._earlier_passes if end > self.position), default=self.length)
+        wanted = min(size, CHUNK_BYTES, stop - self.position)
+        piece = body.read(wanted) if wanted else b""
+        if wanted and not piece:
+            raise ChecksumMismatch(f"payload: {self.length - self.position} bytes shorter than its claim")
+        self._hash.update(piece)
+        if self._running_checksum is not None:
+            self._running_checksum.update(piece)
+        self.position += len(piece)
+        if self.position in self._earlier_passes and self._earlier_passes[self.position] != self._hash.digest():
+            raise ChecksumMismatch("payload: two requests returned different bytes")
+        if self.position >= self.length:
+            self._verify(body)
+        return piece
+
+    def restart(self) -> None:
+        """Release the connection. The next read makes a new request, and returns the first bytes."""
+        if self.position:
+            self._earlier_passes[self.position] = self._hash.digest()
+        self.close()
+        self._begin()
+
+    def close(self) -> None:
+        """Release the connection."""
+        if self._body is not None:
+            self._body.close()
+            self._body = None
+
+    def _begin(self) -> None:
+        self.position = 0
+        self.verified = False
+        self._hash = hashlib.sha256()
+        self._running_checksum = None if self._checksum is None else checksums.running(self._checksum.algorithm)
+
+    def _open_body(self) -> ByteStream:
+        if self._body is None:
+            if self._fetch_again is None:
+                raise io.UnsupportedOperation("this stream wraps a body that can be read only once")
+            self._body = self._fetch_again()
+        return self._body
+
+    def _verify(self, body: ByteStream) -> None:
+        if self.position > self.length or body.read(1):
+            raise ChecksumMismatch("payload: longer than its claim")
+        if self._expected is not None and self._hash.hexdigest() != self._expected:
+            raise ChecksumMismatch("payload: its SHA-256 is not the claim's")
+        if self._checksum and self._running_checksum and self._running_checksum.digest() != self._checksum.value:
+            raise ChecksumMismatch(f"payload: its {self._checksum.algorithm} is not the one that S3 keeps of it")
+        self.verified = True
+        self.sha256 = self._hash.hexdigest()
+        self.close()

@@ -1,0 +1,125 @@
+"""A handler that writes to PostgreSQL reads its payload alike at every size, and never downloads in a transaction."""
+
+import csv
+import zipfile
+
+import pytest
+
+from claim_check.errors import ErrorCode
+from claim_check.limits import MIB
+from claim_check.sql import PostgresInbox
+from tests.harness import BUCKET, World
+from tests.support.documents import archive, damaged, sales_csv
+
+pytestmark = pytest.mark.integration
+
+LARGE = 50_000
+OPEN_TRANSACTIONS = b"""
+    SELECT count(*) FROM pg_stat_activity
+    WHERE datname = current_database() AND pid <> pg_backend_pid() AND backend_type = 'client backend'
+    AND xact_start IS NOT NULL
+"""
+
+
+@pytest.fixture
+def world(database, monkeypatch):
+    """A pipeline that notes, for each read from S3, how many transactions are open."""
+    database.execute(b"DROP TABLE IF EXISTS sale")
+    database.execute(b"CREATE TABLE sale (article text, cents bigint)")
+    database.execute(b"DELETE FROM claim_check.inbox")
+    made = World()
+    made.open_transactions = set()
+    around = made.faults.around
+
+    def noting(name):
+        if name in {"open", "read"}:
+            made.open_transactions.add(next(iter(database.execute(OPEN_TRANSACTIONS)))[0])
+        return around(name)
+
+    monkeypatch.setattr(made.faults, "around", noting)
+    return made
+
+
+def deliver(world, database, handler, **settings):
+    """The number of rows and their sum afterwards."""
+    world.deliver(world.consumer(handler, table=PostgresInbox(database), **settings), remaining=600)
+    assert world.open_transactions == {0}
+    return next(iter(database.execute(b"SELECT count(*), coalesce(sum(cents), 0) FROM sale")))
+
+
+def insert_each(message, tx):
+    for row in csv.DictReader(message.open_text()):
+        tx.connection.execute("INSERT INTO sale VALUES (%(article)s, %(cents)s)", row)
+
+
+def copy(message, tx):
+    with tx.connection.cursor().copy("COPY sale FROM STDIN (FORMAT csv, HEADER)") as rows:
+        for line in message.open():
+            rows.write(line)
+
+
+def delete_first(message, tx):
+    tx.connection.execute("DELETE FROM sale")
+    copy(message, tx)
+
+
+def check_then_load(message, tx):
+    assert all(b"," in line for line in message.open())
+    delete_first(message, tx)
+
+
+def start_late(message, tx):
+    rows = []
+    for line in message.open_text():
+        rows.append(line)
+        if len(rows) == 40_000:
+            tx.connection.execute("DELETE FROM sale")
+    with tx.connection.cursor().copy("COPY sale FROM STDIN (FORMAT csv, HEADER)") as copied:
+        copied.write("".join(rows))
+
+
+HANDLERS = [insert_each, copy, delete_first, check_then_load, start_late]
+
+
+@pytest.mark.parametrize("rows", [3, 400, LARGE])
+@pytest.mark.parametrize("handler", HANDLERS)
+def test_every_row_is_committed(world, database, handler, rows):
+    world.send(world.envelope(sales_csv(rows)))
+    assert deliver(world, database, handler) == (rows, rows * (rows - 1) // 2)
+    assert world.queued() == []
+    assert len(world.calls("open")) == (2 if (handler, rows) == (check_then_load, LARGE) else 1)
+
+
+@pytest.mark.parametrize("handler", HANDLERS)
+def test_a_tampered_payload_leads_to_no_row(world, database, handler):
+    sent = world.send(world.envelope(sales_csv(LARGE)))
+    world.objects.corrupt(BUCKET, sent.envelope.payload.key, damaged(sales_csv(LARGE)))
+    assert deliver(world, database, handler) == (0, 0)
+    assert world.dead_lettered() == [(sent.sqs_message_id, ErrorCode.CHECKSUM_MISMATCH)]
+
+
+def test_a_reader_can_seek_during_the_transaction(world, database):
+    def handle(message, tx):
+        tx.connection.execute("DELETE FROM sale")
+        tx.connection.execute("INSERT INTO sale VALUES ('files', %s)", [len(zipfile.ZipFile(message.open()).filelist)])
+
+    world.send(world.envelope(archive()))
+    assert deliver(world, database, handle) == (1, 3)
+
+
+def test_a_payload_larger_than_the_disk_is_refused_only_if_it_is_read_in_the_transaction(world, database):
+    def streamed_first(message, tx):
+        lines = sum(1 for _ in message.open())
+        tx.connection.execute("INSERT INTO sale VALUES ('lines', %s)", [lines])
+
+    def unread(_, tx):
+        tx.connection.execute("INSERT INTO sale VALUES ('lines', 1)")
+
+    for handler in (streamed_first, unread):
+        world.send(world.envelope(sales_csv(LARGE)))
+        found = deliver(world, database, handler, temp_budget_bytes=MIB)
+    assert (found, world.dead_lettered()) == ((2, LARGE + 2), [])
+
+    sent = world.send(world.envelope(sales_csv(LARGE)))
+    assert deliver(world, database, copy, temp_budget_bytes=MIB) == found
+    assert world.dead_lettered() == [(sent.sqs_message_id, ErrorCode.PAYLOAD_TOO_LARGE)]

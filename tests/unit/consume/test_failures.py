@@ -1,0 +1,76 @@
+"""Pipelines and ingesters decide alike when to retry, and show a traceback only where that was asked for."""
+
+import time
+from email.utils import formatdate
+
+import pytest
+
+from claim_check import RetryLater, Table
+from claim_check.retry import DEFAULT_BACKOFF
+from claim_check.testing import run, run_ingest
+from tests.ingest_world import IngestWorld
+
+USUAL = DEFAULT_BACKOFF.delay(1, 0.5)
+
+
+def raising(error):
+    def handle(*_):
+        raise error
+
+    return handle
+
+
+@pytest.mark.parametrize(
+    "seconds, delay",
+    [
+        (120, 120),
+        ("120", 120),
+        (" 1.5 ", 2),
+        (lambda: formatdate(time.time() + 3600, usegmt=True), pytest.approx(3600, abs=120)),
+        ("Sun Nov  6 08:49:37 1994", 0),
+        (-5, 0),
+        ("9" * 400, 11 * 3600),
+        (None, USUAL),
+        ("", USUAL),
+        ("soon", USUAL),
+        ("nan", USUAL),
+    ],
+    ids=["number", "text", "fraction", "date", "past", "negative", "huge", "no header", "empty", "word", "nan"],
+)
+def test_retry_later_takes_the_header_retry_after(world, seconds, delay):
+    handler = raising(RetryLater("busy", seconds=seconds() if callable(seconds) else seconds))
+    sent = world.send()
+    world.deliver(world.consumer(handler))
+    assert world.hidden(sent.sqs_message_id) == delay
+
+    ingest = IngestWorld()
+    assert ingest.handle(ingest.bucket.put("a.csv", b"x"), ingester=ingest.ingester(handler)).hide_seconds == delay
+
+
+@pytest.mark.parametrize("tracebacks", [False, True])
+def test_a_traceback_is_logged_only_with_the_setting_and_never_stored(world, tracebacks):
+    handler = raising(KeyError("secret" + "x" * 10**6))
+    sent = world.send()
+    world.deliver(world.consumer(handler, tracebacks=tracebacks))
+    ingest = IngestWorld()
+    ingest.handle(ingest.bucket.put("a.csv", b"x"), ingester=ingest.ingester(handler, tracebacks=tracebacks))
+    for telemetry in (world.telemetry, ingest.telemetry):
+        (line,) = [line for line in telemetry.lines if line.level == "error"]
+        assert ("secret" in str(line)) == tracebacks
+        assert ("raise error\nKeyError: 'secret" in line.fields.get("traceback", "")) == tracebacks
+        assert len(str(line)) < 20_000
+    assert "secret" not in str(world.row(sent))
+
+
+def test_a_test_shows_the_traceback_of_its_handler_once(capsys):
+    run(lambda message, _: message.json()["total"], b"{}")
+    printed = capsys.readouterr().err
+    assert 'message.json()["total"]' in printed
+    assert printed.count("KeyError: 'total'") == 1
+    run_ingest(lambda *_: 1 / 0, lambda *_: None, ("a.csv", b""))
+    assert "ZeroDivisionError: division by zero" in capsys.readouterr().err
+
+
+def test_a_test_that_succeeds_prints_nothing(capsys):
+    run(lambda _, tx: tx.put(Table("rows", partition_key="id"), {"id": "1"}))
+    assert capsys.readouterr() == ("", "")

@@ -1,0 +1,93 @@
+"""`Router`: one handler for each event type."""
+
+import functools
+from dataclasses import replace
+
+import pytest
+
+from claim_check import Event, InvalidSetting, Router, Table, expecting
+from claim_check.errors import ErrorCode
+from claim_check.testing import run, run_batch
+from tests.harness import EVENT_TYPE
+
+CALLS = Table("calls", partition_key="id")
+router = Router()
+
+
+@router.on("OrderPlaced", "OrderChanged")
+def save(message, tx):
+    tx.put(CALLS, {"id": message.message_id, "by": "save"})
+
+
+@router.on("OrderCanceled")
+async def cancel(message, tx):
+    tx.put(CALLS, {"id": message.message_id, "by": "cancel"})
+
+
+def decorated(handler):
+    @functools.wraps(handler)
+    def traced(message, tx):
+        return handler(message, tx)
+
+    return traced
+
+
+def test_each_event_reaches_the_handler_of_its_type():
+    types = ["OrderPlaced", "OrderCanceled", "Unknown", "OrderChanged"]
+    result = run_batch(router, [Event(name, tenant_id="acme", message_id=name, payload=b"") for name in types])
+    calls = {row["id"]: row["by"] for row in result.rows("calls")}
+    assert calls == {"OrderPlaced": "save", "OrderCanceled": "cancel", "OrderChanged": "save"}
+    assert result.dead_letters == {"Unknown": ErrorCode.UNSUPPORTED_VERSION}
+
+
+def test_a_route_stays_a_function_of_its_own():
+    assert run(save).rows("calls") == [{"id": "event-1", "by": "save"}]
+
+
+@pytest.mark.parametrize("handler", [router, decorated(router)], ids=["plain", "decorated"])
+def test_an_event_without_a_route_is_dead_lettered_before_its_download(world, handler):
+    sent = world.send()
+    world.deliver(world.consumer(handler))
+    assert world.dead_lettered() == [(sent.sqs_message_id, ErrorCode.UNSUPPORTED_VERSION)]
+    assert world.calls("open") == []
+    assert world.row(sent).last_message.endswith(f'Fix: add @router.on("{EVENT_TYPE}")')
+
+
+@pytest.mark.parametrize("outermost", ["expecting", "on"])
+def test_the_claim_that_a_route_expects_is_compared(world, outermost):
+    own = Router()
+    other_claim = expecting(lambda envelope: replace(envelope.payload, sha256="0" * 64))
+    inner, outer = (own.on(EVENT_TYPE), other_claim) if outermost == "expecting" else (other_claim, own.on(EVENT_TYPE))
+    outer(inner(lambda *_: None))
+    sent = world.send()
+    world.deliver(world.consumer(own))
+    assert world.dead_lettered() == [(sent.sqs_message_id, ErrorCode.CLAIM_MISMATCH)]
+    assert world.calls("open") == []
+
+
+def test_an_error_names_the_line_of_the_route(world):
+    own = Router()
+    own.on(EVENT_TYPE)(lambda message, _: message.open_text("no such encoding"))
+    sent = world.send()
+    world.deliver(world.consumer(own))
+    assert world.row(sent).last_message.startswith("builtins.LookupError at test_router.py:")
+
+
+def generator(*_):
+    yield
+
+
+@pytest.mark.parametrize(
+    "mistake, text",
+    [
+        (lambda: router.on(save), "Fix: write @router.on"),
+        (router.on, "needs event types"),
+        (lambda: router.on("Order Placed"), "needs event types"),
+        (lambda: router.on("OrderPlaced")(save), "OrderPlaced has a handler already"),
+        (lambda: Router().on("OrderPlaced")(generator), "is a generator function"),
+    ],
+    ids=["no call", "no type", "bad name", "twice", "generator"],
+)
+def test_mistakes_are_refused_when_the_module_is_loaded(mistake, text):
+    with pytest.raises(InvalidSetting, match=text):
+        mistake()

@@ -1,0 +1,208 @@
+"""Whole payloads as bytes, JSON and models: what fits is read, and errors blame the payload without quoting it."""
+
+import json
+import sys
+import tracemalloc
+from dataclasses import dataclass
+from decimal import Decimal
+
+import pytest
+from pydantic import BaseModel, ConfigDict, Field, field_validator
+
+from claim_check.errors import ErrorCode
+from claim_check.limits import MIB
+from claim_check.payloads.parsing import _json_memory
+from claim_check.testing import run, run_ingest
+from tests.harness import BUCKET
+from tests.support.documents import orders_json
+
+
+class Line(BaseModel):
+    """A line of an order."""
+
+    price: Decimal
+
+
+class Order(BaseModel):
+    """An order."""
+
+    model_config = ConfigDict(extra="forbid")
+
+    number: str = Field(alias="orderNumber")
+    lines: list[Line] = []
+    ages: dict[str, int] = {}
+
+    @field_validator("number")
+    @classmethod
+    def known(cls, number):
+        """Its text quotes the value, as those of applications do."""
+        if number == "secret":
+            raise ValueError(f"{number} is unknown")
+        return number
+
+
+def results_of(read, content, **options):
+    results = []
+    run(lambda message, _: results.append(read(message)), content, **options)
+    return results
+
+
+@pytest.mark.parametrize(
+    "encoding, content_type",
+    [
+        ("utf-8-sig", "application/json"),
+        ("utf-16", "application/json"),
+        ("utf-16-be", "application/json"),
+        ("utf-8", "application/json; charset=iso-8859-1"),
+        ("cp1252", "application/json; charset=windows-1252"),
+    ],
+)
+def test_json_in_the_encodings_that_senders_use(encoding, content_type):
+    content = '{"orderNumber": "café"}'.encode(encoding)
+    found = results_of(
+        lambda message: (message.json(), message.parse(Order).number), content, content_type=content_type
+    )
+    assert found == [({"orderNumber": "café"}, "café")]
+
+
+@pytest.mark.parametrize(
+    "content, cause",
+    [
+        (b'{"secret": 1,\n "b": ]', "not valid JSON in line 2, column 7: Expecting value"),
+        (b'{"a": "secret', "not valid JSON in line 1, column 7: Unterminated string starting"),
+        (b"", "not valid JSON in line 1, column 1: Expecting value"),
+        (b'\n"secr\xe9t"', "line 2 is not valid utf-8"),
+        (b"[" * 500_000, "its JSON is nested too deeply"),
+        (b"1" * 5000, "its JSON has an integer with more digits"),
+    ],
+    ids=["syntax", "cut short", "empty", "encoding", "depth", "digits"],
+)
+def test_malformed_json_is_dead_lettered_at_once(world, content, cause):
+    sent = world.send(world.envelope(content))
+    world.deliver(world.consumer(lambda message, _: message.json()))
+    assert world.dead_lettered() == [(sent.sqs_message_id, ErrorCode.INVALID_PAYLOAD)]
+    assert world.row(sent).last_message.startswith(f"payload: {cause}")
+    assert "secr" not in world.row(sent).last_message
+
+
+def test_a_handler_can_still_catch_the_error_of_json():
+    def read(message):
+        try:
+            return message.json()
+        except json.JSONDecodeError as error:
+            return error.lineno
+
+    assert results_of(read, b"{\n,") == [2]
+
+
+def test_an_ingester_dead_letters_malformed_json_too():
+    result = run_ingest(lambda _, stream, __: stream.json(), lambda *_: None, ("a.json", b"{}"), ("b.json", b"{"))
+    assert (result.dead_letters, result.attempts) == ({"b.json": "InvalidPayload"}, 2)
+
+
+def test_wrong_bytes_are_not_blamed_on_the_content(world):
+    sent = world.send(world.envelope(b"a\n" * MIB))
+    world.objects.corrupt(BUCKET, sent.envelope.payload.key, b"\xe9\n" * MIB)
+    world.deliver(world.consumer(lambda message, _: list(message.open_text())))
+    assert world.dead_lettered() == [(sent.sqs_message_id, ErrorCode.CHECKSUM_MISMATCH)]
+
+
+def test_parse_returns_any_type_of_pydantic():
+    @dataclass
+    class Plain:
+        price: float
+
+    def read(message):
+        return message.parse(list[Line]), message.parse(list[Plain])
+
+    assert results_of(read, b'[{"price": 19.99}]') == [([Line(price=Decimal("19.99"))], [Plain(19.99)])]
+
+
+@pytest.mark.parametrize(
+    "document, text",
+    [
+        ({}, "orderNumber: missing"),
+        ({"orderNumber": "secret"}, "orderNumber: value_error"),
+        ({"orderNumber": "1", "lines": [{"price": 1}, {"price": "secret"}]}, "lines.1.price: decimal_parsing"),
+        ({"orderNumber": "1", "ages": {"secret@example.com": "x"}}, "ages.*: int_parsing"),
+        ({"orderNumber": "1", "secret": 1}, "*: extra_forbidden"),
+        (["secret"], "the document: model_type"),
+        (
+            {"orderNumber": "1", "lines": [{}] * 5},
+            "lines.0.price: missing; lines.1.price: missing; lines.2.price: missing; and 2 more",
+        ),
+    ],
+)
+def test_what_does_not_validate_is_dead_lettered_with_the_field_and_no_value(world, document, text):
+    sent = world.send(world.envelope(json.dumps(document).encode()))
+    world.deliver(world.consumer(lambda message, _: message.parse(Order)))
+    assert world.dead_lettered() == [(sent.sqs_message_id, ErrorCode.INVALID_PAYLOAD)]
+    assert world.row(sent).last_message == f"payload: not a valid Order: {text}"
+
+
+def test_parse_names_the_line_of_malformed_json():
+    result = run(lambda message, _: message.parse(Order), b'{"orderNumber": "secret",\n}')
+    assert (result.dead_lettered, result.attempts) == ("InvalidPayload", 1)
+    assert str(result.error) == "payload: Invalid JSON: trailing comma at line 2 column 1"
+
+
+def test_parse_without_pydantic_says_what_to_install(monkeypatch):
+    monkeypatch.setitem(sys.modules, "pydantic", None)
+    assert "add pydantic to the requirements" in str(run(lambda message, _: message.parse(Order), b"{}").error)
+
+
+@pytest.mark.parametrize("method, needs", [("read", 20), ("text", 40), ("json", 40)])
+def test_what_cannot_fit_is_refused_before_it_is_downloaded(world, method, needs):
+    sent = world.send(world.envelope(bytes(20 * MIB)))
+    world.deliver(world.consumer(lambda message, _: getattr(message, method)(), memory_budget_bytes=16 * MIB))
+    assert world.dead_lettered() == [(sent.sqs_message_id, ErrorCode.PAYLOAD_TOO_LARGE)]
+    assert world.row(sent).last_message.startswith(
+        f"payload: needs {needs} MiB of memory, and 16 MiB are for payloads. "
+        f"Fix: raise memory_size_mib to {needs + 192}"
+    )
+    assert world.calls("read") == []
+
+
+def test_json_is_judged_by_its_content_and_the_advice_is_right():
+    def read(message):
+        return len(message.json())
+
+    assert results_of(read, json.dumps(["x" * 4 * MIB]).encode(), memory_size_mib=208) == [1]
+    records = orders_json(4 * MIB)
+    error = run(lambda message, _: message.json(), records, memory_size_mib=208).error
+    advice = int(str(error).partition("memory_size_mib to ")[2].split()[0])
+    assert results_of(read, records, memory_size_mib=advice - 1) == []
+    assert results_of(read, records, memory_size_mib=advice) == [records.count(b"{")]
+
+
+def test_a_limit_or_access_memory_is_the_users_own_statement(world):
+    lengths = []
+    for read, access in [(lambda m: m.read(limit=2 * MIB), "stream"), (lambda m: m.text(), "memory")]:
+        world.send(world.envelope(bytes(2 * MIB)))
+        handler = lambda message, _, read=read: lengths.append(len(read(message)))  # noqa: E731 - binds `read`
+        world.deliver(world.consumer(handler, access=access, memory_budget_bytes=MIB))
+    assert lengths == [2 * MIB] * 2
+    assert run(lambda message, _: message.read(limit=2), b"abc").dead_lettered == ErrorCode.PAYLOAD_TOO_LARGE
+
+
+SHAPES = {
+    "records": lambda row: {"sku": f"A-{row}", "name": f"tea {row}", "quantity": row, "price": row / 4},
+    "tiny objects": lambda row: {"a": row},
+    "wide objects": lambda row: {f"field{column}": f"v{row}" for column in range(30)},
+    "nested": lambda row: {"id": row, "lines": [{"price": 2.5, "tags": ["new", "sale"]}], "to": {"city": "Zürich"}},
+    "coordinates": lambda row: [row / 7, row / 3],
+    "words": lambda row: f"w{row}",
+    "prose": lambda row: f"{row} 🙂 " + "some words " * 50,
+}
+
+
+@pytest.mark.parametrize("shape", SHAPES)
+def test_the_estimate_for_json_is_near_what_python_allocates(shape):
+    content = json.dumps([SHAPES[shape](row) for row in range(3000)], ensure_ascii=False).encode()
+    tracemalloc.start()
+    try:
+        json.loads(content.decode())
+        _, peak = tracemalloc.get_traced_memory()
+    finally:
+        tracemalloc.stop()
+    assert 0.7 < _json_memory(content) / peak < 1.7

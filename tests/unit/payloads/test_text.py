@@ -1,0 +1,79 @@
+"""Text is decoded as its byte order mark and its content type say."""
+
+import codecs
+import csv
+
+import pytest
+
+from claim_check import PayloadStore
+from claim_check.testing import InMemoryObjects, run
+
+TEXT = 'café,250\r\n"two\r\nlines",€\r\n'
+READERS = {
+    "text": lambda message, **options: message.text(**options),
+    "open_text": lambda message, **options: message.open_text(**options).read(),
+    "lines": lambda message, **options: "".join(message.open_text(**options)),
+}
+
+
+@pytest.fixture(params=READERS)
+def read(request):
+    return READERS[request.param]
+
+
+def decoded(read, content, content_type="text/csv", **options):
+    results = []
+    run(lambda message, _: results.append(read(message, **options)), content, content_type=content_type)
+    return results
+
+
+@pytest.mark.parametrize(
+    "content, content_type",
+    [
+        (TEXT.encode(), "text/csv"),
+        (TEXT.encode("utf-8-sig"), "text/csv"),
+        (TEXT.encode("utf-8-sig"), "text/csv; charset=windows-1252"),
+        (codecs.BOM_UTF16_LE + TEXT.encode("utf-16-le"), "text/csv"),
+        (codecs.BOM_UTF16_BE + TEXT.encode("utf-16-be"), "text/csv; charset=utf-8"),
+        (codecs.BOM_UTF32_LE + TEXT.encode("utf-32-le"), "text/csv"),
+        (TEXT.encode("utf-16-le"), "text/csv; charset=UTF-16"),
+        (TEXT.encode("cp1252"), "text/csv; charset=windows-1252"),
+        (TEXT.encode("cp1252"), 'text/csv;header=present;Charset="Windows-1252"'),
+        *[(TEXT.encode(), f"text/csv; charset={name}") for name in ("us-ascii", "binary", "zlib", "punycode")],
+    ],
+    ids=lambda value: value if isinstance(value, str) else value[:4].hex(),
+)
+def test_the_mark_or_the_charset_selects_the_encoding(read, content, content_type):
+    assert decoded(read, content, content_type) == [TEXT]
+
+
+def test_the_handlers_encoding_goes_before_the_charset_but_not_before_a_mark(read):
+    assert decoded(read, TEXT.encode("cp1252"), "text/csv; charset=utf-8", encoding="cp1252") == [TEXT]
+    assert decoded(read, TEXT.encode("utf-8-sig"), encoding="cp1252") == [TEXT]
+
+
+@pytest.mark.parametrize("content", [b"", codecs.BOM_UTF8, codecs.BOM_UTF16_LE])
+def test_an_empty_text(read, content):
+    assert decoded(read, content) == [""]
+
+
+@pytest.mark.parametrize("bad", [b"secr\xe9t\n", b"secret\xc3"], ids=["Latin-1", "cut short"])
+def test_invalid_bytes_are_dead_lettered_at_once_with_their_line(read, bad):
+    result = run(lambda message, _: read(message), "thé\n".encode() * 300_000 + bad)
+    assert (result.dead_lettered, result.attempts) == ("InvalidPayload", 1)
+    assert str(result.error).startswith("payload: line 300001 is not valid utf-8. Fix: ")
+    assert isinstance(result.error, UnicodeDecodeError), "which handlers of earlier versions catch"
+    assert "secr" not in repr(result.error)
+
+
+def test_invalid_bytes_can_be_replaced(read):
+    assert decoded(read, b"caf\xe9", errors="replace") == ["caf\ufffd"]
+
+
+def test_csv_can_sniff_and_rewind():
+    store = PayloadStore("bucket", objects=InMemoryObjects())
+    with store.open(store.put(TEXT.replace(",", ";").encode("utf-16"))) as stream:
+        text = stream.open_text()
+        dialect = csv.Sniffer().sniff(text.read(1000), ",;")
+        text.seek(0)
+        assert list(csv.reader(text, dialect)) == [["café", "250"], ["two\r\nlines", "€"]]
