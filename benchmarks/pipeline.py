@@ -15,7 +15,7 @@ from claim_check import Claim, Envelope, Event, Inline
 from claim_check.aws import wiring as claim_check_aws
 from claim_check.consume.transaction import Table
 from claim_check.envelope import encode
-from claim_check.limits import GIB, KIB
+from claim_check.limits import GIB, KIB, MIB
 from claim_check.object_keys import object_key
 from claim_check.settings import ConsumerSettings, InlineMode, ProducerSettings
 
@@ -113,6 +113,7 @@ class Pipeline:
             handler="",
             max_payload_bytes=MAX_PAYLOAD_BYTES,
             payload_role=payload_role,
+            memory_budget_bytes=64 * MIB,  # too little to read ahead, which the group `ranges` measures
         )
         effects = Table(self.effects, "pk")
 

@@ -7,6 +7,7 @@ from io import TextIOWrapper
 from pathlib import Path
 from typing import Any, BinaryIO, TypeVar
 
+from claim_check.consume.calling import expecting as expecting  # noqa: PLC0414 - also documented under this module
 from claim_check.envelope import Claim, Envelope, UnverifiedClaim
 from claim_check.errors import InvalidSetting, PayloadTooLarge
 from claim_check.payloads import parsing

@@ -6,13 +6,13 @@ fit together take turns. If all that hold something wait for more, one of them g
 
 from __future__ import annotations
 
-import gc
 import threading
 import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from typing import TYPE_CHECKING, Final
 
+from claim_check.consume import allocator
 from claim_check.errors import NoTurn, PayloadTooLarge
 from claim_check.limits import FUNCTION_BASE_MEMORY_MIB, MAX_READ_AHEAD_BYTES, MIB
 from claim_check.payloads.room import Amount, Room, StartOver
@@ -113,7 +113,7 @@ class Permits:
         if permit not in self._held:
             return
         if self._held[permit].memory >= _COLLECT_FROM_BYTES:
-            gc.collect()  # a traceback, or a library's own cycles, would keep the payload during the next turn
+            allocator.return_unused_memory()
         with self._changed:
             del self._held[permit]
             self._changed.notify_all()
@@ -188,6 +188,8 @@ class Permit(Room):
             NoTurn: It was not free in time.
             StartOver: Waiting for it could last forever.
         """
+        if need.memory:
+            allocator.unmap_large_blocks()
         need = need.at_least(self._least).at_most(self._permits.total)
         self._wanted = self._wanted.at_least(need)
         if not self._permits.take(self, need):

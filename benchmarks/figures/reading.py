@@ -1,0 +1,148 @@
+"""Reading a payload with default settings: lines are fast, and a full batch of large payloads fits into 512 MiB."""
+
+from __future__ import annotations
+
+import hashlib
+import io
+import json
+import resource
+import threading
+import time
+from collections.abc import Iterable, Iterator
+from functools import partial
+from typing import TYPE_CHECKING, Any, Final
+
+from benchmarks import child
+from benchmarks.figure import BenchmarkError, Figure
+from benchmarks.figures.peak_memory import peak_bytes
+from benchmarks.pipeline import Pipeline, event, handle
+from claim_check import Message, PayloadStore, Table, Transaction
+from claim_check.aws import wiring
+from claim_check.aws.session import Clients
+from claim_check.limits import DAY_SECONDS, DEFAULT_MEMORY_MIB, MIB, SQS_MAX_BATCH_ENTRIES
+from claim_check.settings import ConsumerSettings
+from claim_check.testing import InMemoryObjects
+
+if TYPE_CHECKING:
+    from benchmarks.stand import Stand
+
+ROUNDS: Final = 7
+LINES: Final = 500_000
+LINE: Final = b"x" * 63 + b"\n"
+
+RECORD: Final = json.dumps({"sku": "A-0001234", "name": "green tea", "quantity": 3, "price": 2.5}).encode()
+MEGABYTES: Final = {"json": 20, "read": 100, "text": 25, "parse": 10}
+"""The size of each payload, by the method that reads it. Blocks below 32 MiB are those that glibc would keep."""
+
+
+def measure(stand: Stand) -> Iterator[Figure]:
+    """The CPU time of lines, then the memory of each method."""
+    stand.say("reading lines")
+    ratio = child.run(f"{__name__}:lines", environment=stand.bare_environment())
+    how = (
+        f"CPU time of {LINES:,} lines of {len(LINE)} bytes from memory; both sides compute SHA-256 and buffer 128 KiB; "
+        f"the best of {ROUNDS} rounds in turn"
+    )
+    yield Figure.at_most("lines of a payload : io.BufferedReader", round(ratio, 2), 1.5, unit="x", how=how)
+    for method in MEGABYTES:
+        yield full_batch(stand, method)
+
+
+def full_batch(stand: Stand, method: str) -> Figure:
+    """The peak memory of a consumer whose handler calls this method of ten messages."""
+    megabytes = MEGABYTES[method]
+    stand.say(f"a batch of {megabytes} MB each, for {method}()")
+    environment = stand.environment()
+    records = child.run(f"{__name__}:publish", environment=environment, method=method)
+    consume_batch = partial(child.run, f"{__name__}:consume", method=method, records=records)
+    peak = consume_batch(environment=environment, capped=False)
+    consume_batch(environment=environment | {"MALLOC_ARENA_MAX": "1"}, capped=True)
+    how = (
+        "peak resident memory of a consumer with default settings, on the emulator. All ten records succeed in one "
+        f"invocation, also in a second process that RLIMIT_DATA caps at {DEFAULT_MEMORY_MIB} MiB; that one has small "
+        "stacks and one arena of glibc, because this cap counts address space"
+    )
+    name = f"memory of a batch of ten that each {method}() {megabytes} MB"
+    return Figure.at_most(name, round(peak / MIB), DEFAULT_MEMORY_MIB, unit="MiB", how=how)
+
+
+def lines() -> float:
+    """CPU time of the lines of a payload, divided by that of a plain reader that hashes."""
+    content = LINE * LINES
+    store = PayloadStore("bench", objects=InMemoryObjects())
+    claim = store.put(content)
+    ours, plain = [], []
+    for _ in range(ROUNDS):
+        with store.open(claim) as stream:
+            ours.append(_seconds_of_lines(stream))
+        plain.append(_seconds_of_lines(io.BufferedReader(_Hashing(content), 128 * 1024)))
+    return min(ours) / min(plain)
+
+
+def publish(method: str) -> list[dict[str, Any]]:
+    """Publish ten lists of prices; returns the batch that Lambda would hand over."""
+    count = MEGABYTES[method] * 1_000_000 // (len(RECORD) + 1)
+    content = b"[" + b",".join([RECORD] * count) + b"]"
+    pipeline = Pipeline.make(Clients(), method)
+    producer = pipeline.producer()
+    for number in range(SQS_MAX_BATCH_ENTRIES):
+        producer.publish(event(content, f"file-{number}"))
+    return pipeline.receive(SQS_MAX_BATCH_ENTRIES)
+
+
+def consume(method: str, records: list[dict[str, Any]], *, capped: bool) -> int:
+    """Handle that batch with default settings; returns the peak of memory, bytes."""
+    if capped:
+        resource.setrlimit(resource.RLIMIT_DATA, (DEFAULT_MEMORY_MIB * MIB, DEFAULT_MEMORY_MIB * MIB))
+        threading.stack_size(MIB)
+    pipeline = Pipeline.find(Clients(), method)
+    settings = ConsumerSettings(
+        consumer="capped" if capped else "measured",
+        bucket=pipeline.bucket,
+        queue_url=pipeline.queue_url,
+        inbox_table=pipeline.inbox,
+        inbox_ttl_seconds=DAY_SECONDS,
+    )
+    arguments = [_list_of_models()] if method == "parse" else []
+
+    def handler(message: Message, tx: Transaction) -> None:
+        content = getattr(message, method)(*arguments)
+        tx.put(Table(pipeline.effects, "pk"), {"pk": message.message_id, "length": len(content)})
+
+    handle(wiring.consumer(settings, handler=handler), records)
+    return peak_bytes()
+
+
+def _list_of_models() -> object:
+    from pydantic import BaseModel  # noqa: PLC0415 - the other methods must not pay for its memory
+
+    class Line(BaseModel):
+        sku: str
+        name: str
+        quantity: int
+        price: float
+
+    return list[Line]
+
+
+def _seconds_of_lines(stream: Iterable[bytes]) -> float:
+    began = time.process_time()
+    count = sum(1 for _ in stream)
+    seconds = time.process_time() - began
+    if count != LINES:
+        raise BenchmarkError(f"{count} lines were read, not {LINES}")
+    return seconds
+
+
+class _Hashing(io.RawIOBase):
+    def __init__(self, content: bytes) -> None:
+        self._content = io.BytesIO(content)
+        self._hash = hashlib.sha256()
+
+    def readable(self) -> bool:
+        return True
+
+    def readinto(self, buffer: Any) -> int:  # noqa: ANN401 - any buffer
+        count = self._content.readinto(buffer)
+        self._hash.update(buffer[:count])
+        return count

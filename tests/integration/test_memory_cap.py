@@ -1,0 +1,16 @@
+"""A full batch of large payloads fits into the memory of a default function."""
+
+import pytest
+
+from benchmarks.figures import reading
+from benchmarks.stand import Stand
+
+pytestmark = [pytest.mark.integration, pytest.mark.slow]
+
+
+@pytest.mark.parametrize("method", ["json", "read", "text"])
+def test_ten_large_records_succeed_in_512_mib(method):
+    with Stand() as stand:
+        figure = reading.full_batch(stand, method)
+    assert figure.value > reading.MEGABYTES[method], "the payloads were in memory"
+    assert figure.passed, figure
