@@ -30,6 +30,8 @@ OPEN_SINCE: Final = "openSince"
 OPEN_SHARDS: Final = 8
 """Partitions of the index (of an inbox: for each consumer): one partition takes 1,000 writes a second."""
 
+_EXACT_FLOAT_INTEGERS: Final = 2**53
+
 _Row = TypeVar("_Row", bound="DataclassInstance")
 
 
@@ -66,7 +68,9 @@ def plain(value: Any) -> Any:  # noqa: ANN401 - any value
     """A value as boto3 takes it: a float is the shortest decimal that reads back the same."""
     if not isinstance(value, float):
         return value
-    return int(value) if value.is_integer() else Decimal(repr(value))
+    if value.is_integer() and abs(value) < _EXACT_FLOAT_INTEGERS:
+        return int(value)
+    return Decimal(float.__repr__(value))  # NumPy's floats have a repr of their own
 
 
 @cache

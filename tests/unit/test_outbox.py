@@ -79,7 +79,8 @@ def test_nothing_of_a_refused_transaction_is_committed(world: OutboxWorld) -> No
     world.table.refuse_write = 0
     outbox = world.outbox()
     with pytest.raises(HandlerFailed), outbox.transaction() as tx:  # noqa: PT012 - the block is what is committed
-        tx.put(ORDERS, {"pk": "o-1"}, condition=Condition(expression="x"), if_condition_fails=HandlerFailed("sold out"))
+        in_stock = Condition(expression="attribute_exists(stock)")
+        tx.put(ORDERS, {"pk": "o-1"}, condition=in_stock, if_condition_fails=HandlerFailed("sold out"))
         outbox.stage(event_of("o-1"), tx)
     assert (world.ordered(), world.states()) == ([], [])
 

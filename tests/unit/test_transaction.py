@@ -10,8 +10,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from claim_check.consume.items import item_size, value_size
 from claim_check.consume.message import Message
-from claim_check.consume.transaction import Condition, Table, TableWrite, Transaction, item_size, value_size
+from claim_check.consume.transaction import Condition, Table, TableWrite, Transaction
 from claim_check.errors import (
     ErrorCode,
     TransactionLimit,
@@ -102,17 +103,6 @@ def test_equal_numbers_are_one_key(tx: Transaction) -> None:
         tx.put(table, {"p": Decimal("1.0")})
 
 
-@pytest.mark.parametrize(
-    "value", [1.5, object(), {"a": [1.5]}, {1.5}], ids=["float", "object", "float in a list", "float in a set"]
-)
-def test_a_transaction_takes_no_value_that_dynamodb_does_not(tx: Transaction, value: object) -> None:
-    with pytest.raises(TransactionLimit, match="is no DynamoDB type"):
-        tx.put(DOCUMENTS, {"pk": "1", "v": value})
-    with pytest.raises(TransactionLimit, match="is no DynamoDB type"):
-        tx.update(DOCUMENTS, {"pk": "1"}, "SET v = :v", values={":v": value})
-    assert tx.writes == ()
-
-
 def test_a_transaction_takes_every_value_that_dynamodb_does(tx: Transaction) -> None:
     values = [None, True, "text", 1, Decimal("1.5"), b"bytes", [1, "a"], {"a": {"b": None}}, {1, 2}, {"x"}, {b"y"}]
     for number, value in enumerate(values):
@@ -151,13 +141,15 @@ def test_what_was_handed_over_may_change_afterwards(tx: Transaction) -> None:
 
 def test_a_handlers_mistake_in_a_write_is_its_failure(world: World) -> None:
     def handler(_message: Message, tx: Transaction) -> None:
-        tx.put(DOCUMENTS, {"pk": "1", "v": 1.5})
+        tx.put(DOCUMENTS, {"pk": "1", "v": object()})
 
     sent = world.send()
     assert world.deliver(world.consumer(handler)) == [sent.sqs_message_id]
     row = world.row(sent)
     assert row.last_code == ErrorCode.HANDLER_FAILED
-    assert row.last_message == "table documents: float is no DynamoDB type; numbers are int or Decimal, and finite"
+    assert row.last_message == (
+        "table documents: v is of type object. Fix: convert it to text, a number, a list, a dict or None"
+    )
 
 
 @pytest.mark.parametrize(
@@ -176,6 +168,7 @@ def test_a_handlers_mistake_in_a_write_is_its_failure(world: World) -> None:
         (1234, 3),
         (5_000_000, 2),
         (Decimal("-1.5"), 3),
+        (19.99, 3),
         ([], 3),
         (["a", "b"], 3 + 2 * 2),
         (("a", "b"), 3 + 2 * 2),
@@ -198,21 +191,3 @@ def test_a_number_is_never_counted_too_small(number: Decimal) -> None:
     """DynamoDB: a byte for two significant digits, one more, and one for a sign."""
     digits = number.normalize().as_tuple().digits
     assert value_size(number) >= (len(digits) + 1) // 2 + 1 + (number < 0)
-
-
-@pytest.mark.parametrize(
-    "value",
-    [
-        pytest.param(1.5, id="float"),
-        pytest.param(object(), id="object"),
-        pytest.param({"a": 1.5}, id="float in a map"),
-        pytest.param([[1.5]], id="float in a list"),
-        pytest.param({1: "a"}, id="a name that is no text"),
-        pytest.param(complex(1), id="complex"),
-        pytest.param(Decimal("NaN"), id="NaN"),
-        pytest.param(Decimal("Infinity"), id="Infinity"),
-    ],
-)
-def test_what_dynamodb_does_not_take_has_no_size(value: object) -> None:
-    with pytest.raises(TypeError):
-        value_size(value)

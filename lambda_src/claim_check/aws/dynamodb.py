@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
+from decimal import Context, Decimal
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
@@ -12,6 +13,7 @@ from boto3.dynamodb.types import TypeDeserializer, TypeSerializer
 from botocore.exceptions import BotoCoreError, ClientError, ParamValidationError
 
 from claim_check.aws.failures import code_of, kind_of, status_of
+from claim_check.consume.items import MAX_DIGITS
 from claim_check.consume.transaction import TableWrite
 from claim_check.errors import ClaimCheckError, CommitFailed, ReadRefused, Unavailable
 from claim_check.tables import plain
@@ -44,7 +46,7 @@ _TEMPORARY: Final = frozenset(
 _INVALID: Final = frozenset({"SerializationException", "ValidationException"})
 """Error codes that mean the item itself: too large, or with a value that DynamoDB does not take."""
 
-_MAX_DIGITS: Final = 10**38
+_SAFE_INTEGER: Final = 10**MAX_DIGITS
 """Smaller numbers have no more digits than DynamoDB keeps."""
 
 _MAX_ROUNDS: Final = 8
@@ -72,15 +74,49 @@ def to_dynamodb(item: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def _serialized(value: object) -> object:
-    """The most frequent types without boto3's serializer, which takes ten times as long."""
-    if type(value) is str:
-        return {"S": value}
-    return {"N": str(value)} if type(value) is int and abs(value) < _MAX_DIGITS else _serializer.serialize(value)
+    """One value. boto3's serializer is slow, and refuses floats and numbers such as 10**40 that DynamoDB takes."""
+    match value:
+        case str():
+            return {"S": value}
+        case int() | float() | Decimal() if not isinstance(value, bool):
+            return {"N": _number_text(value)}
+        case Mapping():
+            return {"M": to_dynamodb(value)}
+        case list() | tuple():
+            return {"L": [_serialized(element) for element in value]}
+        case set() if all(isinstance(member, int | float | Decimal) for member in value):
+            return {"NS": [_number_text(member) for member in value]}
+    return _serializer.serialize(value)
+
+
+def _number_text(value: float | Decimal) -> str:
+    if type(value) is int and abs(value) < _SAFE_INTEGER:
+        return str(value)
+    number = Decimal(plain(value))
+    digits = number.as_tuple().digits
+    if not number:
+        return "0"
+    if len(digits) > MAX_DIGITS:
+        number = number.normalize(Context(prec=len(digits)))  # removes the zeros at its end, and never rounds
+    return str(number)
 
 
 def from_dynamodb(item: Mapping[str, Any]) -> dict[str, Any]:
     """The plain Python values of an item in DynamoDB's own form."""
-    return {name: _deserializer.deserialize(value) for name, value in item.items()}
+    return {name: _deserialized(value) for name, value in item.items()}
+
+
+def _deserialized(value: Any) -> object:  # noqa: ANN401 - of any of DynamoDB's types
+    """One value. boto3's deserializer refuses a number such as 1E+40, which DynamoDB returns with all its zeros."""
+    if "N" in value:
+        return Decimal(value["N"])
+    if "NS" in value:
+        return {Decimal(text) for text in value["NS"]}
+    if "M" in value:
+        return from_dynamodb(value["M"])
+    if "L" in value:
+        return [_deserialized(element) for element in value["L"]]
+    return _deserializer.deserialize(value)
 
 
 def _whole(answer: Any) -> Any:  # noqa: ANN401 - the answer of one of several calls
@@ -221,7 +257,7 @@ def update(
         update=expression,
         condition=condition,
         names={f"#{name}": name for name in re.findall(r"#(\w+)", f"{expression} {condition}")},
-        values={name: plain(value) for name, value in values.items()},
+        values=values,
     )
     answer = write(client, one, returned="ALL_NEW", refused=refused)
     return None if isinstance(answer, ConditionFailed) else answer

@@ -2,15 +2,32 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
-from collections.abc import Set as AbstractSet
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
-from decimal import Decimal
-from typing import Any, Final, Literal
+from typing import TYPE_CHECKING, Any, Final, Literal, Protocol, TypeAlias
 
+from claim_check.consume import items
 from claim_check.errors import CommitFailed, ConsumeError, TransactionLimit
 from claim_check.limits import DYNAMODB_MAX_ITEM_BYTES, TRANSACTION_MAX_BYTES, TRANSACTION_MAX_ITEMS
 from claim_check.runtime import Deadline
+from claim_check.tables import plain
+from claim_check.values import UnsupportedValue
+
+if TYPE_CHECKING:
+    from _typeshed import DataclassInstance
+
+
+class _Model(Protocol):
+    """A pydantic model."""
+
+    def model_dump(self) -> dict[str, Any]: ...
+
+
+Attributes: TypeAlias = "Mapping[str, Any] | DataclassInstance | _Model"
+"""An item, or its key."""
+
+Action: TypeAlias = Literal["Put", "Update", "Delete", "ConditionCheck"]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -20,7 +37,7 @@ class TableWrite:
     Its fields are those of TransactWriteItems, with keys and values as plain Python values.
     """
 
-    action: Literal["Put", "Update", "Delete", "ConditionCheck"]
+    action: Action
     table: str
     key: Mapping[str, Any]
     item: Mapping[str, Any] | None = None
@@ -29,10 +46,14 @@ class TableWrite:
     names: Mapping[str, str] = field(default_factory=dict)
     values: Mapping[str, Any] = field(default_factory=dict)
 
+    @property
+    def identity(self) -> tuple[object, ...]:
+        """What all writes of the same item have in common."""
+        return (self.table, *((name, plain(self.key[name])) for name in sorted(self.key)))
+
 
 INBOX_ROW_BYTES: Final = 16 * 1024
 """Kept free for the inbox row, which is part of every transaction."""
-_CONTAINER_BYTES: Final = 3
 
 _FIX: Final = "Fix: stage the rest in chunks under the event's id before the commit, and flip a pointer in it"
 
@@ -82,7 +103,8 @@ class Condition:
 class Transaction:
     """Collects a handler's writes; nothing is written before the consumer commits them with the inbox row.
 
-    At most 99 writes and 4 MB, no item twice or over 400 KB: refused here, when the write is added.
+    At most 99 writes and 4 MB, no item twice or over 400 KB. These limits, the values and the expressions are checked
+    when a write is added. The write is copied then, so later changes of its values have no effect.
     """
 
     def __init__(self, deadline: Deadline) -> None:
@@ -107,7 +129,7 @@ class Transaction:
     def put(
         self,
         table: Table,
-        item: Mapping[str, Any],
+        item: Attributes,
         *,
         condition: Condition | None = None,
         if_condition_fails: ConsumeError | None = None,
@@ -116,21 +138,21 @@ class Transaction:
 
         Args:
             table: Where to.
-            item: Plain Python values; numbers are int or Decimal.
+            item: A dict, a dataclass or a pydantic model. The float 19.99 is stored as 19.99, dates and times as ISO
+                8601 text, a UUID as text, and an Enum as its value.
             condition: Must hold, else nothing is committed.
             if_condition_fails: What its refusal means; by default `CommitFailed`, which is retried.
 
         Raises:
-            TransactionLimit: It does not fit.
+            TransactionLimit: It does not fit, or DynamoDB does not take one of its values or expressions.
             DeadlineExceeded: Time is up.
         """
-        write = _write("Put", table, table.key_of(item), condition, item=dict(item))
-        self._add(write, if_condition_fails)
+        self._add(_write("Put", table, item, condition), if_condition_fails)
 
     def update(
         self,
         table: Table,
-        key: Mapping[str, Any],
+        key: Attributes,
         expression: str,
         *,
         names: Mapping[str, str] | None = None,
@@ -139,37 +161,35 @@ class Transaction:
         if_condition_fails: ConsumeError | None = None,
     ) -> None:
         """Change an item with an update expression; otherwise like `put`."""
-        write = _write(
-            "Update", table, table.key_of(key), condition, update=expression, names=names or {}, values=values or {}
-        )
+        write = _write("Update", table, key, condition, update=expression or "", names=names, values=values)
         self._add(write, if_condition_fails)
 
     def delete(
         self,
         table: Table,
-        key: Mapping[str, Any],
+        key: Attributes,
         *,
         condition: Condition | None = None,
         if_condition_fails: ConsumeError | None = None,
     ) -> None:
         """Delete an item; otherwise like `put`."""
-        self._add(_write("Delete", table, table.key_of(key), condition), if_condition_fails)
+        self._add(_write("Delete", table, key, condition), if_condition_fails)
 
     def check(
         self,
         table: Table,
-        key: Mapping[str, Any],
+        key: Attributes,
         *,
         condition: Condition,
         if_condition_fails: ConsumeError | None = None,
     ) -> None:
         """Commit only if a condition holds on an item that is not written; otherwise like `put`."""
-        self._add(_write("ConditionCheck", table, table.key_of(key), condition), if_condition_fails)
+        self._add(_write("ConditionCheck", table, key, condition), if_condition_fails)
 
     def append(
         self,
         table: Table,
-        key: Mapping[str, Any],
+        key: Attributes,
         name: str,
         elements: Sequence[Any],
         *,
@@ -186,20 +206,20 @@ class Transaction:
             table: Where to.
             key: Key of the item.
             name: The list's attribute.
-            elements: Plain Python values, in order.
+            elements: The values, in order.
             most: The list may not be longer than this before.
             remove: Attributes to be removed.
             if_full: What it means that the list is longer.
 
         Raises:
-            TransactionLimit: It does not fit.
+            TransactionLimit: It does not fit, or DynamoDB does not take one of its values or expressions.
             DeadlineExceeded: Time is up.
         """
         removed = {f"#remove{place}": attribute for place, attribute in enumerate(remove)}
         write = _write(
             "Update",
             table,
-            table.key_of(key),
+            key,
             Condition(
                 expression="attribute_not_exists(#list) OR size(#list) <= :most",
                 names={"#list": name},
@@ -215,7 +235,7 @@ class Transaction:
             self._add(write, if_full)
         else:
             self._check()
-            more = [*self._writes[present].values[":more"], *elements]
+            more = [*self._writes[present].values[":more"], *write.values[":more"]]
             self._grow(_size(write))
             self._writes[present] = replace(write, values={**write.values, ":more": more})
 
@@ -229,7 +249,7 @@ class Transaction:
 
     def _add(self, write: TableWrite, if_condition_fails: ConsumeError | None) -> None:
         self._check()
-        identity = (write.table, *sorted(write.key.items()))
+        identity = write.identity
         size = _size(write)
         if identity in self._items:
             raise TransactionLimit(f"table {write.table}: one item twice in a transaction; merge the two writes")
@@ -253,87 +273,108 @@ class Transaction:
 
     def _find(self, write: TableWrite) -> int | None:
         """Place of an earlier append to the same list."""
-        for place, one in enumerate(self._writes):
-            if (one.table, one.key, one.update, one.names) == (write.table, write.key, write.update, write.names):
+        for place, earlier in enumerate(self._writes):
+            if (earlier.identity, earlier.update, earlier.names) == (write.identity, write.update, write.names):
                 return place
         return None
 
 
 def _write(
-    action: str,
+    action: Action,
     table: Table,
-    key: Mapping[str, Any],
+    attributes: Attributes,
     condition: Condition | None,
     *,
-    item: Mapping[str, Any] | None = None,
     update: str | None = None,
     names: Mapping[str, str] | None = None,
     values: Mapping[str, Any] | None = None,
 ) -> TableWrite:
-    return TableWrite(
-        action=action,  # type: ignore[arg-type]  # the callers above spell the four actions
+    """A write that DynamoDB takes, as far as that is known without the table; ``attributes`` is its item or key."""
+    if not isinstance(table, Table):
+        raise TransactionLimit(f"table: of type {type(table).__name__}. Fix: pass Table(name, partition_key=...)")
+    if not isinstance(condition, Condition | None):
+        raise TransactionLimit(f"condition: of type {type(condition).__name__}. Fix: pass Condition(expression=...)")
+    with _explained(table, "the item" if action == "Put" else "the key"):
+        given = items.attributes_of(attributes)
+        checked = items.checked_item(given if action == "Put" else table.key_of(given))
+        key = _checked_key(table, checked)
+    with _explained(table, "names"):
+        names = _merged(_checked_names(names), _checked_names(condition.names if condition else None))
+    with _explained(table, "values"):
+        values = _merged(_checked_values(values), _checked_values(condition.values if condition else None))
+    write = TableWrite(
+        action=action,
         table=table.name,
-        key=dict(key),
-        item=item,
+        key=key,
+        item=checked if action == "Put" else None,
         update=update,
         condition=condition.expression if condition else None,
-        names=_merged(names or {}, condition.names if condition else {}),
-        values=_merged(values or {}, condition.values if condition else {}),
+        names=names,
+        values=values,
     )
+    _check_expressions(write)
+    return write
+
+
+@contextmanager
+def _explained(table: Table, argument: str) -> Iterator[None]:
+    try:
+        yield
+    except UnsupportedValue as error:
+        place = error.path or argument
+        raise TransactionLimit(f"table {table.name}: {place} {error.problem}. Fix: {error.fix}") from None
+
+
+def _checked_key(table: Table, attributes: Mapping[str, Any]) -> dict[str, Any]:
+    key = table.key_of(attributes)
+    for name, value in key.items():
+        max_bytes = items.PARTITION_KEY_MAX_BYTES if name == table.partition_key else items.SORT_KEY_MAX_BYTES
+        items.check_key_attribute(name, value, max_bytes)
+    return key
+
+
+def _checked_values(values: Mapping[str, Any] | None) -> dict[str, Any]:
+    return items.checked_item(items.attributes_of(values)) if values else {}
+
+
+def _checked_names(names: Mapping[str, str] | None) -> dict[str, str]:
+    checked = _checked_values(names)
+    for name in checked.values():
+        if not isinstance(name, str):
+            raise UnsupportedValue(f"has an attribute name of type {type(name).__name__}", fix="convert it to text")
+        items.check_attribute_name(name)
+    return checked
+
+
+def _check_expressions(write: TableWrite) -> None:
+    condition = write.condition or None  # an empty one is not sent
+    if write.action == "ConditionCheck":
+        condition = condition or ""
+    if write.update is None and condition is None and not write.names and not write.values:
+        return
+    from claim_check.consume import expressions  # noqa: PLC0415 - shortens the cold start of handlers that only put
+
+    try:
+        expressions.check_expressions(
+            update=write.update, condition=condition, names=write.names, values=write.values, key_names=write.key
+        )
+    except expressions.InvalidExpression as error:
+        raise TransactionLimit(f"table {write.table}: {error}") from None
 
 
 def _merged(first: Mapping[str, Any], second: Mapping[str, Any]) -> dict[str, Any]:
-    clash = [name for name in first if name in second and first[name] != second[name]]
+    clash = [name for name in first if name in second and plain(first[name]) != plain(second[name])]
     if clash:
         raise TransactionLimit(f"placeholder {clash[0]} means two things in one write; give one of them another name")
     return {**first, **second}
 
 
 def _size(write: TableWrite) -> int:
-    try:
-        size = item_size(write.item or write.key)
-        largest = max([size, *map(value_size, write.values.values())])
-        size += item_size(write.values)
-    except TypeError as error:
-        raise TransactionLimit(f"table {write.table}: {error}") from None
+    size = items.item_size(write.item or write.key)
+    largest = max([size, *map(items.value_size, write.values.values())])
     if largest > DYNAMODB_MAX_ITEM_BYTES:
         raise TransactionLimit(
             f"table {write.table}: an item of {largest} bytes; DynamoDB takes {DYNAMODB_MAX_ITEM_BYTES}. "
             "Fix: put large values into S3, and their keys into the item"
         )
-    return size
-
-
-def item_size(item: Mapping[str, Any]) -> int:
-    """Bytes of a DynamoDB item, names and values, by the rules of its developer guide.
-
-    Raises:
-        TypeError: A value is of a type that DynamoDB does not take (a float, say: use Decimal).
-    """
-    if not all(isinstance(name, str) for name in item):
-        raise TypeError("an attribute's name that is no text is no DynamoDB type")
-    return sum(len(name.encode()) + value_size(value) for name, value in item.items())
-
-
-def value_size(value: Any) -> int:  # noqa: ANN401 - any plain value; one rule each
-    """Bytes of one value.
-
-    Raises:
-        TypeError: The type is none that DynamoDB takes.
-    """
-    match value:
-        case None | bool():
-            return 1
-        case str():
-            return len(value.encode())
-        case int() | Decimal() if Decimal(value).is_finite():
-            number = Decimal(value).as_tuple()
-            digits = bytes(number.digits).rstrip(b"\0")
-            return max(1, (len(digits) + 1) // 2) + 1 + number.sign
-        case bytes() | bytearray():
-            return len(value)
-        case Mapping():
-            return _CONTAINER_BYTES + item_size(value) + len(value)
-        case list() | tuple() | AbstractSet():
-            return _CONTAINER_BYTES + sum(value_size(element) + 1 for element in value)
-    raise TypeError(f"{type(value).__name__} is no DynamoDB type; numbers are int or Decimal, and finite")
+    return size + items.item_size(write.values)

@@ -1,0 +1,307 @@
+"""Checks the update and condition expressions of a write as DynamoDB does before it looks at the item.
+
+Where DynamoDB's documentation leaves the grammar open, as for parentheses, the expression is accepted. Errors name a
+position and not the text there, since an expression may have been formatted with values.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Collection, Mapping
+from dataclasses import dataclass, field
+from decimal import Decimal
+from functools import lru_cache
+from itertools import pairwise
+from typing import Any, Final, NoReturn, TypeAlias
+
+from claim_check.consume.reserved_words import RESERVED_WORDS
+
+_MAX_BYTES: Final = 4096
+_MAX_IN_OPERANDS: Final = 100
+
+_TOKEN: Final = re.compile(r"[#:]?\w+|<>|<=|>=|\S", re.ASCII)
+_NAME: Final = re.compile(r"[A-Za-z]\w*|#\w+", re.ASCII)
+_VALUE: Final = re.compile(r":\w+", re.ASCII)
+_INDEX: Final = re.compile(r"[0-9]+")
+
+_COMPARATORS: Final = ("=", "<>", "<", "<=", ">", ">=")
+_CLAUSES: Final = ("SET", "REMOVE", "ADD", "DELETE")
+_UPDATE_FUNCTIONS: Final = {"if_not_exists": 2, "list_append": 2}
+_CONDITION_FUNCTIONS: Final = {
+    "attribute_exists": 1,
+    "attribute_not_exists": 1,
+    "attribute_type": 2,
+    "begins_with": 2,
+    "contains": 2,
+    "size": 1,
+}
+"""Functions, with the number of their arguments."""
+
+_Path: TypeAlias = tuple[str, ...]
+"""Names, their placeholders, and list positions such as ``[2]``."""
+
+
+class InvalidExpression(Exception):
+    """DynamoDB would refuse an expression, or its placeholders; the text has the fix."""
+
+
+@dataclass(frozen=True, slots=True)
+class _Action:
+    """One action of an update; ``value`` is the placeholder that ADD and DELETE take."""
+
+    clause: str
+    path: _Path
+    value: str | None = None
+
+
+@dataclass(slots=True)
+class _Parsed:
+    placeholders: set[str] = field(default_factory=set)
+    actions: list[_Action] = field(default_factory=list)
+
+
+def check_expressions(
+    *,
+    update: str | None,
+    condition: str | None,
+    names: Mapping[str, str],
+    values: Mapping[str, Any],
+    key_names: Collection[str],
+) -> None:
+    """Raise `InvalidExpression` if DynamoDB would refuse the expressions of a write, whatever the table contains."""
+    parsed_update = _parse("update", update)
+    used = parsed_update.placeholders | _parse("condition", condition).placeholders
+    _check_placeholders("names", defined=set(names), used={name for name in used if name.startswith("#")})
+    _check_placeholders("values", defined=set(values), used={name for name in used if name.startswith(":")})
+    paths = [tuple(names.get(step, step) for step in action.path) for action in parsed_update.actions]
+    _check_targets(paths, key_names)
+    for action in parsed_update.actions:
+        if action.value is not None:
+            _check_operand(action, values[action.value])
+
+
+def _check_placeholders(argument: str, *, defined: set[str], used: set[str]) -> None:
+    if missing := used - defined:
+        raise InvalidExpression(f"an expression uses {min(missing)}, which is not defined. Fix: add it to {argument}")
+    if unused := defined - used:
+        raise InvalidExpression(f"no expression uses {min(unused)} of {argument}. Fix: use it, or remove it")
+
+
+def _check_targets(paths: list[_Path], key_names: Collection[str]) -> None:
+    for path in paths:
+        if path[0] in key_names:
+            raise InvalidExpression(f"the update changes the key attribute {path[0]}. Fix: leave it out of the update")
+    for path, following in pairwise(sorted(paths)):
+        if following[: len(path)] == path:
+            raise InvalidExpression("the update changes one attribute twice. Fix: use one action for each attribute")
+
+
+def _check_operand(action: _Action, value: object) -> None:
+    is_number = isinstance(value, int | float | Decimal) and not isinstance(value, bool)
+    if isinstance(value, set) or (action.clause == "ADD" and is_number):
+        return
+    allowed = "a number or a set" if action.clause == "ADD" else "a set"
+    raise InvalidExpression(
+        f"{action.value} is of type {type(value).__name__}, and {action.clause} takes {allowed}. "
+        "Fix: pass that, or use SET"
+    )
+
+
+def _parse(kind: str, expression: object) -> _Parsed:
+    if expression is None:
+        return _Parsed()
+    if not isinstance(expression, str):
+        raise InvalidExpression(f"the {kind} expression is of type {type(expression).__name__}. Fix: pass text")
+    return _parse_text(kind, expression)
+
+
+@lru_cache(maxsize=256)
+def _parse_text(kind: str, expression: str) -> _Parsed:
+    size = len(expression.encode(errors="replace"))
+    if size > _MAX_BYTES:
+        raise InvalidExpression(
+            f"the {kind} expression has {size} bytes; DynamoDB takes {_MAX_BYTES}. Fix: use shorter placeholders"
+        )
+    parser = _Parser(kind, expression)
+    try:
+        return parser.update() if kind == "update" else parser.condition()
+    except RecursionError:
+        raise InvalidExpression(f"the {kind} expression is nested too deeply. Fix: remove parentheses") from None
+
+
+class _Parser:
+    """Reads one expression by recursive descent."""
+
+    def __init__(self, kind: str, expression: str) -> None:
+        self._kind = kind
+        self._tokens = [(match[0], match.start()) for match in _TOKEN.finditer(expression)]
+        self._tokens.append(("", len(expression)))
+        self._index = 0
+        self._parsed = _Parsed()
+
+    def update(self) -> _Parsed:
+        clauses = list(_CLAUSES)
+        while clause := self._accept(*clauses):
+            clauses.remove(clause)
+            self._action(clause)
+            while self._accept(","):
+                self._action(clause)
+        if self._next or not self._parsed.actions:
+            self._fail("SET, REMOVE, ADD or DELETE (each at most once), or a comma between their actions")
+        return self._parsed
+
+    def condition(self) -> _Parsed:
+        self._require_comparison(is_condition=self._logical())
+        if self._next:
+            self._fail("AND, OR or the end")
+        return self._parsed
+
+    # --- Updates ----------------------------------------------------------------------------------------------------
+
+    def _action(self, clause: str) -> None:
+        path = self._path()
+        value = None
+        if clause == "SET":
+            self._expect("=")
+            self._sum()
+        elif clause != "REMOVE":
+            value = self._value()
+        self._parsed.actions.append(_Action(clause, path, value))
+
+    def _sum(self) -> None:
+        self._update_operand()
+        if self._accept("+", "-"):
+            self._update_operand()
+
+    def _update_operand(self) -> None:
+        if self._accept("("):
+            self._sum()
+            self._expect(")")
+        else:
+            self._operand(_UPDATE_FUNCTIONS, self._sum)
+
+    # --- Conditions: each method returns whether it has read something that is true or false ------------------------
+
+    def _logical(self) -> bool:
+        is_condition = self._comparison()
+        while self._next.upper() in {"AND", "OR"}:
+            self._require_comparison(is_condition=is_condition)
+            self._index += 1
+            self._require_comparison(is_condition=self._comparison())
+        return is_condition
+
+    def _comparison(self) -> bool:
+        if self._accept("NOT"):
+            self._require_comparison(is_condition=self._comparison())
+            return True
+        is_condition = self._condition_operand()
+        if self._accept(*_COMPARATORS):
+            self._condition_operand()
+        elif self._accept("BETWEEN"):
+            self._condition_operand()
+            self._expect("AND")
+            self._condition_operand()
+        elif self._accept("IN"):
+            if self._arguments(self._condition_operand) > _MAX_IN_OPERANDS:
+                raise InvalidExpression(f"IN has more than {_MAX_IN_OPERANDS} values. Fix: join several with OR")
+        else:
+            return is_condition
+        return True
+
+    def _condition_operand(self) -> bool:
+        if self._accept("("):
+            is_condition = self._logical()
+            self._expect(")")
+            return is_condition
+        function = self._operand(_CONDITION_FUNCTIONS, self._condition_operand)
+        return function not in {None, "size"}
+
+    def _require_comparison(self, *, is_condition: bool) -> None:
+        if not is_condition:
+            self._fail(f"one of {' '.join(_COMPARATORS)} BETWEEN IN")
+
+    # --- Operands ---------------------------------------------------------------------------------------------------
+
+    def _operand(self, functions: Mapping[str, int], read_argument: Callable[[], object]) -> str | None:
+        """Read a value, a path, or a call; returns the name of the called function."""
+        token = self._next
+        if token.startswith(":"):
+            self._value()
+            return None
+        if not _NAME.fullmatch(token) or self._tokens[self._index + 1][0] != "(":
+            self._path()
+            return None
+        if token not in functions:
+            self._fail(f"one of the functions {', '.join(functions)}")
+        self._index += 1
+        if self._arguments(read_argument) != functions[token]:
+            raise InvalidExpression(f"{token} has a wrong number of arguments. Fix: pass {functions[token]}")
+        return token
+
+    def _arguments(self, read_argument: Callable[[], object]) -> int:
+        self._expect("(")
+        read_argument()
+        count = 1
+        while self._accept(","):
+            read_argument()
+            count += 1
+        self._expect(")")
+        return count
+
+    def _path(self) -> _Path:
+        steps = [self._name()]
+        while separator := self._accept(".", "["):
+            if separator == ".":
+                steps.append(self._name())
+            else:
+                steps.append(f"[{self._take(_INDEX, 'a position in a list')}]")
+                self._expect("]")
+        return tuple(steps)
+
+    def _name(self) -> str:
+        name = self._take(_NAME, "an attribute name or a placeholder")
+        if name.upper() in RESERVED_WORDS:
+            raise InvalidExpression(
+                f"the {self._kind} expression has {name}, a reserved word of DynamoDB. "
+                f'Fix: write #{name}, and pass names={{"#{name}": "{name}"}}'
+            )
+        if name.startswith("#"):
+            self._parsed.placeholders.add(name)
+        return name
+
+    def _value(self) -> str:
+        placeholder = self._take(_VALUE, "a placeholder such as :value")
+        self._parsed.placeholders.add(placeholder)
+        return placeholder
+
+    # --- Tokens -----------------------------------------------------------------------------------------------------
+
+    @property
+    def _next(self) -> str:
+        """The next token; empty at the end."""
+        return self._tokens[self._index][0]
+
+    def _accept(self, *tokens: str) -> str | None:
+        token = self._next.upper()
+        if token not in tokens:
+            return None
+        self._index += 1
+        return token
+
+    def _expect(self, token: str) -> None:
+        if not self._accept(token):
+            self._fail(f'"{token}"')
+
+    def _take(self, pattern: re.Pattern[str], expected: str) -> str:
+        token = self._next
+        if not pattern.fullmatch(token):
+            self._fail(expected)
+        self._index += 1
+        return token
+
+    def _fail(self, expected: str) -> NoReturn:
+        position = self._tokens[self._index][1] + 1
+        raise InvalidExpression(
+            f"the {self._kind} expression has a syntax error at character {position}: expected {expected}. "
+            "Fix: correct it; write each value as :placeholder, and a name with special characters as #placeholder"
+        )

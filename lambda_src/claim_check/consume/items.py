@@ -1,0 +1,204 @@
+"""The values that DynamoDB takes: their types, limits and sizes, by the rules of its developer guide."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from collections.abc import Set as AbstractSet
+from decimal import Decimal
+from typing import Any, Final
+
+from claim_check.tables import plain
+from claim_check.values import UnsupportedValue, check_unicode, not_finite, simplified
+
+MAX_DIGITS: Final = 38
+"""Significant digits of a number; zeros at its end do not count."""
+
+PARTITION_KEY_MAX_BYTES: Final = 2048
+SORT_KEY_MAX_BYTES: Final = 1024
+
+_MIN_EXPONENT: Final = -130
+_MAX_EXPONENT: Final = 125
+_SAFE_INTEGER: Final = 10**MAX_DIGITS
+_MAX_LEVELS: Final = 32
+_NAME_MAX_BYTES: Final = 65_535
+_CONTAINER_BYTES: Final = 3
+
+
+def attributes_of(item: Any) -> Mapping[Any, Any]:  # noqa: ANN401 - what a handler passes
+    """The attributes of an item or a key: a mapping, a dataclass, a pydantic model or a row of pandas.
+
+    Raises:
+        UnsupportedValue: It has no attributes.
+    """
+    if isinstance(item, Mapping):
+        return item
+    try:
+        attributes = simplified(item)
+    except UnsupportedValue:
+        attributes = dict(item) if hasattr(item, "keys") else None
+    if not isinstance(attributes, Mapping):
+        raise UnsupportedValue(f"is of type {type(item).__name__}", fix="pass a dict, a dataclass or a pydantic model")
+    return attributes
+
+
+def checked_item(attributes: Mapping[Any, Any]) -> dict[str, Any]:
+    """A deep copy of attributes that DynamoDB takes.
+
+    Numbers and tuples keep their types, so that tests can compare them with what was passed.
+
+    Raises:
+        UnsupportedValue: DynamoDB does not take a name or a value.
+    """
+    item = _checked_map(attributes, level=1)
+    for name in item:
+        check_attribute_name(name)
+    return item
+
+
+def check_attribute_name(name: str) -> None:
+    """Raise `UnsupportedValue` for a name that no attribute of an item can have."""
+    check_unicode(name)
+    size = len(name.encode())
+    if not 0 < size <= _NAME_MAX_BYTES:
+        raise UnsupportedValue(
+            f"has an attribute name of {size} bytes; DynamoDB takes 1 to {_NAME_MAX_BYTES}",
+            fix="rename the attribute, or leave it out",
+        )
+
+
+def check_key_attribute(name: str, value: object, max_bytes: int) -> None:
+    """Raise `UnsupportedValue` for a value of `checked_item` that a key attribute cannot have."""
+    if isinstance(value, bool) or not isinstance(value, str | bytes | int | float | Decimal):
+        error = UnsupportedValue(
+            f"is a key attribute of type {type(value).__name__}", fix="use text, a number or bytes, as the table does"
+        )
+    elif not 0 < value_size(value) <= max_bytes:
+        error = UnsupportedValue(
+            f"is a key attribute of {value_size(value)} bytes; DynamoDB takes 1 to {max_bytes}",
+            fix="use a placeholder for an empty key, and a hash for a long one",
+        )
+    else:
+        return
+    error.steps.append(name)
+    raise error
+
+
+def _checked(value: Any, level: int) -> Any:  # noqa: ANN401, PLR0911 - any value; a case for each type
+    if level > _MAX_LEVELS:
+        raise UnsupportedValue(
+            f"is nested deeper than the {_MAX_LEVELS} levels that DynamoDB takes", fix="store that part as JSON text"
+        )
+    match value:
+        case None | bool() | bytes():
+            return value
+        case str():
+            check_unicode(value)
+            return value
+        case int() | float() | Decimal():
+            _check_number(value)
+            return value
+        case Mapping():
+            return _checked_map(value, level + 1)
+        case list() | tuple():
+            elements = [_checked_at(index, element, level + 1) for index, element in enumerate(value)]
+            return elements if isinstance(value, list) else tuple(elements)
+        case AbstractSet():
+            return _checked_set(value, level)
+        case bytearray() | memoryview():
+            return bytes(value)
+    return _checked(value.value if _is_boto3_binary(value) else simplified(value), level)
+
+
+def _is_boto3_binary(value: object) -> bool:
+    """Whether it is boto3's wrapper of bytes, as in an item that the handler has read."""
+    return (type(value).__module__, type(value).__name__) == ("boto3.dynamodb.types", "Binary")
+
+
+def _checked_at(step: str | int, value: object, level: int) -> object:
+    try:
+        return _checked(value, level)
+    except UnsupportedValue as error:
+        error.steps.insert(0, step)
+        raise
+
+
+def _checked_map(members: Mapping[Any, Any], level: int) -> dict[str, Any]:
+    checked = {}
+    for key, member in members.items():
+        name = _name_of(key)
+        if name in checked:
+            raise UnsupportedValue("has two keys that are the same as text", fix="use keys of one type")
+        checked[name] = _checked_at(name, member, level)
+    return checked
+
+
+def _name_of(key: object) -> str:
+    """The name for a key of a mapping: text, an integer, or what is stored as one of them."""
+    try:
+        name = _checked(key, level=1)
+    except UnsupportedValue as error:
+        raise UnsupportedValue(f"has a key that {error.problem}", fix=error.fix) from None
+    if isinstance(name, str):
+        return name
+    if isinstance(name, int) and not isinstance(name, bool):
+        return str(int(name))
+    raise UnsupportedValue(f"has a key of type {type(key).__name__}", fix="convert the key to text")
+
+
+def _checked_set(members: AbstractSet[Any], level: int) -> set[Any]:
+    if not members:
+        raise UnsupportedValue("is an empty set, which DynamoDB does not take", fix="leave it out, or use a list")
+    checked = [_checked(member, level) for member in members]
+    for kind in (str, bytes, int | float | Decimal):
+        if all(isinstance(member, kind) for member in checked):
+            return set({plain(member): member for member in checked}.values())  # 0.1 and Decimal("0.1") are one
+    types = " and ".join(sorted({type(member).__name__ for member in members}))
+    raise UnsupportedValue(f"is a set of {types}; a set has only text, only numbers or only bytes", fix="use a list")
+
+
+def _check_number(value: float | Decimal) -> None:
+    if isinstance(value, int) and abs(value) < _SAFE_INTEGER:
+        return
+    number = Decimal(plain(value))
+    if not number.is_finite():
+        raise not_finite(value)
+    digits = _significant_digits(number)
+    if digits > MAX_DIGITS:
+        fix = "round it, or store it as text"
+        if isinstance(value, Decimal):
+            fix += "; instead of Decimal(a_float), pass the float"
+        raise UnsupportedValue(
+            f"is of type {type(value).__name__} with {digits} digits; DynamoDB takes {MAX_DIGITS}", fix=fix
+        )
+    if digits and not _MIN_EXPONENT <= number.adjusted() <= _MAX_EXPONENT:
+        raise UnsupportedValue(
+            f"is of type {type(value).__name__} with a magnitude outside of DynamoDB's range, "
+            f"1E{_MIN_EXPONENT} to less than 1E+{_MAX_EXPONENT + 1}",
+            fix="round it, or store it as text",
+        )
+
+
+def _significant_digits(number: Decimal) -> int:
+    return len(bytes(number.as_tuple().digits).rstrip(b"\0"))
+
+
+def item_size(item: Mapping[str, Any]) -> int:
+    """Bytes of the names and values of a `checked_item`."""
+    return sum(len(name.encode()) + value_size(value) for name, value in item.items())
+
+
+def value_size(value: Any) -> int:  # noqa: ANN401 - any plain value
+    """Bytes of one value of a `checked_item`."""
+    match value:
+        case None | bool():
+            return 1
+        case str():
+            return len(value.encode())
+        case int() | float() | Decimal():
+            number = Decimal(plain(value))
+            return max(1, (_significant_digits(number) + 1) // 2) + 1 + number.is_signed()
+        case bytes() | bytearray():
+            return len(value)
+        case Mapping():
+            return _CONTAINER_BYTES + item_size(value) + len(value)
+    return _CONTAINER_BYTES + sum(value_size(element) + 1 for element in value)

@@ -1,0 +1,70 @@
+"""Expressions that DynamoDB's developer guide rules out, and what their errors say."""
+
+from contextlib import suppress
+
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+
+from claim_check.consume.expressions import InvalidExpression, check_expressions
+
+
+def check(*, update=None, condition=None):
+    text = update or condition
+    names = {"#n": "a"} if "#n" in text else {}
+    values = {":v": 1} if ":v" in text else {}
+    check_expressions(update=update, condition=condition, names=names, values=values, key_names=["pk"])
+
+
+@pytest.mark.parametrize(
+    "update, problem",
+    [
+        ("a = :v", "character 1: expected SET, REMOVE, ADD or DELETE"),
+        ("SET a = 4711", "character 9: expected an attribute name or a placeholder"),
+        ("SET a = '4711'", "character 9: expected an attribute name or a placeholder"),
+        ("SET _id = :v", "character 5: expected an attribute name"),
+        ("SET a = :v,", "character 12"),
+        ("SET a = :v b = :v", "a comma between their actions"),
+        ("SET a = :v SET b = :v", "each at most once"),
+        ("SET a = :v + :v + :v", "character 17"),
+        ("SET status = :v", 'Fix: write #status, and pass names={"#status": "status"}'),
+        ("SET pk = :v", "changes the key attribute pk"),
+        ("SET a = :v, #n = :v", "one attribute twice"),
+        ("SET a.b[1] = :v, aa = :v REMOVE a", "one attribute twice"),
+        pytest.param("SET a = " + "(" * 4000, "nested too deeply", id="parentheses"),
+    ],
+)
+def test_an_invalid_update(update, problem):
+    with pytest.raises(InvalidExpression, match="Fix: ") as caught:
+        check(update=update)
+    assert problem in str(caught.value)
+    assert "4711" not in str(caught.value)
+
+
+@pytest.mark.parametrize(
+    "condition, problem",
+    [
+        ("a != :v", "character 3: expected one of = <>"),
+        ("a + b = :v", "character 3: expected one of = <>"),
+        ("a = :v && b = :v", "character 8: expected AND, OR or the end"),
+        ("Contains(a, :v)", "expected one of the functions attribute_exists"),
+        pytest.param(f"a IN ({', '.join([':v'] * 101)})", "more than 100 values", id="IN"),
+    ],
+)
+def test_an_invalid_condition(condition, problem):
+    with pytest.raises(InvalidExpression, match=problem):
+        check(condition=condition)
+
+
+def test_paths_that_only_begin_alike_are_different_attributes():
+    assert check(update="SET a.b = :v, a.c = :v, d[1] = :v, d[10] = :v, pk2 = :v, e.pk = (a + :v)") is None
+
+
+TOKENS = ["SET", "ADD", "NOT", "AND", "IN", "BETWEEN", "size", "a", "#n", ":v", "0", "ü", *"()[].,=+#:"]
+
+
+@given(st.lists(st.sampled_from(TOKENS), min_size=1).map(" ".join))
+def test_any_text_is_accepted_or_refused_with_a_fix(text):
+    for kind in ("update", "condition"):
+        with suppress(InvalidExpression):
+            assert check(**{kind: text}) is None
