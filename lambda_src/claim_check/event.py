@@ -6,6 +6,8 @@ payload), what is allowed, and how to fix it.
 
 from __future__ import annotations
 
+import codecs
+import inspect
 import json
 import mimetypes
 import re
@@ -13,12 +15,16 @@ from collections.abc import Callable, Mapping
 from contextlib import suppress
 from dataclasses import KW_ONLY, dataclass, field
 from datetime import UTC, datetime
+from enum import Enum
+from numbers import Integral
 from pathlib import Path
 from types import MappingProxyType
-from typing import Any, BinaryIO, Final, Self
+from typing import TYPE_CHECKING, Any, BinaryIO, Final, Protocol, Self, TypeAlias
+from uuid import UUID
 
 from claim_check import object_keys
 from claim_check.errors import InvalidEvent
+from claim_check.json_encoding import encode_json
 from claim_check.limits import KIB, SQS_MAX_ATTRIBUTES, USER_ATTRIBUTES_MAX
 from claim_check.wire_format import ENDPOINT, FOREIGN_ATTRIBUTES, RESERVED_ATTRIBUTES, TEST_PREFIX
 
@@ -52,21 +58,43 @@ _ATTRIBUTE_TEXT_LIMIT: Final = (
     "at least one character; tab, line feed, carriage return, and well-formed Unicode from U+0020 but U+FFFE and U+FFFF"
 )
 _DOMAIN_REF_LIMIT: Final = (
-    f"names to whole numbers or to text without control characters, up to {DOMAIN_REF_MAX_BYTES} bytes as JSON"
+    f"names to whole numbers, UUIDs or text without control characters, up to {DOMAIN_REF_MAX_BYTES} bytes as JSON"
 )
+
+ID_FIELDS: Final = ("tenant_id", "event_type", "message_id", "correlation_id", "idempotency_key", "group_id")
+"""The fields of an event that take an `Id`."""
+
+_PAYLOAD_LIMIT: Final = "bytes, pathlib.Path, or a file opened in binary mode"
+
+Id: TypeAlias = str | UUID | int | Enum
+"""An id as callers pass it."""
+
+
+class Upload(Protocol):
+    """An uploaded file of FastAPI, Starlette or Litestar."""
+
+    @property
+    def file(self) -> Any:  # noqa: ANN401 - each framework has its own type
+        """The binary file behind its asynchronous methods."""
+
+
+Content: TypeAlias = bytes | Path | BinaryIO | Upload
+"""A payload as callers pass it."""
 
 
 @dataclass(frozen=True)
 class Event:
     """One thing that happened, with its payload.
 
-    Mappings are copied; what the caller passed is never changed and never shared.
+    Mappings are copied; what the caller passed is never changed and never shared. Tenant, group and the other ids may
+    be UUIDs or integers; they are converted to text.
 
     Attributes:
         event_type: Kind of event.
         tenant_id: Tenant.
-        payload: The content: bytes, the path of a file, or a binary file. A file is read from its
-            current position, which is restored afterwards; one that cannot seek is copied to temporary storage.
+        payload: The content: bytes, the path of a file, a binary file, or FastAPI's ``UploadFile``. A file is read from
+            its current position, which is restored afterwards; one that stands at the end of its content is refused.
+            One that cannot seek is copied to temporary storage.
         content_type: Media type. By default the one of the file's extension, else ``application/octet-stream``.
         message_id: Identity of the event. By default the producer generates one, and publishing the event again is new
             work: set it (or an idempotency key) if the event may be published again.
@@ -96,17 +124,39 @@ class Event:
     group_id: str | None = None
     sensitive: bool = False
 
+    if TYPE_CHECKING:  # The arguments have more types than the attributes.
+
+        def __init__(
+            self,
+            event_type: str | Enum,
+            *,
+            tenant_id: Id,
+            payload: Content,
+            content_type: str | None = None,
+            message_id: Id | None = None,
+            event_version: int = 1,
+            occurred_at: datetime | None = None,
+            correlation_id: Id | None = None,
+            idempotency_key: Id | None = None,
+            domain_ref: Mapping[str, Id] = ...,
+            attributes: Mapping[str, str] = ...,
+            group_id: Id | None = None,
+            sensitive: bool = False,
+        ) -> None: ...
+
     def __post_init__(self) -> None:
         """Check every field, and copy the mappings.
 
         Raises:
             InvalidEvent: A field is not valid.
         """
+        for name in ID_FIELDS:
+            object.__setattr__(self, name, id_text(getattr(self, name)))
         _check_name("tenant_id", self.tenant_id)
         _check_name("event_type", self.event_type)
-        _check_payload(self.payload)
         if self.content_type is None:
             object.__setattr__(self, "content_type", guess_content_type(self.payload))  # type: ignore[unreachable]
+        object.__setattr__(self, "payload", checked_payload(self.payload))
         _check_content_type(self.content_type)
         _check_id("message_id", self.message_id, MESSAGE_ID_MAX_LENGTH)
         _check_id("correlation_id", self.correlation_id, KEY_MAX_LENGTH)
@@ -122,7 +172,9 @@ class Event:
         """An event whose payload is a JSON document.
 
         Args:
-            document: Anything `json.dumps` takes; encoded compactly, in the order it has.
+            document: What `json.dumps` takes, and also: Decimal (an exact number), dates and times (ISO 8601), UUID,
+                Enum, dataclasses, NumPy values, and pydantic models (as they serialize themselves, with their
+                aliases). It is encoded compactly, in the order it has.
             content_type: JSON, or a ``+json`` type.
             fields: The other fields of an event.
 
@@ -134,22 +186,55 @@ class Event:
 
 def guess_content_type(payload: object) -> str:
     """The media type of a file's extension. That of a compressed file would describe its content, not its bytes."""
-    name = getattr(payload, "name", None)
+    name = getattr(payload, "filename" if _reads_asynchronously(payload) else "name", None)
     found, compression = mimetypes.guess_type(name) if isinstance(name, str) else (None, None)
     return found if found and not compression else "application/octet-stream"
 
 
-def encode_json(document: Any) -> bytes:  # noqa: ANN401 - JSON
-    """A document as compact JSON in UTF-8; raises `InvalidEvent` if it cannot be encoded."""
-    try:
-        return json.dumps(document, ensure_ascii=False, separators=(",", ":"), allow_nan=False).encode()
-    except (TypeError, ValueError, RecursionError) as error:
-        raise InvalidEvent(
-            "payload",
-            f"cannot be encoded as JSON ({type(error).__name__})",
-            limit="JSON: objects, arrays, well-formed text, finite numbers, true, false, null",
-            fix="convert it first, or pass bytes",
-        ) from None
+def id_text(value: Any) -> Any:  # noqa: ANN401 - what is no id is left for its check
+    """The text of an `Id`; any other value as it is."""
+    if value is None or type(value) is str:
+        return value
+    if isinstance(value, Enum):
+        return id_text(value.value)
+    if isinstance(value, UUID):
+        return str(value)
+    if _is_integer(value):
+        return str(int(value))
+    return value
+
+
+def _is_integer(value: object) -> bool:
+    """Whether it is an integer of Python or NumPy."""
+    return not isinstance(value, bool) and isinstance(value, Integral)
+
+
+def checked_payload(value: Any) -> bytes | Path | BinaryIO:  # noqa: ANN401 - what callers pass
+    """A payload as bytes, a path or a binary file; raises `InvalidEvent` if it is no `Content`."""
+    if isinstance(value, bytes | Path):
+        return value
+    problem = f"of type {type(value).__name__}"
+    if isinstance(value, str):
+        fix = "pass Path(name) for a file, or text.encode() for text"
+    elif not hasattr(value, "read"):
+        fix = "use Event.json for a document, and copy other buffers with bytes()"
+    elif hasattr(value, "encoding") or isinstance(value, codecs.StreamReader):
+        problem += ", a file in text mode"
+        fix = 'open it with "rb", or write to io.BytesIO instead of io.StringIO'
+    elif not _reads_asynchronously(value):
+        file: BinaryIO = value
+        return file
+    elif hasattr(value, "file"):
+        return checked_payload(value.file)
+    else:
+        problem += ", an asynchronous file"
+        fix = "pass its path, or the result of await file.read()"
+    raise InvalidEvent("payload", problem, limit=_PAYLOAD_LIMIT, fix=fix)
+
+
+def _reads_asynchronously(payload: object) -> bool:
+    read = getattr(payload, "read", None)
+    return read is not None and inspect.iscoroutinefunction(read)
 
 
 def shown(value: object) -> str:
@@ -170,20 +255,29 @@ def _check_name(field: str, value: object) -> None:
 
 def _check_id(field: str, value: object, max_length: int) -> None:
     if value is not None:
-        limit = f"1 to {max_length} characters, no control characters, not beginning with {TEST_PREFIX}"
+        limit = (
+            f"a UUID, an integer, or 1 to {max_length} characters, no control characters, "
+            f"not beginning with {TEST_PREFIX}"
+        )
         _check_text(
             field,
             value,
             lambda text: 0 < len(text) <= max_length and not _CONTROL.search(text) and not text.startswith(TEST_PREFIX),
             limit=limit,
-            fix="leave it out, or use a hash of it",
+            fix=_id_fix(value),
         )
 
 
 def _check_group_id(value: object) -> None:
     if value is not None:
         limit = f"1 to {object_keys.GROUP_ID_MAX_LENGTH} letters, digits, and ASCII punctuation characters"
-        _check_text("group_id", value, _GROUP_ID.fullmatch, limit=limit, fix="leave it out, or use a hash of it")
+        _check_text("group_id", value, _GROUP_ID.fullmatch, limit=limit, fix=_id_fix(value))
+
+
+def _id_fix(value: object) -> str:
+    if not isinstance(value, str):
+        return "convert it with str()"
+    return "use a hash of it" if value else "pass an id, or None if there is none"
 
 
 def _check_content_type(value: object) -> None:
@@ -193,17 +287,6 @@ def _check_content_type(value: object) -> None:
         lambda text: len(text) <= CONTENT_TYPE_MAX_LENGTH and _CONTENT_TYPE.fullmatch(text),
         limit=f"type/subtype with optional parameters, ASCII, up to {CONTENT_TYPE_MAX_LENGTH} characters",
         fix="use application/octet-stream if the type is not known",
-    )
-
-
-def _check_payload(value: object) -> None:
-    if isinstance(value, bytes | Path) or (hasattr(value, "read") and not hasattr(value, "encoding")):
-        return
-    raise InvalidEvent(
-        "payload",
-        f"of type {type(value).__name__}",
-        limit="bytes, pathlib.Path, or a file opened in binary mode",
-        fix="encode text first, use Event.json for a document, and copy other buffers with bytes()",
     )
 
 
@@ -236,7 +319,7 @@ def _check_time(field: str, value: object) -> None:
 def _checked_domain_ref(value: object) -> Mapping[str, str | int]:
     if not isinstance(value, Mapping):
         raise _invalid_domain_ref(f"of type {type(value).__name__}")
-    copy: dict[Any, Any] = dict(value)
+    copy: dict[Any, Any] = {name: _reference(item) for name, item in value.items()}
     for name, item in copy.items():
         if not (isinstance(name, str) and name and not _CONTROL.search(name)):
             raise _invalid_domain_ref(f"the name {shown(name)}")
@@ -252,6 +335,13 @@ def _invalid_domain_ref(problem: str) -> InvalidEvent:
     return InvalidEvent(
         "domain_ref", problem, limit=_DOMAIN_REF_LIMIT, fix="refer to domain objects by id, and put data in the payload"
     )
+
+
+def _reference(item: Any) -> object:  # noqa: ANN401 - checked afterwards
+    """Integers stay numbers; other ids become text."""
+    if isinstance(item, Enum):
+        return _reference(item.value)
+    return int(item) if _is_integer(item) else id_text(item)
 
 
 def _is_reference(item: object) -> bool:

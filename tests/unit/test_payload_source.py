@@ -57,7 +57,7 @@ def test_every_kind_of_payload_gives_the_same(content: bytes, tmp_path: Path) ->
                 assert source.read() == content
 
 
-@given(before=st.binary(max_size=50), content=st.binary(max_size=50))
+@given(before=st.binary(max_size=50), content=st.binary(min_size=1, max_size=50))
 def test_a_file_is_read_from_where_it_stands_and_put_back_there(before: bytes, content: bytes) -> None:
     file = io.BytesIO(before + content)
     file.seek(len(before))

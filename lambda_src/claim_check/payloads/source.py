@@ -15,12 +15,13 @@ import os
 import tempfile
 import threading
 from collections.abc import Callable, Iterator
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
 from typing import IO, TYPE_CHECKING, BinaryIO, Final, Literal, NoReturn, TypeAlias
 
 from claim_check.errors import ClaimCheckError, EventTooLarge, InvalidEvent, PublishError
+from claim_check.event import Content, checked_payload
 
 if TYPE_CHECKING:
     from _typeshed import WriteableBuffer
@@ -97,7 +98,8 @@ class _SharedFile:
     @property
     def random_access(self) -> bool:
         """Whether any position can be read at once: true of plain files and of memory, not of decompression."""
-        return isinstance(getattr(self._file, "raw", self._file), io.FileIO | io.BytesIO)
+        file = getattr(self._file, "raw", self._file)
+        return isinstance(file, io.FileIO | io.BytesIO | tempfile.SpooledTemporaryFile)
 
     def read_at(self, position: int, size: int) -> bytes:
         with self._lock:
@@ -193,7 +195,7 @@ class Section(io.RawIOBase):
 
 @contextmanager
 def opened(
-    payload: bytes | Path | BinaryIO,
+    content: Content,
     *,
     max_bytes: int,
     part_size: PartSize = lambda _: None,
@@ -203,9 +205,10 @@ def opened(
 
     Raises:
         EventTooLarge: It has more; raised before anything is hashed where the size is known.
-        InvalidEvent: It cannot be read.
+        InvalidEvent: It is no payload, cannot be read, or is a file that stands at the end of its content.
         PublishError: Reading it failed for a reason of this machine, such as a full disk.
     """
+    payload = checked_payload(content)
     if isinstance(payload, bytes):
         check_size(len(payload), max_bytes)
         if part_size(len(payload)) is None:
@@ -248,10 +251,20 @@ _WRONG_PATH: Final = frozenset(
 
 
 def _unreadable(payload: Path | BinaryIO, error: OSError | ValueError) -> InvalidEvent | PublishError:
+    if isinstance(error, ValueError) and getattr(payload, "closed", False):
+        return InvalidEvent(
+            "payload",
+            "cannot be read (the file is closed)",
+            limit="an open file",
+            fix="publish it inside the with block that opens it, or pass its Path",
+        )
     reason = getattr(error, "strerror", None) or type(error).__name__
     if isinstance(error, ValueError) or (isinstance(payload, Path) and error.errno in _WRONG_PATH):
         return InvalidEvent(
-            "payload", f"cannot be read ({reason})", limit="a readable file", fix="check that it exists and is open"
+            "payload",
+            f"cannot be read ({reason})",
+            limit="a readable file",
+            fix="check that it exists, and is open for reading",
         )
     return PublishError(
         f"payload: reading it failed on this machine ({reason}). Fix: correct that, and publish it again"
@@ -260,25 +273,44 @@ def _unreadable(payload: Path | BinaryIO, error: OSError | ValueError) -> Invali
 
 def _section(payload: Path | BinaryIO, max_bytes: int, stack: ExitStack) -> Section:
     file: BinaryIO
+    start = 0
     if isinstance(payload, Path):
         file = stack.enter_context(payload.open("rb", buffering=0))
-        start = 0
-    elif payload.seekable():
-        file, start = payload, payload.tell()
-        stack.callback(payload.seek, start)
+    elif hasattr(payload, "seekable") and payload.seekable():
+        file = payload
+        start = file.tell()
+        stack.callback(file.seek, start)
     else:
-        file, start = _spool(payload, max_bytes, stack), 0
-    length = max(0, file.seek(0, os.SEEK_END) - start)
+        file = _spool(payload, max_bytes, stack)
+    file.seek(0, os.SEEK_END)
+    end = file.tell()
+    if 0 < end <= start:
+        raise _at_its_end(end, fix="call seek(0) first")
+    length = max(0, end - start)
     check_size(length, max_bytes)
     return Section(file, start, length)
 
 
 def _spool(payload: BinaryIO, max_bytes: int, stack: ExitStack) -> BinaryIO:
+    read_before = 0
+    with suppress(AttributeError, OSError):  # a pipe does not know it
+        read_before = payload.tell()
     copy = stack.enter_context(tempfile.TemporaryFile())  # noqa: SIM115 - the stack closes it
     while piece := payload.read(CHUNK_BYTES):
         copy.write(piece)
         check_size(copy.tell(), max_bytes)
+    if read_before and not copy.tell():
+        raise _at_its_end(read_before, fix="open it again; a stream that cannot seek can be read only once")
     return copy
+
+
+def _at_its_end(size: int, *, fix: str) -> InvalidEvent:
+    return InvalidEvent(
+        "payload",
+        f"the file has {size} bytes and stands at its end, so the payload would be empty",
+        limit="a file with content after its position, or an empty one",
+        fix=fix,
+    )
 
 
 def _hash(

@@ -19,7 +19,8 @@ from typing import Any, Final
 
 from claim_check.envelope import Claim, parse_time
 from claim_check.errors import EventTooLarge, InvalidEvent
-from claim_check.event import Event, encode_json, shown
+from claim_check.event import ID_FIELDS, Event, shown
+from claim_check.json_encoding import encode_json
 from claim_check.limits import KIB, LAMBDA_MAX_REQUEST_BYTES
 from claim_check.publish.producer import Published
 
@@ -103,6 +104,9 @@ def read_object(document: object, *, known: Iterable[str]) -> Mapping[str, Any]:
 def event_fields(document: Mapping[str, Any]) -> dict[str, Any]:
     """The fields of an `Event` that a JSON object has."""
     fields = {name: document[given] for given, name in FIELDS.items() if document.get(given) is not None}
+    for name in ID_FIELDS:
+        if isinstance(fields.get(name), int):  # the client's JSON library may have rounded it
+            raise InvalidEvent(name, f"{shown(fields[name])} is not valid", limit="text", fix="send it as a string")
     if "occurred_at" in fields:
         fields["occurred_at"] = _to_time(fields["occurred_at"])
     return fields

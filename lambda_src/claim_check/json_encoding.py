@@ -1,0 +1,91 @@
+"""Documents as JSON payloads. The same document always has the same bytes, since an identity is bound to them."""
+
+from __future__ import annotations
+
+import json
+import math
+from collections.abc import Mapping
+from collections.abc import Set as AbstractSet
+from decimal import Decimal
+from typing import Final
+
+from claim_check.errors import InvalidEvent
+from claim_check.values import UnsupportedValue, check_unicode, not_finite, simplified
+
+_ENCODER: Final = json.JSONEncoder(ensure_ascii=False, separators=(",", ":"), allow_nan=False)
+_LIMIT: Final = (
+    "dicts, lists, text, finite numbers, Decimal, booleans, None, datetime, date, time, UUID, Enum, dataclasses, "
+    "pydantic models, NumPy values"
+)
+
+
+def encode_json(document: object) -> bytes:
+    """A document as compact JSON in UTF-8; raises `InvalidEvent` if it cannot be encoded."""
+    try:
+        return _ENCODER.encode(document).encode()
+    except (TypeError, ValueError, RecursionError):
+        pass  # The fast encoder can neither write a Decimal as a number nor say where a value is.
+    try:
+        return _encoded(document).encode()
+    except UnsupportedValue as error:
+        problem = f"{error.path or 'the document'} {error.problem}"
+        fix = error.fix
+    except RecursionError:
+        problem = "the document contains itself, or is nested too deeply"
+        fix = "refer to such parts by id"
+    raise InvalidEvent("payload", f"cannot be encoded as JSON: {problem}", limit=_LIMIT, fix=fix)
+
+
+def _encoded(value: object) -> str:
+    match value:
+        case str():
+            check_unicode(value)
+            return _ENCODER.encode(value)
+        case None | bool():
+            return _ENCODER.encode(value)
+        case int() | float() | Decimal():
+            return _number(value)
+        case Mapping():
+            members = [_member(name, member) for name, member in value.items()]
+            return f"{{{','.join(members)}}}"
+        case list() | tuple():
+            elements = [_encoded_at(index, element) for index, element in enumerate(value)]
+            return f"[{','.join(elements)}]"
+        case AbstractSet():
+            raise UnsupportedValue("is a set, whose order differs between processes", fix="use sorted()")
+        case bytes() | bytearray():
+            raise UnsupportedValue("is of type bytes", fix="decode it, use base64, or publish it as the payload")
+    return _encoded(simplified(value, mode="json"))
+
+
+def _encoded_at(step: str | int, value: object) -> str:
+    try:
+        return _encoded(value)
+    except UnsupportedValue as error:
+        error.steps.insert(0, step)
+        raise
+
+
+def _member(key: object, value: object) -> str:
+    """A member of an object. A key that is a number, a boolean or None becomes its JSON text."""
+    try:
+        name = _encoded(key)
+    except UnsupportedValue as error:
+        raise UnsupportedValue(f"has a key that {error.problem}", fix=error.fix) from None
+    if name.startswith(("[", "{")):
+        raise UnsupportedValue(f"has a key of type {type(key).__name__}", fix="convert the key to text")
+    if not name.startswith('"'):
+        name = f'"{name}"'
+    return f"{name}:{_encoded_at(name[1:-1], value)}"
+
+
+def _number(value: int | float | Decimal) -> str:  # noqa: PYI041 - the three are written differently
+    if isinstance(value, Decimal):
+        if not value.is_finite():
+            raise not_finite(value)
+        return str(value)
+    if isinstance(value, float):
+        if not math.isfinite(value):
+            raise not_finite(value)
+        return float.__repr__(value)  # subclasses have a repr of their own
+    return str(Decimal(value))  # `str` refuses more than 4,300 digits

@@ -1,0 +1,129 @@
+"""The files that callers pass, in each place that takes a payload."""
+
+import codecs
+import hashlib
+import io
+import tempfile
+from types import SimpleNamespace
+
+import anyio
+import pytest
+import urllib3
+from botocore.response import StreamingBody
+from fastapi import UploadFile
+
+from claim_check import Event, InvalidEvent, PayloadStore, Unpublished
+from claim_check.testing import InMemoryOutbox, run
+from claim_check.testing.objects import InMemoryObjects
+from claim_check.testing.world import World, producer_of
+
+CONTENT = b"tea,250\n"
+
+
+def event(payload):
+    return Event("Filed", tenant_id="t-1", message_id="m-1", payload=payload)
+
+
+def producer():
+    world = World()
+    return producer_of(world, InMemoryObjects(world.clock))
+
+
+def publish(payload):
+    return producer().publish(event(payload)).payload
+
+
+def publish_batch(payload):
+    (result,) = producer().publish_batch([event(payload)])
+    if isinstance(result, Unpublished):
+        raise result.error
+    return result.payload
+
+
+def stage(payload):
+    outbox = InMemoryOutbox()
+    with outbox.transaction() as tx:
+        return outbox.stage(event(payload), tx).payload
+
+
+def put(payload):
+    return PayloadStore("bucket", objects=InMemoryObjects()).put(payload)
+
+
+def derive(payload):
+    claims = []
+    result = run(lambda message, _: claims.append(message.derive(payload)), max_attempts=1)
+    if result.error is not None:
+        raise result.error
+    return claims[0]
+
+
+everywhere = pytest.mark.parametrize("take", [publish, publish_batch, stage, put, derive])
+
+
+@everywhere
+def test_a_buffer_at_its_end_is_refused_until_it_is_rewound(take):
+    buffer = io.BytesIO()
+    assert take(buffer).content_length == 0
+    buffer.write(CONTENT)
+    with pytest.raises(InvalidEvent, match=r"8 bytes and stands at its end.*Fix: call seek\(0\)"):
+        take(buffer)
+    buffer.seek(0)
+    assert take(buffer).content_length == len(CONTENT)
+
+
+def test_nothing_is_written_for_a_buffer_at_its_end():
+    world = World()
+    objects = InMemoryObjects(world.clock)
+    buffer = io.BytesIO()
+    buffer.write(CONTENT)
+    with pytest.raises(InvalidEvent):
+        producer_of(world, objects).publish(event(buffer))
+    assert objects.faults.calls == []
+    assert world.queues.messages(world.queue_url) == []
+
+
+@everywhere
+def test_a_download_that_was_read_before_is_refused(take):
+    body = StreamingBody(urllib3.HTTPResponse(io.BytesIO(CONTENT), preload_content=False), len(CONTENT))
+    assert take(body).content_length == len(CONTENT)
+    with pytest.raises(InvalidEvent, match=r"stands at its end.*Fix: open it again"):
+        take(body)
+
+
+@everywhere
+def test_an_upload_of_fastapi_is_taken(take):
+    with tempfile.SpooledTemporaryFile() as file:
+        file.write(CONTENT)
+        file.seek(0)
+        claim = take(UploadFile(file, filename="sales.csv"))
+    assert (claim.sha256, claim.content_type) == (hashlib.sha256(CONTENT).hexdigest(), "text/csv")
+
+
+@everywhere
+def test_an_object_that_can_only_read_is_taken(take):
+    assert take(SimpleNamespace(read=io.BytesIO(CONTENT).read)).content_length == len(CONTENT)
+
+
+@everywhere
+def test_what_is_no_binary_file_is_refused_with_its_fix(take, tmp_path):
+    closed = io.BytesIO(CONTENT)
+    closed.close()
+    with (tmp_path / "a").open("w+") as text_file:
+        for payload, problem in [
+            ("report.csv", r"of type str.*Path\(name\).*encode\(\)"),
+            (text_file, 'text mode.*"rb"'),
+            (io.StringIO("a"), "text mode.*io.BytesIO"),
+            (codecs.getreader("utf-8")(io.BytesIO(CONTENT)), "text mode"),
+            (closed, "the file is closed.*inside the with block"),
+            (anyio.wrap_file(io.BytesIO(CONTENT)), r"an asynchronous file.*await file.read\(\)"),
+        ]:
+            with pytest.raises(InvalidEvent, match=problem):
+                take(payload)
+
+
+def test_the_stream_of_a_message_can_be_derived_from():
+    claims = []
+    result = run(lambda message, _: claims.append(message.derive(message.open())), CONTENT)
+    assert result.error is None
+    assert claims[0].sha256 == hashlib.sha256(CONTENT).hexdigest()

@@ -1,0 +1,139 @@
+"""The documents and ids that publishers pass."""
+
+import dataclasses
+import enum
+import json
+from datetime import UTC, date, datetime
+from decimal import Decimal
+from uuid import UUID
+
+import numpy as np
+import pydantic
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+
+from claim_check import AlreadyStaged, Event, InvalidEvent
+from claim_check.testing import InMemoryOutbox, run
+
+ID = UUID("0b5bd1a2-6f2f-4a3e-9d2b-5a3f6c2d9e10")
+
+
+class Status(enum.Enum):
+    """Neither text nor a number."""
+
+    PAID = "paid"
+
+
+class Kind(str, enum.Enum):  # noqa: UP042 - its format differs from its value
+    """Text."""
+
+    PLACED = "OrderPlaced"
+
+
+@dataclasses.dataclass
+class Line:
+    """A dataclass."""
+
+    price: Decimal
+
+
+class Order(pydantic.BaseModel):
+    """A model."""
+
+    order_id: UUID = pydantic.Field(alias="orderId")
+    total: Decimal
+    link: pydantic.HttpUrl
+
+
+class Holder(pydantic.BaseModel):
+    """A model of anything."""
+
+    content: object
+
+
+def encoded(document):
+    return Event.json(document, event_type="A", tenant_id="t").payload.decode()
+
+
+@pytest.mark.parametrize(
+    "document, text",
+    [
+        ({"total": Decimal("19.99")}, '{"total":19.99}'),
+        ([Decimal("1.10"), Decimal("1E+3"), Decimal("0." + "1" * 50)], f"[1.10,1E+3,0.{'1' * 50}]"),
+        (datetime(2026, 7, 6, 10, tzinfo=UTC), '"2026-07-06T10:00:00+00:00"'),
+        ({date(2026, 7, 6): ID, Status.PAID: Status.PAID}, f'{{"2026-07-06":"{ID}","paid":"paid"}}'),
+        ([Line(Decimal("2.5"))], '[{"price":2.5}]'),
+        ([np.int64(3), np.float64(19.99), np.array([19.99], dtype="float32")], "[3,19.99,[19.99]]"),
+    ],
+)
+def test_json_takes_ordinary_values(document, text):
+    assert encoded(document) == text
+
+
+def test_a_model_has_its_own_json_and_reads_it_again():
+    order = Order(orderId=ID, total=Decimal("19.99"), link="https://example.com/a")
+    assert encoded(order) == order.model_dump_json(by_alias=True)
+    assert Order.model_validate_json(encoded(order)) == order
+
+
+SCALARS = st.none() | st.booleans() | st.integers() | st.floats(allow_nan=False, allow_infinity=False) | st.text()
+
+
+@given(st.recursive(SCALARS, lambda inner: st.lists(inner) | st.tuples(inner) | st.dictionaries(SCALARS, inner)))
+def test_plain_values_have_the_bytes_of_the_standard_library_also_beside_a_decimal(document):
+    text = json.dumps(document, ensure_ascii=False, separators=(",", ":"))
+    assert encoded(document) == text
+    assert encoded([document, Decimal(1)]) == f"[{text},1]"
+
+
+@pytest.mark.parametrize(
+    "value, problem",
+    [
+        (float("inf"), "is a float that is NaN or infinite"),
+        (Decimal("NaN"), "is a Decimal that is NaN or infinite"),
+        (b"4711", "is of type bytes"),
+        ({4711}, "is a set"),
+        (complex(4711), "is of type complex"),
+        ("4711\ud800", "has text with a lone surrogate"),
+        ({(4711,): 1}, "has a key of type tuple"),
+        (Holder(content=range(4711)), "is a Holder that pydantic cannot serialize"),
+    ],
+    ids=ascii,
+)
+def test_json_names_path_and_type_of_what_it_refuses(value, problem):
+    with pytest.raises(InvalidEvent) as caught:
+        encoded({"lines": [{"price": value}]})
+    assert f"cannot be encoded as JSON: lines[0].price {problem}" in str(caught.value)
+    assert "4711" not in str(caught.value)
+
+
+@pytest.mark.parametrize("field", ["message_id", "idempotency_key", "correlation_id", "group_id", "tenant_id"])
+@pytest.mark.parametrize("value, text", [(ID, str(ID)), (0, "0"), (np.int64(7), "7"), (Status.PAID, "paid")])
+def test_an_id_becomes_text(field, value, text):
+    event = Event("A", payload=b"", **{"tenant_id": "t", field: value})
+    assert getattr(event, field) == text
+    assert dataclasses.replace(event) == event
+
+
+def test_a_handler_receives_ids_as_text():
+    received = []
+    references = {"order": ID, "line": np.int64(7)}
+    run(
+        lambda message, _: received.append(message),
+        event_type=Kind.PLACED,
+        tenant_id=7,
+        message_id=ID,
+        domain_ref=references,
+    )
+    (message,) = received
+    assert (message.event_type, message.tenant_id, message.message_id) == ("OrderPlaced", "7", str(ID))
+    assert message.domain_ref == {"order": str(ID), "line": 7}
+
+
+def test_an_id_and_its_text_are_one_identity():
+    outbox = InMemoryOutbox()
+    with outbox.transaction() as tx:
+        outbox.stage(Event("A", tenant_id=7, message_id=ID, payload=b"x"), tx)
+    with pytest.raises(AlreadyStaged), outbox.transaction() as tx:
+        outbox.stage(Event("A", tenant_id="7", message_id=str(ID), payload=b"x"), tx)
