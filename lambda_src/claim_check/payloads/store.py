@@ -12,11 +12,10 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from contextlib import contextmanager
-from pathlib import Path
-from typing import TYPE_CHECKING, BinaryIO, Final
+from typing import TYPE_CHECKING, Final
 
 from claim_check.envelope import Claim
-from claim_check.event import Event, guess_content_type
+from claim_check.event import Content, Event, Id, guess_content_type, id_text
 from claim_check.limits import DAY_SECONDS, S3_MAX_OBJECT_BYTES
 from claim_check.payloads.source import opened
 from claim_check.payloads.verified_stream import VerifiedStream, verified
@@ -51,10 +50,10 @@ class PayloadStore:
 
     def put(
         self,
-        payload: bytes | Path | BinaryIO,
+        payload: Content,
         *,
-        tenant_id: str = "default",
-        message_id: str | None = None,
+        tenant_id: Id = "default",
+        message_id: Id | None = None,
         content_type: str | None = None,
     ) -> Claim:
         """Put a payload into S3. Repeating it is safe, and within a day finds the object of the first time.
@@ -89,7 +88,7 @@ class PayloadStore:
             )
 
     @contextmanager
-    def open(self, claim: Claim, *, tenant_id: str | None = None) -> Iterator[VerifiedStream]:
+    def open(self, claim: Claim, *, tenant_id: Id | None = None) -> Iterator[VerifiedStream]:
         """Open a payload as a binary stream, in constant memory.
 
         What the block leaves unread is read and verified when it ends.
@@ -106,7 +105,7 @@ class PayloadStore:
         """
         if not isinstance(claim, Claim):
             raise TypeError(f"claim: of type {type(claim).__name__}. Fix: read JSON with Claim.from_json(text)")
-        claim.check_place(bucket=self.bucket, tenant_id=tenant_id)
+        claim.check_place(bucket=self.bucket, tenant_id=id_text(tenant_id))
         body = self._objects.open(bucket=claim.bucket, key=claim.key, version_id=claim.version_id).body
         stream = VerifiedStream(body, content_length=claim.content_length, sha256=claim.sha256)
         with verified(stream):

@@ -25,12 +25,12 @@ class Committed:
 
     def rows(self, table: str) -> list[Mapping[str, Any]]:
         """The items that were put into a table, without those that were deleted again."""
-        rows: dict[str, Mapping[str, Any]] = {}
+        rows: dict[object, Mapping[str, Any]] = {}
         for write in self.writes:
             if write.table == table and write.action == "Put":
-                rows[str(write.key)] = write.item or {}
+                rows[write.identity] = write.item or {}
             elif write.table == table and write.action == "Delete":
-                rows.pop(str(write.key), None)
+                rows.pop(write.identity, None)
         return list(rows.values())
 
     @property

@@ -19,7 +19,7 @@ from claim_check.consume.transaction import TableWrite
 from claim_check.delivery import OutgoingMessage
 from claim_check.envelope import format_time
 from claim_check.errors import InvalidSetting
-from claim_check.event import Event, guess_content_type
+from claim_check.event import Event, Id, guess_content_type
 from claim_check.ingest.ingester import S3Ingester
 from claim_check.limits import DAY_SECONDS, DEFAULT_MAX_ATTEMPTS, GIB
 from claim_check.settings import ConsumerSettings, IngestSettings, PayloadAccess
@@ -39,7 +39,7 @@ def run(
     handler: Handler,
     payload: bytes = b"",
     *,
-    tenant_id: str = "tenant-1",
+    tenant_id: Id = "tenant-1",
     event_type: str = "Event",
     max_attempts: int = DEFAULT_MAX_ATTEMPTS,
     payload_access: PayloadAccess = "stream",

@@ -1,0 +1,14 @@
+"""Ids of a payload store that are no text."""
+
+from uuid import UUID
+
+from claim_check import PayloadStore
+from claim_check.testing.objects import InMemoryObjects
+
+
+def test_a_payload_opens_with_the_tenant_that_it_was_put_with():
+    store, tenant = PayloadStore("bucket", objects=InMemoryObjects()), UUID(int=1)
+    claim = store.put(b"x", tenant_id=tenant, message_id=7)
+    assert claim == store.put(b"x", tenant_id=str(tenant), message_id="7")
+    with store.open(claim, tenant_id=tenant) as stream:
+        assert stream.read() == b"x"
