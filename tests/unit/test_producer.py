@@ -35,14 +35,9 @@ from claim_check.metrics import Metric
 from claim_check.object_keys import GROUP_ID_MAX_LENGTH
 from claim_check.parallel import ParallelCalls
 from claim_check.payloads.writer import PayloadWriter
-from claim_check.publish.producer import (
-    CLAIM_SLACK_BYTES,
-    WAVE,
-    WAVES_AHEAD,
-    Producer,
-    Published,
-    Unpublished,
-)
+from claim_check.publish.batch import WAVE, WAVES_AHEAD
+from claim_check.publish.preparation import CLAIM_SLACK_BYTES, Preparation
+from claim_check.publish.producer import Producer, Published, Unpublished
 from claim_check.retry import Retry
 from claim_check.testing.clock import ManualClock
 from claim_check.testing.faults import Crash, Faults, When
@@ -668,15 +663,15 @@ def test_a_wave_is_prepared_and_sent_while_another_is_on_its_way() -> None:
 def test_waves_on_their_way_are_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
     """What a batch holds in memory does not grow with it."""
     setup, prepared, most = Setup(parallel=2), 0, 0
-    stage_all = setup.producer._stage_all
+    prepare_all = Preparation.prepare_all
 
-    def counted(drafts: Any, threads: ParallelCalls) -> Any:
+    def counted(preparation: Preparation, drafts: Any, threads: ParallelCalls) -> Any:
         nonlocal prepared, most
         prepared += len(drafts)
         most = max(most, prepared - len(setup.telemetry.lines))
-        return stage_all(drafts, threads)
+        return prepare_all(preparation, drafts, threads)
 
-    monkeypatch.setattr(setup.producer, "_stage_all", counted)
+    monkeypatch.setattr(Preparation, "prepare_all", counted)
     setup.producer.publish_batch(document(message_id=f"m-{number}") for number in range(8 * WAVE))
     assert [line.level for line in setup.telemetry.lines] == ["debug"] * 8 * WAVE + ["info"]
     assert most == (WAVES_AHEAD + 1) * WAVE

@@ -1,0 +1,140 @@
+"""Publishes many events: in rounds that keep the order of groups, and each round in waves."""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass
+from functools import partial
+from typing import Final, TypeAlias, TypeVar
+
+from claim_check.errors import ClaimCheckError, Overtaken
+from claim_check.event import Event
+from claim_check.parallel import ParallelCalls
+from claim_check.payloads.source import Step
+from claim_check.publish import batching
+from claim_check.publish.preparation import Draft, Preparation, Prepared
+from claim_check.publish.sender import Answer, Published, Sender, Unpublished
+
+WAVE: Final = 100
+"""Events of a batch that are prepared together. It limits memory, and the objects that a crash can leave behind."""
+
+WAVES_AHEAD: Final = 2
+"""Waves that are being sent while the next one is prepared."""
+
+OnBatchProgress: TypeAlias = Callable[[int, Step, int, int], object]
+"""`claim_check.payloads.source.OnProgress` with the event's place in its batch before it."""
+
+
+@dataclass(frozen=True, slots=True)
+class _Wave:
+    """Events whose messages are being sent; ``answers`` waits for the calls."""
+
+    refused: list[tuple[Draft, ClaimCheckError]]
+    answers: Callable[[], list[list[tuple[Prepared, Answer]]]]
+
+
+_Item = TypeVar("_Item")
+
+
+class Batch:
+    """One call of `claim_check.Producer.publish_batch`."""
+
+    def __init__(
+        self, preparation: Preparation, sender: Sender, *, limits: batching.Limits, threads: ParallelCalls
+    ) -> None:
+        self._preparation = preparation
+        self._sender = sender
+        self._limits = limits
+        self._threads = threads
+        self._fifo = preparation.fifo
+        self._results: dict[int, Published | Unpublished] = {}
+        self._stopped_groups: set[str | None] = set()
+
+    def publish(
+        self, events: Sequence[Event], trace_header: str | None, on_progress: OnBatchProgress | None
+    ) -> list[Published | Unpublished]:
+        """The result of each event, in order."""
+        drafts: dict[int, Draft] = {}
+        for index, event in enumerate(events):
+            try:
+                progress = on_progress and partial(on_progress, index)
+                drafts[index] = self._preparation.draft(index, event, trace_header, progress)
+            except ClaimCheckError as error:
+                self._results[index] = self._sender.failed(event, event.message_id, error)
+        items = [batching.Item(index, 0, draft.group_id if self._fifo else None) for index, draft in drafts.items()]
+        for round_items in batching.rounds(items):
+            self._publish_round([drafts[item.index] for item in round_items])
+        return [self._results[index] for index in range(len(events))]
+
+    def _publish_round(self, drafts: Sequence[Draft]) -> None:
+        """Publish events of which no two share a group.
+
+        While the messages of one wave are being sent, the next one is prepared.
+        """
+        free = []
+        for draft in drafts:
+            if self._fifo and draft.group_id in self._stopped_groups:
+                self._fail(draft, _overtaken(draft))
+            else:
+                free.append(draft)
+        waves = list(_slices(free, WAVE))
+        sending: deque[_Wave] = deque()
+        for number, wave in enumerate(waves, 1):
+            sending.append(self._send_wave(wave, last=number == len(waves)))
+            if len(sending) > WAVES_AHEAD:
+                self._settle(sending.popleft())
+        for sent in sending:
+            self._settle(sent)
+
+    def _send_wave(self, drafts: Sequence[Draft], *, last: bool) -> _Wave:
+        """Prepare events, and start sending their messages."""
+        outcomes = list(zip(drafts, self._preparation.prepare_all(drafts, self._threads), strict=True))
+        refused = [(draft, outcome) for draft, outcome in outcomes if not isinstance(outcome, Prepared)]
+        prepared = [outcome for _, outcome in outcomes if isinstance(outcome, Prepared)]
+        return _Wave(refused, self._threads.start(self._sender.send, self._calls(prepared), wait=last))
+
+    def _settle(self, wave: _Wave) -> None:
+        """Wait for a wave's answers, and record the results."""
+        failed = wave.refused
+        for call in wave.answers():
+            for prepared, answer in call:
+                if isinstance(answer, str):
+                    self._results[prepared.draft.index] = self._sender.succeeded(prepared, answer, "debug")
+                else:
+                    failed.append((prepared.draft, answer))
+        for draft, error in failed:
+            self._fail(draft, error)
+
+    def _fail(self, draft: Draft, error: ClaimCheckError) -> None:
+        self._results[draft.index] = self._sender.failed(draft.event, draft.message_id, error)
+        self._stopped_groups.add(draft.group_id)
+
+    def _calls(self, prepared: Sequence[Prepared]) -> list[list[Prepared]]:
+        """Pack messages into calls; where ten exceed the limit of a call, the largest payloads go to S3 first."""
+        fitting: list[Prepared] = []
+        for ten in _slices(prepared, self._limits.entries):
+            sizes = [self._preparation.size(message) for message in ten]
+            if sum(sizes) <= self._limits.size:
+                fitting += ten
+                continue
+            chosen = batching.to_offload(
+                sizes, [self._preparation.size_in_s3(message) for message in ten], self._limits
+            )
+            fitting += [
+                self._preparation.offload(message) if place in chosen else message for place, message in enumerate(ten)
+            ]
+        items = [batching.Item(place, self._preparation.size(message)) for place, message in enumerate(fitting)]
+        return [[fitting[item.index] for item in call] for call in batching.pack(items, self._limits)]
+
+
+def _overtaken(draft: Draft) -> Overtaken:
+    return Overtaken(
+        f"not sent: an earlier event of group {draft.event.group_id} in this batch was not published. "
+        "Fix: publish both again, in order"
+    )
+
+
+def _slices(items: Sequence[_Item], length: int) -> Iterator[Sequence[_Item]]:
+    for start in range(0, len(items), length):
+        yield items[start : start + length]

@@ -1,0 +1,273 @@
+"""Prepares messages: gives an event its identity, and puts its payload into the message or into S3."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+from datetime import UTC, datetime
+from typing import Final
+
+from claim_check import extended_client, object_keys
+from claim_check.delivery import (
+    MessageAttribute,
+    OutgoingMessage,
+    is_event_bus,
+    is_fifo,
+)
+from claim_check.envelope import Claim, Envelope, Inline, encode
+from claim_check.errors import ClaimCheckError, InvalidEvent, PublishError
+from claim_check.event import Event
+from claim_check.limits import (
+    KIB,
+    SQS_MAX_ATTRIBUTES,
+)
+from claim_check.parallel import ParallelCalls
+from claim_check.payloads import source as payload_source
+from claim_check.payloads.source import OnProgress, PayloadSource
+from claim_check.payloads.writer import PayloadWriter
+from claim_check.runtime import Runtime, published_to, span, trace_context
+from claim_check.settings import InlineMode, WireFormat
+from claim_check.wire_format import ATTRIBUTE_EVENT_TYPE, ATTRIBUTE_TENANT_ID, ATTRIBUTE_TRACEPARENT
+
+SMALL_BYTES: Final = 16 * KIB
+"""Payloads up to this size that can travel inline are prepared without a thread."""
+
+CLAIM_SLACK_BYTES: Final = len(',"versionId":""') + 1024 + len(".999999999")
+"""What a claim may grow by once its object is written: a version id of S3 has up to 1,024 bytes."""
+
+_TRACE_HEADER: Final = re.compile("Root=[!-~]{1,1000}", re.ASCII)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Prepared:
+    """A message that is ready to be sent: its payload is inside, or in S3."""
+
+    envelope: Envelope = field(repr=False)
+    payload: Inline | Claim = field(repr=False)
+    message: OutgoingMessage = field(repr=False)
+    size: int
+    draft: Draft = field(repr=False)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Draft:
+    """An event with its identity; its payload is not written yet."""
+
+    index: int
+    event: Event
+    message_id: str
+    idempotency_key: str
+    published_at: datetime
+    group_id: str | None
+    trace_header: str | None
+    trace_context: Mapping[str, str]
+    on_progress: OnProgress | None
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Preparation:
+    """Makes the messages of one producer; the attributes are its settings."""
+
+    store: PayloadWriter
+    queue_url: str
+    runtime: Runtime
+    inline: InlineMode
+    inline_limit: int
+    max_message_bytes: int
+    reserve_bytes: int
+    max_payload_bytes: int
+    fair_queues: bool
+    wire_format: WireFormat
+
+    @property
+    def fifo(self) -> bool:
+        """Whether the destination keeps the order of each group."""
+        return is_fifo(self.queue_url)
+
+    def prepare(self, event: Event, trace_header: str | None, on_progress: OnProgress | None) -> Prepared:
+        """Write an event's payload and make its message; raises what `claim_check.Producer.prepare` does."""
+        prepared = self._prepare_draft(self.draft(0, event, trace_header, on_progress))
+        if not isinstance(prepared, Prepared):
+            raise prepared
+        return prepared
+
+    def draft(self, index: int, event: Event, trace_header: str | None, on_progress: OnProgress | None) -> Draft:
+        """Give an event its identity; raises `InvalidEvent` if the destination does not take it."""
+        if self.fifo and event.group_id is None:
+            raise InvalidEvent(
+                "group_id",
+                "missing, and the queue is FIFO",
+                limit="1 to 128 characters",
+                fix="use the id of what must stay in order, such as a document",
+            )
+        if event.attributes and is_event_bus(self.queue_url):
+            raise InvalidEvent(
+                "attributes",
+                f"{', '.join(event.attributes)}, and the events of a bus have none",
+                limit="no attributes",
+                fix="use domain_ref, which rules can match, too",
+            )
+        published_to.get(set()).add(self.queue_url)
+        message_id = event.message_id or self.runtime.new_id()
+        key = event.idempotency_key or message_id
+        group_id = object_keys.message_group(event.tenant_id, event.group_id) if event.group_id else None
+        return Draft(
+            index=index,
+            event=event,
+            message_id=message_id,
+            idempotency_key=key,
+            published_at=datetime.fromtimestamp(self.runtime.now(), UTC),
+            group_id=group_id or (event.tenant_id if self.fair_queues else None),
+            trace_header=trace_header if trace_header and _TRACE_HEADER.fullmatch(trace_header) else None,
+            trace_context={} if ATTRIBUTE_TRACEPARENT in event.attributes else trace_context(),
+            on_progress=on_progress,
+        )
+
+    def prepare_all(self, drafts: Sequence[Draft], threads: ParallelCalls) -> list[Prepared | ClaimCheckError]:
+        """Prepare messages: small inline ones at once, those that may need S3 in threads."""
+        ready: dict[int, Prepared | ClaimCheckError] = {}
+        for draft in drafts:
+            if (small := self._prepare_small(draft)) is not None:
+                ready[draft.index] = small
+        others = [draft for draft in drafts if draft.index not in ready]
+        results = threads.start(self._prepare_draft, others, wait=True)
+        for draft, result in zip(others, results(), strict=True):
+            ready[draft.index] = result
+        return [ready[draft.index] for draft in drafts]
+
+    def _prepare_small(self, draft: Draft) -> Prepared | None:
+        payload = draft.event.payload
+        if not isinstance(payload, bytes) or len(payload) > min(SMALL_BYTES, self.max_payload_bytes):
+            return None
+        return self._prepare_inline(draft, payload_source.of_bytes(payload))
+
+    def _prepare_draft(self, draft: Draft) -> Prepared | ClaimCheckError:
+        try:
+            with payload_source.opened(
+                draft.event.payload,
+                max_bytes=self.max_payload_bytes,
+                part_size=self.store.part_size,
+                on_progress=draft.on_progress,
+            ) as source:
+                return self._prepare_inline(draft, source) or self._prepare_claim(draft, source)
+        except ClaimCheckError as error:
+            return error
+        except Exception as error:  # noqa: BLE001 - a caller's file may raise anything; it must not hide others' success
+            problem = PublishError(
+                f"payload: reading or writing failed ({type(error).__name__}). Fix: publish it again"
+            )
+            problem.__cause__ = error
+            return problem
+
+    def _prepare_inline(self, draft: Draft, source: PayloadSource) -> Prepared | None:
+        if draft.event.sensitive or self.inline == "never":
+            return None
+        text = payload_source.json_text(source, draft.event.content_type, self.inline_limit)
+        if text is None or (self.wire_format != "claim-check" and not extended_client.fits_inline(text)):
+            return None
+        prepared = self.message(draft, Inline(content_type=draft.event.content_type, body=text))
+        return prepared if self.size(prepared) <= self.inline_limit else None
+
+    def _prepare_claim(self, draft: Draft, source: PayloadSource) -> Prepared:
+        self.check_size(self.message(draft, self._expected_claim(draft, source.content_length)), CLAIM_SLACK_BYTES)
+        if self.wire_format != "claim-check":
+            extended_client.check_text(source)
+        self.runtime.telemetry.log("debug", "storing the payload", messageId=draft.message_id)
+        with span("put_payload"):
+            claim = self.store.put(
+                source,
+                tenant_id=draft.event.tenant_id,
+                event_type=draft.event.event_type,
+                idempotency_key=draft.idempotency_key,
+                message_id=draft.message_id,
+                content_type=draft.event.content_type,
+            )
+        self.runtime.telemetry.log("debug", "payload stored", messageId=draft.message_id)
+        return self.message(draft, claim)
+
+    def message(self, draft: Draft, payload: Inline | Claim) -> Prepared:
+        """The message of an event, once its payload is known."""
+        event = draft.event
+        envelope = Envelope(
+            message_id=draft.message_id,
+            event_type=event.event_type,
+            event_version=event.event_version,
+            occurred_at=event.occurred_at,
+            published_at=draft.published_at,
+            tenant_id=event.tenant_id,
+            correlation_id=event.correlation_id,
+            idempotency_key=draft.idempotency_key,
+            domain_ref=event.domain_ref,
+            payload=payload,
+        )
+        marks: dict[str, MessageAttribute] = {}
+        if self.wire_format == "claim-check":
+            body = encode(envelope)
+        else:
+            body, marks = extended_client.encode(envelope)
+        texts = {ATTRIBUTE_EVENT_TYPE: event.event_type, ATTRIBUTE_TENANT_ID: event.tenant_id, **event.attributes}
+        room = SQS_MAX_ATTRIBUTES - 1 - len(texts) - len(marks)  # one is for the reason of a dead-lettering
+        texts.update(list(draft.trace_context.items())[:room])
+        message = OutgoingMessage(
+            body=body,
+            attributes={name: MessageAttribute(data_type="String", value=text) for name, text in texts.items()} | marks,
+            group_id=draft.group_id,
+            deduplication_id=envelope.deduplication_id if self.fifo else None,
+            trace_header=draft.trace_header,
+        )
+        return Prepared(
+            envelope=envelope,
+            payload=payload,
+            message=message,
+            size=message.size,
+            draft=draft,
+        )
+
+    def size(self, prepared: Prepared) -> int:
+        """Bytes of a message, with the room for a tracer's attributes."""
+        return prepared.size + self.reserve_bytes
+
+    def check_size(self, prepared: Prepared, slack: int = 0) -> None:
+        """Raise `InvalidEvent` if a message, and ``slack`` bytes more, is too large for the destination."""
+        size = self.size(prepared) + slack
+        if size > self.max_message_bytes:
+            raise InvalidEvent(
+                "attributes, domain_ref",
+                f"the message without its payload has {size} bytes, reserves included",
+                limit=f"up to {self.max_message_bytes} bytes",
+                fix="move attributes and domain_ref into the payload",
+            )
+
+    def _expected_claim(self, draft: Draft, content_length: int) -> Claim:
+        """A claim as long as the one that a put will return, except for the slack."""
+        sha256 = "0" * 64
+        key = object_keys.object_key(
+            tenant_id=draft.event.tenant_id,
+            event_type=draft.event.event_type,
+            idempotency_key=draft.idempotency_key,
+            sha256=sha256,
+        )
+        return Claim(
+            bucket=self.store.bucket,
+            key=key,
+            content_type=draft.event.content_type,
+            content_length=content_length,
+            sha256=sha256,
+        )
+
+    def size_in_s3(self, prepared: Prepared) -> int | None:
+        """Size of a message once its payload is in S3; None if it is there already."""
+        if isinstance(prepared.payload, Claim):
+            return None
+        claim = self._expected_claim(prepared.draft, prepared.payload.content_length)
+        return self.size(self.message(prepared.draft, claim)) + CLAIM_SLACK_BYTES
+
+    def offload(self, prepared: Prepared) -> Prepared:
+        """Move an inline payload to S3; if that fails it stays inline, in a call with fewer others."""
+        if isinstance(prepared.payload, Claim):
+            return prepared
+        try:
+            return self._prepare_claim(prepared.draft, payload_source.of_bytes(prepared.payload.content))
+        except ClaimCheckError:
+            return prepared

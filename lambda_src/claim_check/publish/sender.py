@@ -1,0 +1,132 @@
+"""Sends prepared messages, and records the result of each event."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+from typing import TypeAlias
+
+from claim_check.delivery import (
+    MessageSender,
+    SendResult,
+    send_all,
+)
+from claim_check.envelope import Claim, Inline
+from claim_check.errors import ClaimCheckError, InvalidEvent, PublishError
+from claim_check.event import Event
+from claim_check.metrics import Metric
+from claim_check.publish.preparation import Prepared
+from claim_check.retry import Retry
+from claim_check.runtime import Level, Runtime, trace_error
+
+Answer: TypeAlias = str | ClaimCheckError
+"""SQS's id of a message, or why it was not accepted."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Published:
+    """An event that was published.
+
+    Attributes:
+        message_id: The event's identity.
+        idempotency_key: What makes two messages the same work.
+        sqs_message_id: SQS's id of the message.
+        payload: Where the content went: into the message, or to S3.
+    """
+
+    message_id: str
+    idempotency_key: str
+    sqs_message_id: str
+    payload: Inline | Claim = field(repr=False)
+
+    @property
+    def sha256(self) -> str:
+        """SHA-256 of the content, hexadecimal."""
+        return self.payload.sha256
+
+    @property
+    def content_length(self) -> int:
+        """Bytes of the content."""
+        return self.payload.content_length
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Unpublished:
+    """An event of a batch that was not published, or it is unknown whether it was.
+
+    Attributes:
+        message_id: The event's identity; publish it again under this one.
+        error: Why.
+    """
+
+    message_id: str | None
+    error: ClaimCheckError
+
+
+class Sender:
+    """Sends the messages of one producer."""
+
+    def __init__(self, queue: MessageSender, queue_url: str, *, retry: Retry, runtime: Runtime) -> None:
+        self.queue_name = queue_url.rpartition("/")[2].rpartition(":")[2]
+        self._queue = queue
+        self._queue_url = queue_url
+        self._retry = retry
+        self._runtime = runtime
+        self._telemetry = runtime.telemetry
+
+    def send_one(self, prepared: Prepared) -> Published:
+        """Send one message, or raise why it was not accepted."""
+        ((_, answer),) = self.send([prepared])
+        if isinstance(answer, str):
+            return self.succeeded(prepared, answer, "info")
+        raise self.failed(prepared.draft.event, prepared.draft.message_id, answer).error
+
+    def send(self, call: Sequence[Prepared]) -> list[tuple[Prepared, Answer]]:
+        """Send one call's messages: for each, SQS's id of it or why it was not accepted."""
+        messages = [prepared.message for prepared in call]
+        results = send_all(self._queue, self._queue_url, messages, retry=self._retry, runtime=self._runtime)
+        return [(prepared, _answer(result)) for prepared, result in zip(call, results, strict=True)]
+
+    def succeeded(self, prepared: Prepared, sqs_message_id: str, level: Level) -> Published:
+        payload = prepared.payload
+        self._telemetry.count(Metric.PUBLISHED)
+        self._telemetry.count(Metric.PUBLISHED_BYTES, payload.content_length)
+        if isinstance(payload, Claim):
+            self._telemetry.count(Metric.PUBLISHED_CLAIMS)
+        fields = prepared.envelope.log_fields
+        self._telemetry.log(level, "published", sqsMessageId=sqs_message_id, queue=self.queue_name, **fields)
+        return Published(
+            message_id=prepared.envelope.message_id,
+            idempotency_key=prepared.envelope.idempotency_key,
+            sqs_message_id=sqs_message_id,
+            payload=payload,
+        )
+
+    def failed(self, event: Event, message_id: str | None, error: ClaimCheckError) -> Unpublished:
+        """Count and log a published event."""
+        trace_error(type(error).__name__)
+        if not isinstance(error, InvalidEvent):  # an invalid event is not a failure of publishing
+            self._telemetry.count(Metric.PUBLISH_FAILED)
+        self._telemetry.log(
+            "error",
+            "not published",
+            queue=self.queue_name,
+            messageId=message_id,
+            tenantId=event.tenant_id,
+            eventType=event.event_type,
+            correlationId=event.correlation_id,
+            errorCode=type(error).__name__,
+            reason=None if isinstance(error, InvalidEvent) else str(error),  # that text has values of the event
+        )
+        return Unpublished(message_id=message_id, error=error)
+
+
+def _answer(result: SendResult) -> Answer:
+    if result.sqs_message_id is not None:
+        """Count and log an event that was not published."""
+        return result.sqs_message_id
+    if result.sender_fault:
+        return PublishError(f"the queue refused the message: {result.error_code}")
+    return PublishError(
+        f"not accepted by the queue within the retries ({result.error_code}). Fix: publish it again with the same ids"
+    )
