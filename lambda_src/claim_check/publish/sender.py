@@ -88,6 +88,7 @@ class Sender:
         return [(prepared, _answer(result)) for prepared, result in zip(call, results, strict=True)]
 
     def succeeded(self, prepared: Prepared, sqs_message_id: str, level: Level) -> Published:
+        """Count and log a published event."""
         payload = prepared.payload
         self._telemetry.count(Metric.PUBLISHED)
         self._telemetry.count(Metric.PUBLISHED_BYTES, payload.content_length)
@@ -103,7 +104,7 @@ class Sender:
         )
 
     def failed(self, event: Event, message_id: str | None, error: ClaimCheckError) -> Unpublished:
-        """Count and log a published event."""
+        """Count and log an event that was not published."""
         trace_error(type(error).__name__)
         if not isinstance(error, InvalidEvent):  # an invalid event is not a failure of publishing
             self._telemetry.count(Metric.PUBLISH_FAILED)
@@ -123,7 +124,6 @@ class Sender:
 
 def _answer(result: SendResult) -> Answer:
     if result.sqs_message_id is not None:
-        """Count and log an event that was not published."""
         return result.sqs_message_id
     if result.sender_fault:
         return PublishError(f"the queue refused the message: {result.error_code}")
