@@ -23,7 +23,10 @@ _KINDS: Final[dict[str, Kind]] = {
     "MethodNotAllowed": "missing",
     "AccessDenied": "refused",
     "InternalError": "transient",
+    "InternalException": "transient",
+    "InternalFailure": "transient",
     "KMS.ThrottlingException": "transient",
+    "KMSThrottling": "transient",
     "KmsThrottled": "transient",
     "OverLimit": "transient",
     "RequestLimitExceeded": "transient",
@@ -32,6 +35,7 @@ _KINDS: Final[dict[str, Kind]] = {
     "RequestTimeoutException": "transient",
     "ServiceUnavailable": "transient",
     "SlowDown": "transient",
+    "Throttled": "transient",
     "Throttling": "transient",
     "ThrottlingException": "transient",
     "TooManyRequestsException": "transient",
@@ -73,6 +77,11 @@ def kind_of(error: ClientError | BotoCoreError) -> Kind:
     if status >= HTTPStatus.INTERNAL_SERVER_ERROR:
         return "transient"
     return _STATUS_KINDS.get(status, "refused")
+
+
+def is_transient(code: str) -> bool:
+    """Whether a retry can succeed after this error code of one entry of a batch."""
+    return _KINDS.get(code) == "transient"
 
 
 def publish_error_in(error: BaseException) -> PublishError | None:

@@ -5,22 +5,19 @@ from __future__ import annotations
 import sys
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import AbstractContextManager, nullcontext
-from typing import TYPE_CHECKING, Any, Final, TypeVar
+from typing import TYPE_CHECKING, Any, TypeVar
 
 from botocore.exceptions import BotoCoreError, ClientError
 
+from claim_check.aws.batch_answers import results_by_id, send_once
 from claim_check.aws.failures import code_of, kind_of
 from claim_check.delivery import Delivery, OutgoingMessage, SendResult, VisibilityChange, from_api
-from claim_check.errors import PublishError, ReceiveRefused, Unavailable
+from claim_check.errors import ReceiveRefused, Unavailable
 from claim_check.limits import SQS_MAX_BATCH_ENTRIES
 from claim_check.wire_format import ATTRIBUTE_TRACEPARENT
 
 if TYPE_CHECKING:
     from mypy_boto3_sqs import SQSClient
-
-NO_ANSWER: Final = "NoAnswer"
-"""Code of an entry that the answer does not mention."""
-
 
 _Item = TypeVar("_Item")
 
@@ -39,16 +36,14 @@ class SqsQueue:
     def send_batch(self, queue_url: str, messages: Sequence[OutgoingMessage]) -> list[SendResult]:
         """One SendMessageBatch."""
         entries: list[Any] = [{"Id": str(index), **_entry(message)} for index, message in enumerate(messages)]
-        try:
-            with _trace_context_kept(messages):
-                answer = self._client.send_message_batch(QueueUrl=queue_url, Entries=entries)
-        except (ClientError, BotoCoreError) as error:
-            if kind_of(error) in {"transient", "conflict"} or _repeated(getattr(error, "response", {})):
-                raise Unavailable(f"SQS did not take the messages ({code_of(error)})") from error
-            raise PublishError(
-                f"SQS refused the messages: {code_of(error)}; check the queue's URL, sqs:SendMessage and the KMS key"
-            ) from error
-        return results_of(answer, len(messages))
+        with _trace_context_kept(messages):
+            return send_once(
+                lambda: self._client.send_message_batch(QueueUrl=queue_url, Entries=entries),
+                results_by_id,
+                count=len(messages),
+                service="SQS",
+                to_check="the queue's URL, sqs:SendMessage and the KMS key",
+            )
 
     def change_visibility(self, queue_url: str, changes: Sequence[VisibilityChange]) -> list[VisibilityChange]:
         return _in_tens(
@@ -89,18 +84,6 @@ class SqsQueue:
         )
 
 
-def results_of(answer: Mapping[str, Any], count: int) -> list[SendResult]:
-    """The results of so many entries in the answer to a batch, of SQS or SNS."""
-    sent = {entry["Id"]: SendResult(sqs_message_id=entry["MessageId"]) for entry in answer.get("Successful", [])}
-    final = not _repeated(answer)
-    failed = {
-        entry["Id"]: SendResult(error_code=entry["Code"], sender_fault=entry["SenderFault"] and final)
-        for entry in answer.get("Failed", [])
-    }
-    answers = failed | sent
-    return [answers.get(str(index), SendResult(error_code=NO_ANSWER)) for index in range(count)]
-
-
 def _trace_context_kept(messages: Sequence[OutgoingMessage]) -> AbstractContextManager[None]:
     """Keep OpenTelemetry's instrumentation of boto3 from replacing the trace context of outbox rows and copies."""
     instrumentation: Any = sys.modules.get("opentelemetry.instrumentation.utils")
@@ -108,11 +91,6 @@ def _trace_context_kept(messages: Sequence[OutgoingMessage]) -> AbstractContextM
         return nullcontext()
     suppressed: AbstractContextManager[None] = instrumentation.suppress_instrumentation()
     return suppressed
-
-
-def _repeated(answer: Mapping[str, Any]) -> bool:
-    """Whether the SDK has repeated the call by itself: SQS may have accepted the first, whose answer was lost."""
-    return bool(answer.get("ResponseMetadata", {}).get("RetryAttempts"))
 
 
 def _in_tens(

@@ -3,20 +3,15 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any
 
-from botocore.exceptions import BotoCoreError, ClientError
-
-from claim_check.aws.failures import code_of, kind_of
-from claim_check.aws.sqs import SqsQueue, attributes_of, results_of
+from claim_check.aws.batch_answers import results_by_id, results_in_order, send_once
+from claim_check.aws.sqs import SqsQueue, attributes_of
 from claim_check.delivery import OutgoingMessage, SendResult
-from claim_check.errors import PublishError, Unavailable
 from claim_check.wire_format import ATTRIBUTE_EVENT_TYPE, EVENT_SOURCE
 
 if TYPE_CHECKING:
     from claim_check.aws.session import Clients
-
-_TEMPORARY: Final = frozenset({"InternalException", "InternalFailure", "ServiceUnavailable", "ThrottlingException"})
 
 
 class Destinations:
@@ -29,15 +24,7 @@ class Destinations:
         service = destination.split(":")[2] if destination.startswith("arn:") else "sqs"
         if service == "sqs":
             return SqsQueue(self._clients.sqs).send_batch(destination, messages)
-        try:
-            return self._publish(destination, messages) if service == "sns" else self._put(destination, messages)
-        except (ClientError, BotoCoreError) as error:
-            if kind_of(error) in {"transient", "conflict"}:
-                raise Unavailable(f"{service} did not take the messages ({code_of(error)})") from error
-            raise PublishError(
-                f"{service} refused the messages: {code_of(error)}; check the ARN, the permission to publish, and the "
-                "KMS key"
-            ) from error
+        return self._publish(destination, messages) if service == "sns" else self._put(destination, messages)
 
     def _publish(self, topic: str, messages: Sequence[OutgoingMessage]) -> list[SendResult]:
         """One PublishBatch, whose answer is like that of SendMessageBatch."""
@@ -52,8 +39,13 @@ class Destinations:
                     **{name: value for name, value in optional.items() if value is not None},
                 }
             )
-        answer = self._clients.client("sns").publish_batch(TopicArn=topic, PublishBatchRequestEntries=entries)
-        return results_of(answer, len(messages))
+        return send_once(
+            lambda: self._clients.client("sns").publish_batch(TopicArn=topic, PublishBatchRequestEntries=entries),
+            results_by_id,
+            count=len(messages),
+            service="SNS",
+            to_check="the topic's ARN, sns:Publish and the KMS key",
+        )
 
     def _put(self, bus: str, messages: Sequence[OutgoingMessage]) -> list[SendResult]:
         """One PutEvents. An event has no attributes: rules look into the envelope."""
@@ -67,10 +59,10 @@ class Destinations:
             }
             for message in messages
         ]
-        answer = self._clients.client("events").put_events(Entries=entries)
-        return [
-            SendResult(sqs_message_id=entry["EventId"])
-            if "EventId" in entry
-            else SendResult(error_code=entry["ErrorCode"], sender_fault=entry["ErrorCode"] not in _TEMPORARY)
-            for entry in answer["Entries"]
-        ]
+        return send_once(
+            lambda: self._clients.client("events").put_events(Entries=entries),
+            results_in_order,
+            count=len(messages),
+            service="EventBridge",
+            to_check="the ARN of the event bus, events:PutEvents and the KMS key",
+        )

@@ -1,0 +1,82 @@
+"""What the answer to a batch of messages means, for SQS, SNS and EventBridge alike."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from dataclasses import replace
+from typing import Any, Final, TypeAlias
+
+from botocore.exceptions import BotoCoreError, ClientError
+from botocore.parsers import ResponseParserError
+
+from claim_check.aws.failures import code_of, is_transient, kind_of
+from claim_check.delivery import SendResult
+from claim_check.errors import PublishError, Unavailable
+
+NO_ANSWER: Final = "NoAnswer"
+"""Code of an entry that the answer does not mention."""
+
+_Answer: TypeAlias = Mapping[str, Any]
+
+_UNREADABLE: Final = (ResponseParserError, UnicodeDecodeError, KeyError)
+"""What reading a cut or foreign answer raises. Of JSON that is cut, botocore makes an empty answer instead."""
+
+
+def send_once(
+    call: Callable[[], _Answer],
+    read: Callable[[_Answer], Mapping[int, SendResult]],
+    *,
+    count: int,
+    service: str,
+    to_check: str,
+) -> list[SendResult]:
+    """Make one call with ``count`` messages, as `claim_check.delivery.MessageSender.send_batch` describes it.
+
+    ``read`` finds the results in the answer, by the places of their messages. ``to_check`` is the advice in a refusal.
+    """
+    try:
+        answer = call()
+        results = read(answer)
+    except (ClientError, BotoCoreError) as error:
+        if kind_of(error) in {"transient", "conflict"} or _repeated(getattr(error, "response", None) or {}):
+            raise Unavailable(f"{service} did not take the messages ({code_of(error)})") from error
+        raise PublishError(f"{service} refused the messages: {code_of(error)}; check {to_check}") from error
+    except _UNREADABLE:
+        results = {}
+    if not results:
+        raise Unavailable(f"{service} may have taken the messages, but its answer was cut off")
+    unanswered = SendResult(error_code=NO_ANSWER)
+    return [_judged(results.get(place, unanswered), repeated=_repeated(answer)) for place in range(count)]
+
+
+def results_by_id(answer: _Answer) -> dict[int, SendResult]:
+    """The results in an answer of SQS or SNS, whose entries have their places as ids."""
+    results = {}
+    for entry in answer.get("Failed", []):
+        results[int(entry["Id"])] = SendResult(error_code=entry["Code"], sender_fault=entry["SenderFault"])
+    for entry in answer.get("Successful", []):
+        results[int(entry["Id"])] = SendResult(sqs_message_id=entry["MessageId"])
+    return results
+
+
+def results_in_order(answer: _Answer) -> dict[int, SendResult]:
+    """The results in an answer of EventBridge, which does not say whose fault a refusal is."""
+    results = {}
+    for place, entry in enumerate(answer["Entries"]):
+        if "EventId" in entry:
+            results[place] = SendResult(sqs_message_id=entry["EventId"])
+        else:
+            results[place] = SendResult(error_code=entry["ErrorCode"], sender_fault=True)
+    return results
+
+
+def _judged(result: SendResult, *, repeated: bool) -> SendResult:
+    """A refusal is final only if its cause lasts, and no earlier request can have sent the message."""
+    if result.sender_fault and (repeated or is_transient(str(result.error_code))):
+        return replace(result, sender_fault=False)
+    return result
+
+
+def _repeated(answer: _Answer) -> bool:
+    """Whether the SDK has repeated the call by itself: the first may have been accepted, and its answer lost."""
+    return bool(answer.get("ResponseMetadata", {}).get("RetryAttempts"))
