@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+import sys
 from collections import deque
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from functools import partial
 from typing import Final, TypeAlias, TypeVar
@@ -12,12 +13,12 @@ from claim_check.errors import ClaimCheckError, Overtaken
 from claim_check.event import Event
 from claim_check.parallel import ParallelCalls
 from claim_check.payloads.source import Step
-from claim_check.publish import batching
+from claim_check.publish import batching, windows
 from claim_check.publish.preparation import Draft, Preparation, Prepared
 from claim_check.publish.sender import Answer, Published, Sender, Unpublished
 
 WAVE: Final = 100
-"""Events of a batch that are prepared together. It limits memory, and the objects that a crash can leave behind."""
+"""Events of a batch that are prepared together. It limits the objects that a crash can leave behind."""
 
 WAVES_AHEAD: Final = 2
 """Waves that are being sent while the next one is prepared."""
@@ -50,22 +51,46 @@ class Batch:
         self._fifo = preparation.fifo
         self._results: dict[int, Published | Unpublished] = {}
         self._stopped_groups: set[str | None] = set()
+        self._callers_error = sys.exception()
 
     def publish(
-        self, events: Sequence[Event], trace_header: str | None, on_progress: OnBatchProgress | None
+        self, events: Iterable[Event], trace_header: str | None, on_progress: OnBatchProgress | None
     ) -> list[Published | Unpublished]:
         """The result of each event, in order."""
+        if isinstance(events, list | tuple):  # its payloads are in memory already
+            self._publish_window(events, trace_header, on_progress)
+        else:
+            remaining = iter(events)
+            while window := self._next_window(remaining):
+                self._publish_window(window, trace_header, on_progress)
+                window.clear()  # before the next one is taken
+        return [self._results[index] for index in range(len(self._results))]
+
+    def _next_window(self, events: Iterator[Event]) -> list[Event]:
+        try:
+            return windows.next_window(events)
+        except Exception as error:
+            published = sum(isinstance(result, Published) for result in self._results.values())
+            error.add_note(
+                f"publish_batch had published {published} events when their iterator raised this. "
+                "Publishing them again with the same ids is safe."
+            )
+            raise
+
+    def _publish_window(
+        self, events: Sequence[Event], trace_header: str | None, on_progress: OnBatchProgress | None
+    ) -> None:
+        """Publish events, and wait until each has its result."""
         drafts: dict[int, Draft] = {}
-        for index, event in enumerate(events):
+        for index, event in enumerate(events, start=len(self._results)):
             try:
                 progress = on_progress and partial(on_progress, index)
                 drafts[index] = self._preparation.draft(index, event, trace_header, progress)
             except ClaimCheckError as error:
-                self._results[index] = self._sender.failed(event, event.message_id, error)
+                self._record_failure(index, event, event.message_id, error)
         items = [batching.Item(index, 0, draft.group_id if self._fifo else None) for index, draft in drafts.items()]
         for round_items in batching.rounds(items):
             self._publish_round([drafts[item.index] for item in round_items])
-        return [self._results[index] for index in range(len(events))]
 
     def _publish_round(self, drafts: Sequence[Draft]) -> None:
         """Publish events of which no two share a group.
@@ -107,8 +132,18 @@ class Batch:
             self._fail(draft, error)
 
     def _fail(self, draft: Draft, error: ClaimCheckError) -> None:
-        self._results[draft.index] = self._sender.failed(draft.event, draft.message_id, error)
+        self._record_failure(draft.index, draft.event, draft.message_id, error)
         self._stopped_groups.add(draft.group_id)
+
+    def _record_failure(self, index: int, event: Event, message_id: str | None, error: ClaimCheckError) -> None:
+        """Keep an error and its causes without their tracebacks, whose frames hold the payloads of the window."""
+        self._results[index] = self._sender.failed(event, message_id, error)
+        chain: list[BaseException] = [error]
+        for failure in chain:
+            failure.__traceback__ = None
+            for cause in (failure.__cause__, failure.__context__):
+                if cause is not None and cause is not self._callers_error and cause not in chain:
+                    chain.append(cause)
 
     def _calls(self, prepared: Sequence[Prepared]) -> list[list[Prepared]]:
         """Pack messages into calls; where ten exceed the limit of a call, the largest payloads go to S3 first."""

@@ -6,7 +6,7 @@ After a failure, at most an object without a pointer remains; publishing the sam
 from __future__ import annotations
 
 import os
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sized
 from contextlib import contextmanager
 
 from claim_check.delivery import (
@@ -162,18 +162,18 @@ class Producer:
         On FIFO queues the order within a group is kept: events after one that was not published are not sent either.
 
         Args:
-            events: What to publish.
+            events: What to publish. A generator is read and published in parts of up to 1,000 events or about 32 MiB
+                of payloads. If it raises, so does this method, and earlier parts stay published.
             trace_header: Value of ``_X_AMZN_TRACE_ID``, if the caller is traced.
             on_progress: As for `publish`, with the event's place in the order given before it.
 
         Returns:
             The result of each event, in the order given. One event's failure does not hide another one's success.
         """
-        listed = list(events)
-        with self._call(len(listed)):
+        with self._call(len(events) if isinstance(events, Sized) else None):
             with ParallelCalls(self._parallel) as threads:
                 batch = Batch(self._preparation, self._sender, limits=self._limits, threads=threads)
-                results = batch.publish(listed, trace_header, on_progress)
+                results = batch.publish(events, trace_header, on_progress)
             failed = sum(isinstance(result, Unpublished) for result in results)
             queue = self._sender.queue_name
             self._telemetry.log("info", "batch published", queue=queue, batchSize=len(results), failed=failed)

@@ -1,0 +1,99 @@
+"""A batch from a generator holds only some of its payloads at a time."""
+
+import io
+import tracemalloc
+
+import pytest
+
+from claim_check import Event, InvalidEvent, Overtaken, Producer, Published, PublishError, Unpublished
+from claim_check.envelope import decode
+from claim_check.limits import KIB, MIB
+from claim_check.payloads.writer import PayloadWriter
+from claim_check.publish import windows
+from claim_check.testing.objects import InMemoryObjects
+from claim_check.testing.world import World, producer_of
+
+
+class ForgetfulObjects(InMemoryObjects):
+    """A store whose objects take no memory of this process."""
+
+    denied = False
+
+    def put_if_absent(self, **_):
+        """Take the object, or deny it."""
+        if self.denied:
+            raise PublishError("S3 refused the payload: AccessDenied")
+
+
+def event(number, payload=b"x", **fields):
+    return Event("Filed", tenant_id="t-1", message_id=number, payload=payload, **fields)
+
+
+@pytest.mark.parametrize("wrap", [bytes, io.BytesIO, lambda content: io.BufferedReader(io.BytesIO(content))])
+@pytest.mark.parametrize("case", ["standard", "fifo", "denied"])
+def test_memory_does_not_grow_with_the_batch(monkeypatch, case, wrap):
+    monkeypatch.setattr(windows, "WINDOW_BYTES", 2 * MIB)
+    world = World(fifo=case == "fifo")
+    objects = ForgetfulObjects(world.clock)
+    objects.denied = case == "denied"
+    events = (event(number, wrap(bytes(256 * KIB)), group_id=number % 3) for number in range(100))
+    tracemalloc.start()
+    try:
+        results = producer_of(world, objects).publish_batch(events)
+        _, peak = tracemalloc.get_traced_memory()
+    finally:
+        tracemalloc.stop()
+    assert [result.message_id for result in results] == [str(number) for number in range(100)]
+    assert {type(result) for result in results} == {Unpublished if objects.denied else Published}
+    assert peak < 6 * MIB  # the payloads have 25 MiB
+
+
+@pytest.fixture
+def small_windows(monkeypatch):
+    monkeypatch.setattr(windows, "WINDOW_EVENTS", 4)
+
+
+def sent_ids(world):
+    return [int(decode(stored.message.body).message_id) for stored in world.queues.messages(world.queue_url)]
+
+
+@pytest.mark.usefixtures("small_windows")
+def test_order_results_and_progress_continue_from_window_to_window():
+    world, places = World(fifo=True), set()
+    writer = PayloadWriter(InMemoryObjects(world.clock), bucket="b", before_send_seconds=60)
+    producer = Producer(writer, world.queues, queue_url=world.queue_url, max_payload_bytes=1)
+    events = (event(number, io.BytesIO(b"xx" if number == 3 else b"x"), group_id=number % 2) for number in range(10))
+    results = producer.publish_batch(events, on_progress=lambda place, *_: places.add(place))
+    assert [number for number in sent_ids(world) if number % 2 == 0] == [0, 2, 4, 6, 8]
+    assert [number for number in sent_ids(world) if number % 2 == 1] == [1]
+    assert [type(result.error) for result in results[5::2]] == [Overtaken] * 3
+    assert places == set(sent_ids(world))
+
+
+@pytest.mark.usefixtures("small_windows")
+@pytest.mark.parametrize("valid, published", [(3, 0), (9, 8)])
+def test_an_error_of_the_generator_says_how_far_the_batch_came(valid, published):
+    world = World()
+    events = (event(number, b"x" if number < valid else "text") for number in range(20))
+    with pytest.raises(InvalidEvent) as caught:
+        producer_of(world, InMemoryObjects(world.clock)).publish_batch(events)
+    assert sorted(sent_ids(world)) == list(range(published))
+    assert caught.value.__notes__[0].startswith(f"publish_batch had published {published} events")
+
+
+@pytest.mark.usefixtures("small_windows")
+def test_a_list_is_in_memory_already_and_fills_its_calls():
+    world = World()
+    producer_of(world, InMemoryObjects(world.clock)).publish_batch([event(number) for number in range(10)])
+    assert [len(batch) for batch in world.queues.batches] == [10]
+
+
+def test_the_error_that_the_caller_is_handling_keeps_its_traceback(tmp_path):
+    world = World()
+    try:
+        int("no number")
+    except ValueError as error:
+        handled = error
+        (result,) = producer_of(world, InMemoryObjects(world.clock)).publish_batch([event(1, tmp_path / "missing")])
+    assert isinstance(result.error, InvalidEvent)
+    assert handled.__traceback__ is not None
