@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from io import TextIOWrapper
 from pathlib import Path
-from typing import Any, BinaryIO, TypeVar
+from typing import TYPE_CHECKING, Any, TypeVar
 
 from claim_check.consume.calling import expecting as expecting  # noqa: PLC0414 - also documented under this module
 from claim_check.envelope import Claim, Envelope, UnverifiedClaim
@@ -13,6 +13,9 @@ from claim_check.errors import InvalidSetting, PayloadTooLarge
 from claim_check.payloads import parsing
 from claim_check.payloads.verified_stream import VerifiedStream, open_stream, payload_of
 from claim_check.runtime import Deadline
+
+if TYPE_CHECKING:
+    from claim_check.event import Content
 
 _Model = TypeVar("_Model")
 
@@ -57,7 +60,7 @@ class Message:
         redriven: bool,
         last_error: str | None,
         read_limit: int | None = None,
-        derive: Callable[[bytes | Path | BinaryIO, str | None], Claim],
+        derive: Callable[[Content, str | None], Claim],
     ) -> None:
         """Created by the consumer; ``stream`` is None if the consumer opens no payloads."""
         self.message_id = envelope.message_id
@@ -178,7 +181,7 @@ class Message:
         """
         return self._readable().parse(model)
 
-    def derive(self, content: bytes | Path | BinaryIO, *, content_type: str | None = None) -> Claim:
+    def derive(self, content: Content, *, content_type: str | None = None) -> Claim:
         """Write data that the handler made from the payload, such as the text of a scan, to S3.
 
         It becomes another object of the same event, in the bucket of the pipeline, and is kept as long as a payload.
