@@ -8,6 +8,7 @@ import pytest
 from claim_check.errors import ErrorCode
 from claim_check.limits import MIB
 from claim_check.sql import PostgresInbox
+from tests.docs.test_examples import load
 from tests.harness import BUCKET, World
 from tests.support.documents import archive, damaged, sales_csv
 
@@ -78,7 +79,7 @@ def start_late(message, tx):
         copied.write("".join(rows))
 
 
-HANDLERS = [insert_each, copy, delete_first, check_then_load, start_late]
+HANDLERS = [load("handlers/load_csv.py").handle, insert_each, copy, delete_first, check_then_load, start_late]
 
 
 @pytest.mark.parametrize("rows", [3, 400, LARGE])

@@ -22,6 +22,7 @@ from claim_check.errors import PayloadTooLarge
 from tests.docs.kit import EXAMPLES, ROOT, synthesize
 from tests.harness import BUCKET, EVENT_TYPE, TENANT, World
 from tests.metric_sources import body_of, emits, watched
+from tests.support import documents
 
 
 def load(path: str) -> ModuleType:
@@ -257,21 +258,25 @@ def test_the_tests_of_the_pages_pass(path: str) -> None:
 
 def test_whole_payloads() -> None:
     example = load("handlers/whole_file.py")
-    world = run(example.in_memory, b"0123456789abc", access="memory")
-    assert [item["first"] for item in world.table.items("archives")] == ["0123456789"]
-    world = run(example.as_file, archive(), access="file")
-    assert [item["files"] for item in world.table.items("archives")] == [2]
-    world = run(example.not_at_all, b"12345", access="none")
-    assert [item["size"] for item in world.table.items("archives")] == [5]
-    assert "open" not in world.calls()
+    for handler, content, row in [
+        (example.add_prices, b'[{"price": 2.5}, {"price": 1}]', {"total": 3.5}),
+        (example.count_rows, b"article\r\ntea\r\nmilk", {"rows": 2}),
+        (example.list_archive, documents.archive(), {"names": ["first.txt", "scan.bin", "last.txt"]}),
+    ]:
+        assert testing.run(handler, content).rows("files") == [{"id": "event-1", **row}]
 
 
-def test_read_takes_a_mebibyte_unless_told_otherwise() -> None:
-    """What the page on handlers says of `read()` with payload access `stream`."""
-    handler = load("handlers/whole_file.py").in_memory
-    assert run(handler, b"x" * 2**20).dead_lettered() == []
-    world = run(handler, b"x" * (2**20 + 1))
-    assert [code for _, code in world.dead_lettered()] == [PayloadTooLarge.code]
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    "read, fits",
+    [(lambda message: message.json(), 40), (lambda message: message.parse(list[dict]), 20)],
+    ids=["json", "parse"],
+)
+def test_the_largest_json_by_default_is_as_the_page_on_handlers_says(read, fits) -> None:
+    def outcome(megabytes):
+        return testing.run(lambda message, _: read(message), documents.orders_json(megabytes * 10**6)).dead_lettered
+
+    assert (outcome(fits), outcome(fits * 5 // 4)) == (None, PayloadTooLarge.code)
 
 
 # --- Direct uploads -------------------------------------------------------------------------------------------------

@@ -1,27 +1,23 @@
-"""Handlers for the payload access modes `memory`, `file` and `none`."""
+"""Handlers for JSON, CSV and ZIP files."""
 
-import tempfile
+import csv
 import zipfile
-from pathlib import Path
 
 from claim_check import Message, Table, Transaction
 
-ARCHIVES = Table("archives", partition_key="id")
+FILES = Table("files", partition_key="id")
 
 
-def in_memory(message: Message, tx: Transaction) -> None:
-    """Payload access `memory`: `read`, `text` or `json`."""
-    tx.put(ARCHIVES, {"id": message.message_id, "first": message.text()[:10]})
+def add_prices(message: Message, tx: Transaction) -> None:
+    total = sum(line["price"] for line in message.json())
+    tx.put(FILES, {"id": message.message_id, "total": total})
 
 
-def as_file(message: Message, tx: Transaction) -> None:
-    """Payload access `file`: for a library that needs a path. The file is verified when `download` returns."""
-    with tempfile.TemporaryDirectory() as folder:
-        path = message.download(Path(folder) / "payload.zip")
-        with zipfile.ZipFile(path) as archive:
-            tx.put(ARCHIVES, {"id": message.message_id, "files": len(archive.namelist())})
+def count_rows(message: Message, tx: Transaction) -> None:
+    rows = sum(1 for _ in csv.DictReader(message.open_text()))
+    tx.put(FILES, {"id": message.message_id, "rows": rows})
 
 
-def not_at_all(message: Message, tx: Transaction) -> None:
-    """Payload access `none`: uses only the fields of the message."""
-    tx.put(ARCHIVES, {"id": message.message_id, "size": message.content_length, "sha256": message.sha256})
+def list_archive(message: Message, tx: Transaction) -> None:
+    with zipfile.ZipFile(message.open()) as archive:
+        tx.put(FILES, {"id": message.message_id, "names": archive.namelist()})

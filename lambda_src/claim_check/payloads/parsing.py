@@ -36,8 +36,8 @@ _VALUE_BYTES: Final = 40
 _STRING_BYTES: Final = 30
 """What CPython needs for each parsed value, and additionally for a string, without its characters."""
 
-_MODEL_COPIES: Final = 3
-"""pydantic holds the parsed JSON, and for each model its fields and the set of their names."""
+_MODEL_BYTES: Final = 600
+"""What pydantic adds to each object: its own parsed form, the model, and the set of the names of its fields."""
 
 _ASTRAL: Final = re.compile(rb"[\xf0-\xf4]")
 """First byte in UTF-8 of a character that makes Python store four bytes for each character of the string."""
@@ -120,7 +120,7 @@ def _json_memory(content: bytes) -> int:
 
 
 def _model_memory(content: bytes) -> int:
-    return _MODEL_COPIES * _json_memory(content)
+    return _json_memory(content) + content.count(b"{") * _MODEL_BYTES
 
 
 def _json_text(content: bytes, content_type: str) -> str:
