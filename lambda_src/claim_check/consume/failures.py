@@ -112,9 +112,15 @@ def reason_of(error: Exception, *handlers: Callable[..., object], with_traceback
 
 
 def _traceback_of(error: Exception) -> str:
-    """The traceback. Each of its parts is cut, since the text of an error can be a whole payload."""
-    parts = [
-        part if len(part) <= _REASON_BYTES else f"{part[:_REASON_BYTES]}…\n"
-        for part in traceback.format_exception(error)
-    ]
-    return "".join(parts)[-_TRACEBACK_LENGTH:].encode(errors="replace").decode()
+    """The traceback from the first frame outside of this library, or all of it if there is no such frame."""
+    start = error.__traceback__
+    while start is not None and start.tb_frame.f_globals.get("__name__", "").startswith("claim_check."):
+        start = start.tb_next
+    parts = traceback.format_exception(type(error), error, start or error.__traceback__)
+    text = "".join(_shortened(part) for part in parts)
+    return text[-_TRACEBACK_LENGTH:].encode(errors="replace").decode()
+
+
+def _shortened(part: str) -> str:
+    """The text of an error can be a whole payload."""
+    return part if len(part) <= _REASON_BYTES else f"{part[:_REASON_BYTES]}...\n"

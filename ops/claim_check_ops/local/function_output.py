@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 import threading
 from collections import Counter
 from collections.abc import Callable, Iterator
@@ -16,6 +17,8 @@ if TYPE_CHECKING:
 
 _EVERY_SECONDS: Final = 2
 _RUNTIME_LINES: Final = ("START RequestId", "END RequestId", "REPORT RequestId")
+_CODE_FOLDER: Final = re.compile(r'(?<=File ")[^"]*/ministack-lambda-[^/"]*/code/')
+"""Where one process of a function has its code. Without it, a path is that of the project."""
 
 
 @contextmanager
@@ -72,7 +75,7 @@ class FunctionOutput:
     def _error_lines(self, record: dict[str, Any]) -> Iterator[str]:
         message = record.get("messageId") or record.get("sqsMessageId") or "-"
         yield f"{record.get('service')}: message {message}: {record.get('errorCode', 'error')}: {record.get('message')}"
-        traceback = str(record.get("traceback") or record.get("exception") or "")
+        traceback = _CODE_FOLDER.sub("", str(record.get("traceback") or record.get("exception") or ""))
         if (str(message), traceback) not in self._tracebacks:
             self._tracebacks.add((str(message), traceback))
             yield from (f"  {line}" for line in traceback.splitlines())

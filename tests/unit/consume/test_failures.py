@@ -66,6 +66,7 @@ def test_a_test_shows_the_traceback_of_its_handler_once(capsys):
     run(lambda message, _: message.json()["total"], b"{}")
     printed = capsys.readouterr().err
     assert 'message.json()["total"]' in printed
+    assert "processor.py" not in printed, "the frames that lead to the handler are left out"
     assert printed.count("KeyError: 'total'") == 1
     run_ingest(lambda *_: 1 / 0, lambda *_: None, ("a.csv", b""))
     assert "ZeroDivisionError: division by zero" in capsys.readouterr().err

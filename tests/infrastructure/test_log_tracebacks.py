@@ -1,0 +1,23 @@
+"""`log_tracebacks` reaches the runtime, and is off by default."""
+
+import pytest
+from aws_cdk.assertions import Template
+
+from claim_check.settings import ConsumerSettings, IngestSettings
+from claim_check_cdk import ClaimCheckPipeline, S3Ingest
+from tests.infrastructure.kit import make_stack
+
+HANDLER = "claim_check.handlers:none"
+
+
+@pytest.mark.parametrize("options", [{}, {"log_tracebacks": True}], ids=["default", "on"])
+def test_the_functions_get_the_setting(options):
+    stack = make_stack()
+    ClaimCheckPipeline(stack, "Pipeline", handler=HANDLER, **options)
+    S3Ingest(stack, "Ingest", apply_put=HANDLER, apply_delete=HANDLER, **options)
+    functions = Template.from_stack(stack).find_resources("AWS::Lambda::Function").values()
+    variables = {}
+    for function in functions:
+        variables |= function["Properties"].get("Environment", {}).get("Variables", {})
+    found = [variables.get(kind.variable("tracebacks")) for kind in (ConsumerSettings, IngestSettings)]
+    assert found == ["true" if options else None] * 2
