@@ -58,7 +58,7 @@ class Deliveries:
             link_to=lambda claim: f"https://s3/{claim.content_length}",
             runtime=runtime,
         )
-        monkeypatch.setattr("claim_check.webhooks.post", self._post)
+        monkeypatch.setattr("claim_check.webhooks.handler.post", self._post)
 
     def _post(self, url: str, body: bytes, headers: dict[str, str], **_: object) -> Answer:
         self.requests.append((self.world.clock.now(), url, json.loads(body), headers))
@@ -456,10 +456,16 @@ def test_a_name_can_have_addresses_that_do_not_answer(
 ) -> None:
     trust(monkeypatch, server[1])
     found = [(socket.AF_INET, socket.SOCK_STREAM, 0, "", (address, 0)) for address in ("127.0.0.9", "127.0.0.1")]
-    known = socket.getaddrinfo
-    monkeypatch.setattr(
-        socket, "getaddrinfo", lambda host, *rest, **more: found if host == "localhost" else known(host, *rest, **more)
-    )
+
+    def connect(address, _):
+        if address != server[0].server_address:
+            raise ConnectionRefusedError
+        connection = socket.socket()
+        connection.connect(address)
+        return connection
+
+    monkeypatch.setattr(socket, "getaddrinfo", lambda *_, **__: found)
+    monkeypatch.setattr(socket, "create_connection", connect)
     assert request(server[0], "204").accepted
 
 

@@ -1,37 +1,21 @@
-"""The handler of webhooks, with its endpoints in DynamoDB, and its secret in Secrets Manager."""
+"""The entry point of the handler of webhooks."""
 
 from __future__ import annotations
 
 import os
-from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import replace
-from functools import cache, lru_cache
-from typing import TYPE_CHECKING, Any, Final
+from functools import cache
+from typing import TYPE_CHECKING
 
-from botocore.exceptions import BotoCoreError, ClientError
-
-from claim_check import tables
 from claim_check.aws import wiring
-from claim_check.aws.dynamodb import get_item, query, scan, to_dynamodb, update
-from claim_check.aws.failures import code_of
-from claim_check.errors import Unavailable
+from claim_check.aws.endpoint_table import DynamoDbEndpoints
+from claim_check.aws.secrets import secret
 from claim_check.settings import ProducerSettings, WebhookSettings
-from claim_check.tables import PARTITION_KEY, SORT_KEY
-from claim_check.webhooks.endpoints import FAILURES, OPEN_SECONDS, Endpoint
-from claim_check.webhooks.https import TIMEOUT, TIMEOUT_SECONDS
 
 if TYPE_CHECKING:
-    from mypy_boto3_dynamodb import DynamoDBClient
-
     from claim_check.consume.message import Message
     from claim_check.webhooks import Webhooks
-    from claim_check.webhooks.https import Answer
 
-_RECORD_EVERY_SECONDS: Final = 60.0
-"""Successes of a healthy endpoint are recorded so often."""
-
-_REMOVED: Final = "removed#"
-"""Begins the partition key of a tombstone; no tenant does."""
+__all__ = ["DynamoDbEndpoints", "deliver", "secret"]
 
 
 def deliver(message: Message, _: object) -> None:
@@ -42,96 +26,3 @@ def deliver(message: Message, _: object) -> None:
 @cache
 def _webhooks() -> Webhooks:
     return wiring.webhooks(WebhookSettings.from_environment(os.environ), ProducerSettings.from_environment(os.environ))
-
-
-class DynamoDbEndpoints:
-    """`claim_check.webhooks.endpoints.EndpointTable` on a table with the tenant and the endpoint's id as its keys."""
-
-    def __init__(self, client: DynamoDBClient, table: str) -> None:
-        self._client = client
-        self._table = table
-
-    def add(self, endpoint: Endpoint) -> None:
-        """Add an endpoint, or replace the one with the same id."""
-        item = {**tables.to_item(endpoint), SORT_KEY: endpoint.endpoint_id}
-        self._client.put_item(TableName=self._table, Item=to_dynamodb(item))
-
-    def remove(self, tenant_id: str, endpoint_id: str) -> bool:
-        """Remove an endpoint; events that wait for it are not delivered. Returns whether there was one.
-
-        A tombstone keeps its id, which is needed to find the deliveries of an event and erase them.
-        """
-        if self.find(tenant_id, endpoint_id) is None:
-            return False
-        self._client.put_item(TableName=self._table, Item=_key(_REMOVED + tenant_id, endpoint_id))
-        self._client.delete_item(TableName=self._table, Key=_key(tenant_id, endpoint_id))
-        return True
-
-    def erase(self, tenant_id: str, endpoint_id: str) -> None:
-        """Delete an endpoint, and its tombstone."""
-        for partition in (tenant_id, _REMOVED + tenant_id):
-            self._client.delete_item(TableName=self._table, Key=_key(partition, endpoint_id))
-
-    def ids(self, tenant_id: str) -> set[str]:
-        """The ids of the endpoints that a tenant has, or had."""
-        return {item[SORT_KEY] for partition in (tenant_id, _REMOVED + tenant_id) for item in self._items(partition)}
-
-    def every(self, *, failures: int = 0) -> Iterator[Endpoint]:
-        """The endpoints of all tenants with at least so many failures in a row. Reads the whole table."""
-        names = {"#failures": "failures"}
-        return map(_endpoint, scan(self._client, self._table, "#failures >= :least", {":least": failures}, names=names))
-
-    def of(self, tenant_id: str) -> Sequence[Endpoint]:
-        return [_endpoint(item) for item in self._items(tenant_id)]
-
-    def find(self, tenant_id: str, endpoint_id: str) -> Endpoint | None:
-        item = get_item(self._client, self._table, {PARTITION_KEY: tenant_id, SORT_KEY: endpoint_id})
-        return _endpoint(item) if item else None
-
-    def pause(self, endpoint: Endpoint, *, now: float) -> float:
-        if not endpoint.one_at_a_time:
-            return 0.0
-        if endpoint.open_until > now:
-            return endpoint.pause(now)
-        values = {":seen": endpoint.open_until, ":until": now + TIMEOUT_SECONDS}
-        return 0.0 if self._update(endpoint, "SET openUntil = :until", values, condition="openUntil = :seen") else 1.0
-
-    def mark_slow(self, endpoint: Endpoint) -> Endpoint:
-        self._update(endpoint, "SET lastAnswer = :answer", {":answer": TIMEOUT})
-        return replace(endpoint, last_answer=TIMEOUT)
-
-    def record(self, endpoint: Endpoint, answer: Answer, *, now: float) -> None:
-        change, values = "SET lastAnswer = :answer, answeredAt = :now", {":answer": answer.text, ":now": now}
-        if not (answer.accepted or answer.is_final):
-            if endpoint.failures + 1 >= FAILURES:
-                change, values[":until"] = f"{change}, openUntil = :until", now + OPEN_SECONDS
-            self._update(endpoint, f"{change} ADD failures :one", {**values, ":one": 1})
-        elif endpoint.failures or endpoint.one_at_a_time or now - endpoint.answered_at > _RECORD_EVERY_SECONDS:
-            self._update(endpoint, f"{change}, failures = :none", {**values, ":none": 0})
-
-    def _items(self, partition: str) -> Iterator[dict[str, Any]]:
-        return query(self._client, self._table, "pk = :partition", {":partition": partition})
-
-    def _update(
-        self, endpoint: Endpoint, change: str, values: Mapping[str, Any], *, condition: str = "attribute_exists(pk)"
-    ) -> bool:
-        """Change an endpoint; returns False if it was removed, or the condition does not hold."""
-        key = {PARTITION_KEY: endpoint.key, SORT_KEY: endpoint.endpoint_id}
-        return update(self._client, self._table, key, change, condition=condition, values=values) is not None
-
-
-def _key(partition: str, endpoint_id: str) -> dict[str, Any]:
-    return to_dynamodb({PARTITION_KEY: partition, SORT_KEY: endpoint_id})
-
-
-def _endpoint(item: Mapping[str, Any]) -> Endpoint:
-    return tables.from_item(Endpoint, item, event_types=tuple(item["eventTypes"]))
-
-
-@lru_cache(maxsize=1)
-def secret(client: Any, arn: str, _minute: int = 0) -> str:  # noqa: ANN401 - boto3 makes client classes at run time
-    """A secret, which is read once in each minute."""
-    try:
-        return str(client.get_secret_value(SecretId=arn)["SecretString"])
-    except (ClientError, BotoCoreError) as error:
-        raise Unavailable(f"Secrets Manager does not return the secret of webhooks: {code_of(error)}") from None

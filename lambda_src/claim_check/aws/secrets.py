@@ -1,0 +1,20 @@
+"""The secret of webhooks in Secrets Manager."""
+
+from __future__ import annotations
+
+from functools import lru_cache
+from typing import Any
+
+from botocore.exceptions import BotoCoreError, ClientError
+
+from claim_check.aws.failures import code_of
+from claim_check.errors import Unavailable
+
+
+@lru_cache(maxsize=1)
+def secret(client: Any, arn: str, _minute: int = 0) -> str:  # noqa: ANN401 - boto3 makes client classes at run time
+    """A secret, which is read once in each minute."""
+    try:
+        return str(client.get_secret_value(SecretId=arn)["SecretString"])
+    except (ClientError, BotoCoreError) as error:
+        raise Unavailable(f"Secrets Manager does not return the secret of webhooks: {code_of(error)}") from None

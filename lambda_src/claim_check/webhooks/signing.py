@@ -1,0 +1,24 @@
+"""Signing secrets and signatures, as Standard Webhooks specifies them."""
+
+from __future__ import annotations
+
+import base64
+import hmac
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from claim_check.webhooks.endpoints import Endpoint
+
+
+def signing_secrets(secrets: str, endpoint: Endpoint) -> list[str]:
+    """The secrets of one endpoint, so that none can sign for another; during a rotation two, separated by a space."""
+    name = f"{endpoint.key}/{endpoint.endpoint_id}".encode()
+    keys = [hmac.digest(one.encode(), name, "sha256") for one in secrets.split()]
+    return [f"whsec_{base64.b64encode(key).decode()}" for key in keys]
+
+
+def signature(secret: str, identity: str, timestamp: int, body: bytes) -> str:
+    """The signature of Standard Webhooks."""
+    key = base64.b64decode(secret.removeprefix("whsec_"))
+    signed = f"{identity}.{timestamp}.".encode() + body
+    return f"v1,{base64.b64encode(hmac.digest(key, signed, 'sha256')).decode()}"
