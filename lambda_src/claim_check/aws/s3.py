@@ -157,28 +157,26 @@ class S3ObjectStore:
             raise _read_error(error) from error
 
     def pages(self, *, bucket: str, prefix: str = "", start_after: str = "") -> Iterator[Sequence[ListedObject]]:
-        more = True
-        while more:
-            after: Any = {"StartAfter": start_after} if start_after else {}
-            try:
-                answer = self._client.list_objects_v2(Bucket=bucket, Prefix=prefix, **after)
-            except (ClientError, BotoCoreError) as error:
-                if kind_of(error) == "transient":
-                    raise Unavailable(f"S3: {code_of(error)}") from None
-                raise ReadRefused(f"S3 refuses to list bucket {bucket}: {code_of(error)}") from None
-            objects = [
-                ListedObject(
-                    key=found["Key"],
-                    content_length=found["Size"],
-                    etag=found["ETag"].strip('"'),
-                    last_modified=found["LastModified"],
-                )
-                for found in answer.get("Contents", [])
-            ]
-            if not objects:
+        """Skips empty pages: S3 can return them before the end of a listing."""
+        position = {"StartAfter": start_after} if start_after else {}
+        while True:
+            answer = self._list(Bucket=bucket, Prefix=prefix, **position)
+            if contents := answer.get("Contents"):
+                yield [_listed(entry) for entry in contents]
+            if answer.get("IsTruncated") is False:
                 return
-            yield objects
-            start_after, more = objects[-1].key, answer["IsTruncated"]
+            if not answer.get("NextContinuationToken"):
+                raise Unavailable("S3: a page of the listing is incomplete")
+            position = {"ContinuationToken": answer["NextContinuationToken"]}
+
+    def _list(self, **request: Any) -> Mapping[str, Any]:  # noqa: ANN401 - of boto3
+        """One page. A paginator of boto3 would not sign with the credentials of a tenant."""
+        try:
+            return self._client.list_objects_v2(**request)
+        except (ClientError, BotoCoreError) as error:
+            if kind_of(error) == "transient":
+                raise Unavailable(f"S3: {code_of(error)}") from None
+            raise ReadRefused(f"S3 refuses to list bucket {request['Bucket']}: {code_of(error)}") from None
 
     # --- Writes -----------------------------------------------------------------------------------------------------
 
@@ -363,6 +361,15 @@ def _place(
         "ChecksumMode": "ENABLED" if checksum else None,
     }
     return {"Bucket": bucket, "Key": key} | {name: value for name, value in optional.items() if value is not None}
+
+
+def _listed(entry: Mapping[str, Any]) -> ListedObject:
+    return ListedObject(
+        key=entry["Key"],
+        content_length=entry["Size"],
+        etag=entry["ETag"].strip('"'),
+        last_modified=entry["LastModified"],
+    )
 
 
 def _stored(answer: Mapping[str, Any]) -> StoredObject:
