@@ -14,9 +14,11 @@ import boto3
 import pytest
 import urllib3
 from botocore.awsrequest import AWSResponse
+from botocore.stub import Stubber
 
 from claim_check.aws.session import Clients
 from claim_check.aws.tenants import tenant_objects
+from claim_check.errors import AccessDenied, Unavailable
 
 ROLE = "arn:aws-cn:iam::111122223333:role/payloads"
 ASSUMED = """<AssumeRoleResponse xmlns="https://sts.amazonaws.com/doc/2011-06-15/"><AssumeRoleResult><Credentials>
@@ -90,3 +92,24 @@ def test_sts_accepts_what_is_sent_for_any_tenant(tenant: str) -> None:
     (objects, listing, _) = json.loads(asked["Policy"])["Statement"]
     assert objects["Resource"] == f"arn:aws-cn:s3:::bucket/payloads/tenants/{tenant}/*"
     assert listing["Condition"]["StringLike"] == {"s3:prefix": f"payloads/tenants/{tenant}/*"}
+
+
+@pytest.mark.parametrize("operation", ["open", "head", "start_upload"])
+@pytest.mark.parametrize(
+    "code, status, error, text",
+    [
+        ("AccessDenied", 403, AccessDenied, "sts:AssumeRole"),
+        ("RegionDisabledException", 403, AccessDenied, "RegionDisabledException"),
+        ("Throttling", 400, Unavailable, "Throttling"),
+    ],
+)
+def test_a_failure_of_sts_is_reported_as_one(operation, code, status, error, text):
+    services = Services()
+    arguments = {"content_type": "text/plain", "metadata": {}} if operation == "start_upload" else {}
+    with Stubber(services.clients.client("sts")) as sts:
+        sts.add_client_error("assume_role", code, http_status_code=status)
+        with pytest.raises(error, match=f"^STS .*{text}"):
+            getattr(services.objects_of("t-1"), operation)(bucket="bucket", key="key", **arguments)
+    assert services.read == []
+    services.open("t-1")
+    assert services.read == [("t-1", "tenant-t-1")]

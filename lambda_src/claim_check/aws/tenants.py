@@ -9,8 +9,11 @@ from functools import lru_cache, partial
 from typing import TYPE_CHECKING, Any, Final
 
 from botocore.credentials import Credentials, DeferredRefreshableCredentials
+from botocore.exceptions import BotoCoreError, ClientError
 
+from claim_check.aws.failures import code_of, kind_of
 from claim_check.aws.s3 import S3ObjectStore
+from claim_check.errors import AccessDenied, Unavailable
 from claim_check.object_keys import tenant_prefix
 
 if TYPE_CHECKING:
@@ -64,7 +67,14 @@ def _sign(request: Any, **_: object) -> None:  # noqa: ANN401 - botocore's
 
 
 def _assume(clients: Clients, role: str, bucket: str, tenant_id: str) -> Mapping[str, str]:
-    """New credentials, in the form that botocore refreshes them."""
+    """New credentials, in the form that botocore refreshes them.
+
+    This runs while a request to S3 is signed. An error of botocore would therefore be taken for one of S3.
+
+    Raises:
+        AccessDenied: STS refuses.
+        Unavailable: STS throttled, failed, or did not answer.
+    """
     partition, prefix = role.split(":")[1], f"{tenant_prefix(tenant_id)}*"
     arn = f"arn:{partition}:s3:::{bucket}"
     # It limits where; the role limits what.
@@ -76,7 +86,15 @@ def _assume(clients: Clients, role: str, bucket: str, tenant_id: str) -> Mapping
     policy = {"Version": "2012-10-17", "Statement": [{"Effect": "Allow", **one} for one in statements]}
     sts: STSClient = clients.client("sts")
     session = f"tenant-{tenant_id}"[:64]  # CloudTrail shows it with each request
-    given = sts.assume_role(RoleArn=role, RoleSessionName=session, Policy=json.dumps(policy))["Credentials"]
+    try:
+        given = sts.assume_role(RoleArn=role, RoleSessionName=session, Policy=json.dumps(policy))["Credentials"]
+    except (ClientError, BotoCoreError) as error:
+        if kind_of(error) == "transient":
+            raise Unavailable(f"STS did not return the credentials of the tenant ({code_of(error)})") from error
+        raise AccessDenied(
+            f"STS refused the credentials of the tenant ({code_of(error)}). "
+            "Fix: allow sts:AssumeRole on the payload role, and check the trust policy of that role"
+        ) from error
     return {
         "access_key": given["AccessKeyId"],
         "secret_key": given["SecretAccessKey"],
