@@ -154,7 +154,10 @@ def encode_json(document: Any) -> bytes:  # noqa: ANN401 - JSON
 
 def shown(value: object) -> str:
     """A value for an error text: escaped, and cut to 80 characters."""
-    text = ascii(value)
+    try:
+        text = ascii(value)
+    except RecursionError:
+        text = f"a deeply nested {type(value).__name__}"
     return text if len(text) <= 80 else f"{text[:77]}..."  # noqa: PLR2004 - about a line
 
 
