@@ -107,6 +107,9 @@ def to_declaration(document: object, *, max_bytes: int) -> Declaration:
     sha256, length = declared["sha256"], declared["contentLength"]
     event = Event(**invocation.event_fields(declared), payload=b"")
     event = replace(event, idempotency_key=f"{IDENTITY_PREFIX}{event.idempotency_key or event.message_id}")
+    if event.content_type.endswith(" "):  # HTTP trims headers, so the object would differ from its declaration
+        problem, limit = f"{shown(event.content_type)} ends with a space", "a media type without trailing spaces"
+        raise InvalidEvent("contentType", problem, limit=limit, fix="remove the space")
     if not isinstance(sha256, str) or not _SHA256.fullmatch(sha256):
         problem, limit = f"{shown(sha256)} is not a SHA-256", "64 lower-case hexadecimal digits"
         raise InvalidEvent("sha256", problem, limit=limit, fix="hash the whole content: sha256sum FILE")

@@ -1,0 +1,40 @@
+"""Each declaration gets an answer, and what is granted can be confirmed."""
+
+import json
+import sys
+
+import pytest
+
+from claim_check.errors import InvalidEvent
+from claim_check.publish.invocation import to_event
+from claim_check.uploads.api import CONFIRM_ROUTE, GRANT_ROUTE
+from claim_check.uploads.grants import FIELDS
+from tests.upload_world import UploadWorld, declaration
+
+
+@pytest.mark.parametrize("route", [GRANT_ROUTE, CONFIRM_ROUTE])
+@pytest.mark.parametrize("field", FIELDS)
+def test_a_nested_value_is_refused_at_any_depth(route, field):
+    """Just below the limit of the interpreter, a value can be parsed but not printed."""
+    setup = UploadWorld()
+    limit = sys.getrecursionlimit()
+    for depth in range(limit - 120, limit):
+        nested = '{"a":' * depth + "1" + "}" * depth
+        body = json.dumps(declaration(**{field: "NESTED"})).replace('"NESTED"', nested)
+        status, problem = setup.call(route, None, body=body)
+        assert (status, problem["code"]) == (400, "InvalidEvent")
+
+
+def test_the_producer_function_refuses_a_nested_value():
+    nested = []
+    for _ in range(100_000):
+        nested = [nested]
+    invocation = {"tenantId": "t-1", "eventType": "Paid", "payload": {}, "domainRef": {"a": nested}}
+    with pytest.raises(InvalidEvent, match="domain_ref"):
+        to_event(invocation, message_id="m-1")
+
+
+@pytest.mark.parametrize("content_type", ["text/plain; charset=utf-8 ", "text/plain; ", "text/plain "])
+def test_a_content_type_that_http_would_trim_is_not_granted(content_type):
+    status, problem = UploadWorld().grant(declaration(contentType=content_type))
+    assert (status, problem.get("field")) == (400, "contentType")
