@@ -111,7 +111,8 @@ def read(delivery: Delivery, foreign: ForeignMessages) -> Found:
 
 def _unwrapped(delivery: Delivery) -> _Received:
     document = _parsed(delivery.body)
-    if isinstance(document, dict) and isinstance(document.get("TopicArn"), str):
+    is_payload = _HEADER in delivery.attributes  # SNS moves the attributes of a message into its notification
+    if _is_from_sns(document) and not is_payload:
         kind, body, identity = (document.get(name) for name in ("Type", "Message", "MessageId"))
         if kind in ("SubscriptionConfirmation", "UnsubscribeConfirmation"):  # no set: it may be unhashable
             raise InvalidEnvelope(f"Type: {kind} of SNS, which is no message of a producer")
@@ -123,7 +124,7 @@ def _unwrapped(delivery: Delivery) -> _Received:
 
 def _parsed(body: str) -> Any:  # noqa: ANN401 - decoded JSON
     """The JSON array or object that a body is; None for any other text."""
-    if body[:32].lstrip()[:1] not in {"{", "["}:
+    if not body.lstrip().startswith(("{", "[")):
         return None
     try:
         return json.loads(body)
@@ -219,6 +220,10 @@ def _refuse_unless_allowed(foreign: ForeignMessages) -> None:
         )
 
 
+def _is_from_sns(document: Any) -> bool:  # noqa: ANN401 - decoded JSON
+    return isinstance(document, dict) and isinstance(document.get("TopicArn"), str)
+
+
 def _is_envelope(document: Any) -> bool:  # noqa: ANN401 - decoded JSON
     """Whether it is an envelope of this library, valid or not."""
     if not isinstance(document, dict):
@@ -297,8 +302,15 @@ def encode(envelope: Envelope) -> tuple[str, dict[str, MessageAttribute]]:
 
 
 def fits_inline(text: str) -> bool:
-    """Whether a payload can be a body as it is: SQS refuses some characters that JSON allows."""
-    return bool(text) and NOT_XML.search(text) is None
+    """Whether a payload can be a body as it is.
+
+    SQS refuses some characters that JSON allows. A payload that has the shape of an envelope, a pointer or a
+    notification could be taken for one by a reader that does not know our attribute.
+    """
+    if not text or NOT_XML.search(text):
+        return False
+    document = _parsed(text)
+    return not (_is_envelope(document) or _is_pointer(document) or _is_from_sns(document))
 
 
 def check_text(source: PayloadSource) -> None:
