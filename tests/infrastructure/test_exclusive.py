@@ -167,6 +167,59 @@ def test_an_imported_resource_is_recognized(made: Any, imported: Any, env: cdk.E
         use(two, "Second", imported(two, resource))
 
 
+def by_name(scope, name):
+    return s3.Bucket.from_bucket_name(scope, f"Imported{len(scope.node.children)}", name)
+
+
+def by_arn(scope, arn):
+    return s3.Bucket.from_bucket_arn(scope, f"Imported{len(scope.node.children)}", arn)
+
+
+def made_and(refer, **settings):
+    def both(stack):
+        bucket = s3.Bucket(stack, "Bucket", **settings)
+        return bucket, refer(stack, bucket)
+
+    return both
+
+
+ONE_BUCKET = {
+    "by name twice": lambda stack: (by_name(stack, "photos"), by_name(stack, "photos")),
+    "by name and by ARN": lambda stack: (by_name(stack, "photos"), by_arn(stack, "arn:aws:s3:::photos")),
+    "in two Regions": lambda stack: (
+        by_name(stack, "photos"),
+        by_name(make_stack("Other", app=stack.node.root, env=ELSEWHERE), "photos"),
+    ),
+    "by one token": lambda stack: [by_name(stack, name) for name in [cdk.Fn.import_value("Photos")] * 2],
+    "made, and by name": made_and(lambda stack, _: by_name(stack, "photos"), bucket_name="photos"),
+    "made, and by its attribute": made_and(lambda stack, made: by_name(stack, made.bucket_name), bucket_name="photos"),
+    "made, and by its ARN": made_and(lambda stack, made: by_arn(stack, made.bucket_arn)),
+}
+
+
+@pytest.mark.parametrize("references", ONE_BUCKET)
+def test_an_ingest_cannot_write_to_the_bucket_that_it_follows(references):
+    stack = make_stack(env=ENV)
+    followed, written = ONE_BUCKET[references](stack)
+    made = ingest(stack, bucket=followed, manage_notifications=False)
+    with pytest.raises(InvalidSettingsError, match="would be ingested in turn"):
+        made.grant_handler_objects(written, prefix="thumbnails/")
+
+
+def test_an_ingest_cannot_write_to_its_own_bucket_by_name():
+    stack = make_stack(env=ENV)
+    made = ingest(stack)
+    with pytest.raises(InvalidSettingsError, match="would be ingested in turn"):
+        made.grant_handler_objects(by_name(stack, made.bucket.node.default_child.bucket_name), prefix="thumbnails/")
+
+
+@pytest.mark.parametrize("name", [str, cdk.Fn.import_value], ids=["names", "exports"])
+def test_an_ingest_can_write_to_another_imported_bucket(name):
+    stack = make_stack(env=ENV)
+    made = ingest(stack, bucket=by_name(stack, name("photos")), manage_notifications=False)
+    assert made.grant_handler_objects(by_name(stack, name("thumbnails")), prefix="").success
+
+
 def test_resources_of_one_name_in_two_places_are_different() -> None:
     app = cdk.App()
     for name, env in (("One", ENV), ("Two", ELSEWHERE)):

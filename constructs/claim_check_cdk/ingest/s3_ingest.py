@@ -72,7 +72,7 @@ from claim_check_cdk.pipeline.retention_plan import DAY, EVENTBRIDGE_DELIVERY_SE
 from claim_check_cdk.shared.buckets import grant_objects, make_bucket
 from claim_check_cdk.shared.claim_check_function import ClaimCheckFunction, check_environment
 from claim_check_cdk.shared.event_rule import EventRule, ScheduledFunction, let_rules_encrypt, undelivered_queue
-from claim_check_cdk.shared.exclusive import use_alone
+from claim_check_cdk.shared.exclusive import is_same_resource, use_alone
 from claim_check_cdk.shared.service_access import let_service_encrypt, let_service_send
 from claim_check_cdk.shared.tables import TableAction, grant_table
 from claim_check_cdk.shared.validation import Mistakes, describe, validate_at_synth
@@ -558,13 +558,13 @@ class S3Ingest(Construct):
             InvalidSettingsError: What is put there would itself be ingested.
         """
         mistakes = Mistakes(f"{describe(self)} grant_handler_objects()")
-        same = bucket.node.path == self.bucket.node.path
-        for one in self._filters if same else ():
+        filters = self._filters if is_same_resource(bucket, self.bucket) else ()
+        for followed in filters:
             mistakes.require(
-                not one.overlaps(KeyFilter(prefix=prefix)),
+                not followed.overlaps(KeyFilter(prefix=prefix)),
                 "prefix",
                 repr(prefix),
-                f"is within what this ingest follows ({one}): every object put there would be ingested in turn",
+                f"is within what this ingest follows ({followed}): every object put there would be ingested in turn",
                 "put derived objects into another bucket, or under another prefix than the filters'",
             )
         mistakes.raise_all()

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from dataclasses import dataclass
 from itertools import starmap
 from typing import Any
 
@@ -12,7 +13,7 @@ from constructs import Construct
 
 from claim_check_cdk.shared.postgres_store import PostgresStore
 from claim_check_cdk.shared.registry import Registry
-from claim_check_cdk.shared.validation import Mistakes, describe, known
+from claim_check_cdk.shared.validation import Mistakes, describe
 
 
 def use_alone(
@@ -33,7 +34,7 @@ def use_alone(
     Raises:
         InvalidSettingsError: Another construct has reserved them; ``limit`` goes on after its path.
     """
-    used, mine = Registry.of(user).used[purpose], [_described(one) for one in resources]
+    used, mine = Registry.of(user).used[purpose], [_reference(resource) for resource in resources]
     mistakes = Mistakes(describe(user))
     for other, theirs, their_part in used:
         same = all(starmap(_same, zip(theirs, mine, strict=True)))
@@ -49,25 +50,47 @@ def consume_alone(consumer: Construct, queue: sqs.IQueue, *, fix: str) -> None:
     use_alone(consumer, "messages", queue, argument="queue", value=path, limit=limit, fix=fix)
 
 
-def _described(resource: IResource | PostgresStore) -> dict[str, Any]:
+def is_same_resource(first: IResource, second: IResource) -> bool:
+    """Whether two references can mean one resource, whether it is made in this app or imported."""
+    return _same(_reference(first), _reference(second))
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class _Reference:
+    """What is known of a resource at synth.
+
+    Attributes:
+        names: Its name as it was given, and as an attribute.
+        made: Whether this app makes it.
+        places: Account and Region; nothing if its name is unique without them.
+    """
+
+    arn: str
+    names: frozenset[str]
+    made: bool
+    places: tuple[str, ...] = ()
+
+
+def _reference(resource: IResource | PostgresStore) -> _Reference:
     if isinstance(resource, PostgresStore):
-        return {"arn": resource.identity, "name": resource.identity, "made": True, "places": [None, None]}
+        return _Reference(arn=resource.identity, names=frozenset(), made=True)
     kinds = ("queue", "table", "bucket", "function", "topic", "event_bus")
     kind = next(kind for kind in kinds if hasattr(resource, f"{kind}_arn"))
-    made = resource.node.default_child  # None if it is imported
-    return {
-        "arn": getattr(resource, f"{kind}_arn"),
-        "name": known(getattr(made, f"{kind}_name", None)) or getattr(resource, f"{kind}_name"),
-        "made": made is not None,
-        "places": [resource.env.account, resource.env.region],
-    }
-
-
-def _same(one: dict[str, Any], other: dict[str, Any]) -> bool:
-    """Whether two references can mean one resource: an account or Region that is not known may be any."""
-    if one["arn"] == other["arn"] or (one["made"] and other["made"]):
-        return bool(one["arn"] == other["arn"])
-    places = zip(one["places"], other["places"], strict=True)
-    return one["name"] == other["name"] and all(
-        here == there or Token.is_unresolved(here) or Token.is_unresolved(there) for here, there in places
+    cfn_resource = resource.node.default_child  # None if it is imported
+    names = (getattr(cfn_resource, f"{kind}_name", None), getattr(resource, f"{kind}_name"))
+    return _Reference(
+        arn=getattr(resource, f"{kind}_arn"),
+        names=frozenset(name for name in names if name),
+        made=cfn_resource is not None,
+        places=() if kind == "bucket" else (resource.env.account, resource.env.region),
     )
+
+
+def _same(first: _Reference, second: _Reference) -> bool:
+    """An account or Region that is not known may be any."""
+    if first.arn == second.arn:
+        return True
+    if (first.made and second.made) or first.names.isdisjoint(second.names):
+        return False
+    places = zip(first.places, second.places, strict=True)
+    return all(here == there or Token.is_unresolved(here) or Token.is_unresolved(there) for here, there in places)
