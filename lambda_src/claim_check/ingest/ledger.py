@@ -3,6 +3,10 @@
 A row never goes back. Its state is one that the bucket had at or after the event of its sequencer. Where the state is
 that very event's (`LedgerRow.exact`), a later event may be applied as it is. Where the bucket itself was read, the
 state may be later than any event so far, so that the bucket is read again.
+
+In a bucket with versions, an old version can still be read, and its event can have a later sequencer than that of the
+current one. Sequencers alone therefore never decide between two versions: see `is_certainly_newer` and
+`Verdict.PROBABLY_STALE`.
 """
 
 from __future__ import annotations
@@ -13,7 +17,7 @@ from dataclasses import dataclass, field
 from enum import Enum
 from typing import TYPE_CHECKING, Final, Protocol
 
-from claim_check.ingest.events import ObjectEvent, ObjectState
+from claim_check.ingest.events import ObjectEvent, ObjectState, same_second
 
 if TYPE_CHECKING:
     from claim_check.consume.inbox import WriteRefused
@@ -126,6 +130,9 @@ class Verdict(Enum):
 
     DUPLICATE = "duplicate"
     STALE = "stale"
+    PROBABLY_STALE = "probably stale"
+    """Stale, unless the bucket is what the event says: the row's version may not have been the current one."""
+
     OUTDATED = "outdated"
     """A synthetic event whose ledger row has changed since."""
 
@@ -139,8 +146,11 @@ def judge(row: LedgerRow | None, event: ObjectEvent, *, now: float, tombstone_se
         same = event.seen.revision == (None if row is None else row.revision)
         return Verdict.READ_BUCKET if same else Verdict.OUTDATED
     place = None if row is None else order(event.sequencer, row.sequencer)
-    if place is not None and place <= 0:
-        return Verdict.STALE if place < 0 else Verdict.DUPLICATE
+    if place == 0:
+        return Verdict.DUPLICATE
+    if row is not None and place is not None and place < 0:
+        read_by_version = row.exact and row.state == "PRESENT" and row.version_id is not None
+        return Verdict.PROBABLY_STALE if read_by_version else Verdict.STALE
     if event.sequencer is None:
         return Verdict.UNDECIDED
     if row is not None and row.sequencer is not None and place is None:
@@ -151,6 +161,19 @@ def judge(row: LedgerRow | None, event: ObjectEvent, *, now: float, tombstone_se
         known = event.occurred_at is not None and now - event.occurred_at <= tombstone_seconds
         return Verdict.APPLY if known else Verdict.READ_BUCKET
     return Verdict.APPLY if row.exact and row.sequencer is not None else Verdict.READ_BUCKET
+
+
+def is_certainly_newer(row: LedgerRow | None, state: ObjectState, *, now: float, tombstone_seconds: int) -> bool:
+    """Whether an object was written after the state of a row. If not, it may replace it only while it is current."""
+    if state.modified_at is None:
+        return False
+    if row is None:  # if it was removed since, there would still be a tombstone
+        return state.modified_at > now - tombstone_seconds
+    if row.state == "DELETED":  # the bucket had no current object when the tombstone was written
+        return state.modified_at > row.applied_at + CLOCK_SECONDS
+    if row.modified_at is None:
+        return False
+    return state.modified_at > row.modified_at and not same_second(state.modified_at, row.modified_at)
 
 
 def matches_event(current: ObjectState | None, event: ObjectEvent) -> bool:
