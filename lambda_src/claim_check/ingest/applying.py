@@ -7,6 +7,7 @@ ingesters never replace a newer state with an older one.
 from __future__ import annotations
 
 from collections.abc import Callable
+from contextlib import ExitStack
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
@@ -27,6 +28,7 @@ from claim_check.ingest.ledger import (
     Verdict,
     already_applied,
     effect_token,
+    is_certainly_newer,
     is_from_the_future,
     judge,
     matches_event,
@@ -112,6 +114,10 @@ class Applier:
                 return Metric.DUPLICATE
             case Verdict.STALE:
                 return Metric.INGEST_STALE
+            case Verdict.PROBABLY_STALE:
+                unordered = replace(event, sequencer=None)  # its effect token may have been used
+                outcome = self._apply_bucket_state(_Step(unordered, row, deadline, exact=False))
+                return Metric.INGEST_STALE if outcome in {Metric.INGEST_SUPERSEDED, Metric.DUPLICATE} else outcome
             case Verdict.OUTDATED:
                 return Metric.INGEST_SUPERSEDED
             case Verdict.APPLY:
@@ -141,6 +147,16 @@ class Applier:
             return self._commit(step, current, Transaction(step.deadline), Metric.DUPLICATE)
         return self._delete(step) if current is None else self._put(step, current)
 
+    def _is_old_version(self, step: _Step, info: StoredObject) -> bool:
+        """Whether the version of an event is neither newer than the row's state nor current."""
+        if not step.exact or step.event.version_id is None:  # it was read as the current object
+            return False
+        now, tombstone_seconds = self._runtime.now(), self._settings.tombstone_seconds
+        if is_certainly_newer(step.row, ObjectState.of(info), now=now, tombstone_seconds=tombstone_seconds):
+            return False
+        current = self._objects.head(bucket=step.event.bucket, key=step.event.key.text)
+        return current is None or current.version_id != step.event.version_id
+
     # --- Effects ----------------------------------------------------------------------------------------------------
 
     def _put(self, step: _Step, wanted: ObjectState) -> str | None:
@@ -149,12 +165,12 @@ class Applier:
         transaction = Transaction(step.deadline)
         if self._settings.payload_access == "none":
             info = self._objects.head(**_object_to_read(step.event, wanted))
-            if info is None:
+            if info is None or self._is_old_version(step, info):
                 return Metric.INGEST_SUPERSEDED if step.exact else None
             self._check_length(step, info)
             stream = None
         else:
-            opened = self._open(step.event, wanted)
+            opened = self._open(step, wanted)
             if opened is None:
                 return Metric.INGEST_SUPERSEDED if step.exact else None
             info, stream = opened.info, self._stream(step, opened)
@@ -170,12 +186,19 @@ class Applier:
             self._apply_delete(_change(step, None), transaction)
         return self._commit(step, None, transaction, Metric.INGESTED_DELETES)
 
-    def _open(self, event: ObjectEvent, wanted: ObjectState) -> OpenedObject | None:
+    def _open(self, step: _Step, wanted: ObjectState) -> OpenedObject | None:
+        """None if the object is gone, or is an old version."""
         try:
             with fetching(self._runtime):
-                return self._objects.open(**_object_to_read(event, wanted), checksum=True)
+                opened = self._objects.open(**_object_to_read(step.event, wanted), checksum=True)
         except MissingPayload:
             return None
+        with ExitStack() as unless_used:
+            unless_used.callback(opened.body.close)
+            if self._is_old_version(step, opened.info):
+                return None
+            unless_used.pop_all()
+        return opened
 
     def _stream(self, step: _Step, opened: OpenedObject) -> VerifiedStream:
         try:
