@@ -215,6 +215,33 @@ def test_no_older_state_is_applied_after_a_newer_one_and_the_target_becomes_the_
     assert {name for name in expected if seen[name] < effort(HISTORIES, sample=1_500) // CHUNKS // 20} == set()
 
 
+class HistoryWithOldVersions(History):
+    """A bucket with versions, in which old versions are announced again with fresh sequencers."""
+
+    def __init__(self, seed: int) -> None:
+        """Begin with an empty bucket."""
+        super().__init__(seed, world=lambda _: IngestWorld(versioned=True))
+
+    def change(self) -> None:
+        """After each change, any version of an object may be announced."""
+        super().change()
+        key, bucket = self.random.choice(KEYS), self.world.bucket
+        states = [version.state for version in bucket.versions.get(key, []) if version.state]
+        if states and self.random.random() < 0.5:
+            state = self.random.choice(states)
+            fields = {"size": state.size, "eTag": state.etag, "versionId": state.version_id}
+            self.on_their_way.append(json.dumps({"Records": [bucket._record("ObjectCreated:Put", key, fields)]}))
+
+
+def _run_with_old_versions() -> None:
+    for seed in range(effort(HISTORIES // 2, sample=400)):
+        HistoryWithOldVersions(seed).run()
+
+
+def test_an_old_version_with_a_fresh_sequencer_replaces_no_newer_state() -> None:
+    _run_with_old_versions()
+
+
 # --- Rules broken on purpose ----------------------------------------------------------------------------------------
 
 
@@ -322,10 +349,29 @@ def _run_all(world: Callable[[bool], IngestWorld], *, first: int) -> None:
         History((first + number) % HISTORIES, world=world).run()
 
 
+def _without_checks_of_versions(patch: pytest.MonkeyPatch) -> None:
+    judge = ledger.judge
+
+    def judged(row: LedgerRow | None, event: ObjectEvent, **options: Any) -> Verdict:
+        verdict = judge(row, event, **options)
+        return Verdict.STALE if verdict is Verdict.PROBABLY_STALE else verdict
+
+    patch.setattr(ledger, "judge", judged)
+    patch.setattr("claim_check.ingest.applying.judge", judged)
+    patch.setattr("claim_check.ingest.applying.is_certainly_newer", lambda *_, **__: True)
+
+
+def test_the_checks_of_versions_are_needed(monkeypatch: pytest.MonkeyPatch) -> None:
+    _without_checks_of_versions(monkeypatch)
+    with pytest.raises(AssertionError, match=WRONG):
+        _run_with_old_versions()
+
+
 @pytest.mark.parametrize("rule", MUTANTS)
 def test_a_broken_rule_is_found(rule: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Each rule of the ledger is needed: without it some history goes wrong."""
+    """Without each rule of the ledger some history goes wrong. The checks of versions would hide several of them."""
     world, break_it = MUTANTS[rule]
+    _without_checks_of_versions(monkeypatch)
     break_it(monkeypatch)
     with pytest.raises((AssertionError, pytest.fail.Exception), match=WRONG):
         _run_all(world, first=RARE.get(rule, 0))
