@@ -1,83 +1,29 @@
-"""Webhooks: the schedule, the circuit breaker, signatures, and requests to endpoints that misbehave."""
+"""Webhooks: the messages for endpoints, the schedule, the circuit breaker, and signatures."""
 
 from __future__ import annotations
 
 import heapq
 import itertools
-import json
 import math
-import socket
-import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from dataclasses import replace
 from functools import partial
-from pathlib import Path
-from threading import Event
-from typing import Any, get_args
+from typing import get_args
 
 import pytest
 
-from claim_check.consume.batch import Consumer
 from claim_check.envelope import Claim
 from claim_check.errors import ErrorCode, InvalidSetting
 from claim_check.event import DOMAIN_REF_MAX_BYTES
 from claim_check.limits import WEBHOOK_DELAYS
-from claim_check.payloads.writer import PayloadWriter
-from claim_check.publish.producer import Producer
 from claim_check.testing.faults import Crash, When
-from claim_check.webhooks import Webhooks, https, signature, signing_secrets
+from claim_check.webhooks import https, signature, signing_secrets
 from claim_check.webhooks.endpoints import OPEN_SECONDS, Endpoint
 from claim_check.webhooks.https import Answer
 from claim_check.wire_format import ENDPOINT, STORED
-from demo.https_server import HttpsServer
 from tests.fakes.webhooks import InMemoryEndpoints
-from tests.harness import BUCKET, TENANT, World
-from tests.https_server import https_server
-
-ATTEMPTS = 1 + len(WEBHOOK_DELAYS)
-
-
-class Deliveries:
-    """A pipeline of webhooks, and a record of the requests by endpoint."""
-
-    def __init__(self, monkeypatch: pytest.MonkeyPatch, endpoints: InMemoryEndpoints) -> None:
-        """Answer all requests with 204, until `answers` says otherwise."""
-        self.world, self.endpoints = World(), endpoints
-        self.requests: list[tuple[float, str, dict[str, Any], dict[str, str]]] = []
-        self.answers: Callable[[str], Answer] = lambda _: Answer("204", 204)
-        runtime = self.world.clock.runtime(telemetry=self.world.telemetry)
-        writer = PayloadWriter(self.world.objects, bucket=BUCKET, before_send_seconds=3600, runtime=runtime)
-        producer = Producer(
-            writer, self.world.queue, queue_url=self.world.queue_url, runtime=runtime, inline_limit=2**18
-        )
-        self.handler = Webhooks(
-            endpoints=endpoints,
-            producer=producer,
-            bucket=BUCKET,
-            secrets=lambda: "new old",
-            link_to=lambda claim: f"https://s3/{claim.content_length}",
-            runtime=runtime,
-        )
-        monkeypatch.setattr("claim_check.webhooks.handler.post", self._post)
-
-    def _post(self, url: str, body: bytes, headers: dict[str, str], **_: object) -> Answer:
-        self.requests.append((self.world.clock.now(), url, json.loads(body), headers))
-        (endpoint,) = (one for one in self.endpoints.rows.values() if one.url == url)
-        signed = headers["webhook-id"], int(headers["webhook-timestamp"]), body
-        assert headers["webhook-signature"].split() == [
-            signature(secret, *signed) for name in ("new", "old") for secret in signing_secrets(name, endpoint)
-        ]
-        return self.answers(url)
-
-    def settle(self, *, rounds: int = 400) -> None:
-        """Deliver until the queue is empty."""
-        self.world.settle(self.consumer, rounds=rounds)
-
-    def consumer(self) -> Consumer:
-        """A new process."""
-        return self.world.consumer(
-            lambda message, _: self.handler.handle(message), max_attempts=ATTEMPTS, access="none"
-        )
+from tests.harness import TENANT
+from tests.webhook_world import ATTEMPTS, Deliveries
 
 
 def test_an_event_reaches_each_endpoint_that_wants_it(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -322,164 +268,3 @@ def test_a_process_that_dies_at_any_call_leaves_no_endpoint_out(monkeypatch: pyt
         if not died:
             break
     assert index == 7, "three gates and commits, and one call that sends the messages for both endpoints"
-
-
-# --- Requests to a real server --------------------------------------------------------------------------------------
-
-
-@pytest.fixture(scope="module")
-def server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[HttpsServer, Path]]:
-    """The server, and the certificate that clients must trust."""
-    with https_server(tmp_path_factory.mktemp("tls")) as found:
-        yield found
-
-
-def trust(monkeypatch: pytest.MonkeyPatch, certificate: Path) -> None:
-    """Trust this certificate only."""
-    monkeypatch.setenv("SSL_CERT_FILE", str(certificate))
-    https._tls.cache_clear()
-
-
-def post(
-    url: str, body: bytes = b"{}", *, allow_private: bool = False, on_slow: Callable[[], object] = lambda: None
-) -> Answer:
-    """As `https.post`."""
-    return https.post(url, body, {}, allow_private=allow_private, now=time.time(), on_slow=on_slow)
-
-
-def request(
-    server: HttpsServer,
-    path: str,
-    *,
-    host: str = "localhost",
-    body: bytes = b"{}",
-    allow_private: bool = True,
-    on_slow: Callable[[], object] = lambda: None,
-) -> Answer:
-    """One request."""
-    url = f"https://{host}:{server.server_port}/{path}"
-    return post(url, body, allow_private=allow_private, on_slow=on_slow)
-
-
-@pytest.mark.parametrize(
-    "path, answer, accepted, is_final",
-    [
-        ("204", Answer("204", 204, 2.0), True, False),
-        ("503", Answer("503", 503, 2.0), False, False),
-        ("429", Answer("429", 429, 2.0), False, False),
-        ("302", Answer("302", 302, 2.0), False, True),
-        ("404", Answer("404", 404, 2.0), False, True),
-        ("reset", Answer("RemoteDisconnected"), False, False),
-        ("slow", Answer("timeout"), False, False),
-        ("drip", Answer("timeout"), False, False),
-    ],
-)
-def test_each_answer_is_understood(
-    server: tuple[HttpsServer, Path],
-    monkeypatch: pytest.MonkeyPatch,
-    path: str,
-    answer: Answer,
-    *,
-    accepted: bool,
-    is_final: bool,
-) -> None:
-    trust(monkeypatch, server[1])
-    hangs, slow = path in {"slow", "drip"}, Event()
-    if hangs:
-        monkeypatch.setattr(https, "SLOW_SECONDS", 0.1)
-        monkeypatch.setattr(https, "TIMEOUT_SECONDS", 0.5)
-    found = request(server[0], path, on_slow=slow.set)
-    assert (found, found.accepted, found.is_final) == (answer, accepted, is_final)
-    assert slow.is_set() or not hangs
-
-
-def test_an_endpoint_can_refuse_an_event_before_it_has_read_it(
-    server: tuple[HttpsServer, Path], monkeypatch: pytest.MonkeyPatch
-) -> None:
-    trust(monkeypatch, server[1])
-    assert request(server[0], "early", body=bytes(2**22)).status == 413
-
-
-def test_a_name_server_that_does_not_answer_is_a_timeout(monkeypatch: pytest.MonkeyPatch) -> None:
-    answered = Event()
-    monkeypatch.setattr(https, "SLOW_SECONDS", 0.1)
-    monkeypatch.setattr(https, "TIMEOUT_SECONDS", 0.2)
-    monkeypatch.setattr(socket, "getaddrinfo", lambda *_, **__: [] if answered.wait(60) else None)
-    assert post("https://x").text == "timeout"
-    answered.set()
-
-
-@pytest.mark.parametrize(
-    "header, seconds",
-    [
-        ("17", 17.0),
-        ("9" * 99, 999_999_999.0),
-        ("Wed, 21 Oct 2015 07:28:00 GMT", 0.0),
-        (f"Wed, 21 Oct {'9' * 99} 07:28:00 GMT", None),
-        ("soon", None),
-    ],
-)
-def test_no_header_of_an_endpoint_is_an_error(header: str, seconds: float | None) -> None:
-    assert https._seconds(header, time.time()) == seconds
-
-
-def test_a_certificate_must_be_valid(server: tuple[HttpsServer, Path], monkeypatch: pytest.MonkeyPatch) -> None:
-    https._tls.cache_clear()
-    assert request(server[0], "204").text.startswith("certificate: ")
-    trust(monkeypatch, server[1])
-    assert request(server[0], "204", host="127.0.0.1").text.startswith("certificate: ")
-
-
-PRIVATE = [
-    "127.0.0.1",
-    "10.0.0.8",
-    "169.254.169.254",
-    "224.0.0.1",
-    "::1",
-    "fd00:ec2::254",
-    "fec0::1",
-    "::ffff:169.254.169.254",
-]
-PRIVATE += ["64:ff9b::a9fe:a9fe", "64:ff9b:1::a9fe:a9fe", "2002:a9fe:a9fe::1", "::a9fe:a9fe"]
-
-
-@pytest.mark.parametrize("address", PRIVATE)
-def test_private_addresses_are_refused_before_a_connection(monkeypatch: pytest.MonkeyPatch, address: str) -> None:
-    monkeypatch.setattr(socket, "getaddrinfo", lambda *_, **__: [(0, 0, 0, "", (address, 443))])
-    monkeypatch.setattr(socket, "create_connection", lambda *_: pytest.fail("it connects"))
-    found = post("https://looks.public")
-    assert (found.text, found.is_final) == ("address is not public", True)
-
-
-def test_a_name_can_have_addresses_that_do_not_answer(
-    server: tuple[HttpsServer, Path], monkeypatch: pytest.MonkeyPatch
-) -> None:
-    trust(monkeypatch, server[1])
-    found = [(socket.AF_INET, socket.SOCK_STREAM, 0, "", (address, 0)) for address in ("127.0.0.9", "127.0.0.1")]
-
-    def connect(address, _):
-        if address != server[0].server_address:
-            raise ConnectionRefusedError
-        connection = socket.socket()
-        connection.connect(address)
-        return connection
-
-    monkeypatch.setattr(socket, "getaddrinfo", lambda *_, **__: found)
-    monkeypatch.setattr(socket, "create_connection", connect)
-    assert request(server[0], "204").accepted
-
-
-def test_the_name_is_looked_up_once(monkeypatch: pytest.MonkeyPatch) -> None:
-    """DNS rebinding: the second answer would be a private address."""
-    answers = iter(["203.0.113.7", "127.0.0.1"])
-    connected: list[str] = []
-
-    def connect(address: tuple[str, int], *_: object) -> None:
-        connected.append(address[0])
-        raise ConnectionRefusedError
-
-    monkeypatch.setattr("claim_check.webhooks.https._is_public", lambda one: one != "127.0.0.1")
-    monkeypatch.setattr(socket, "getaddrinfo", lambda *_, **__: [(0, 0, 0, "", (next(answers), 443))])
-    monkeypatch.setattr(socket, "create_connection", connect)
-    assert post("https://x").text == "ConnectionRefusedError"
-    assert connected == ["203.0.113.7"]
