@@ -27,8 +27,16 @@ class Misbehaving(Accepting):
             for _ in range(100):
                 self.wfile.write(b"H")
                 time.sleep(0.05)
+        elif kind == "endless":
+            while True:  # until the client has closed the connection
+                self.wfile.write(b"HTTP/1.1 102 Processing\r\n\r\n")
+        elif kind.startswith("malformed"):
+            self.wfile.write(b"HTTP/1.1 200 OK\r\nContent-Length: 1\r\nContent-Length: 2\r\nno header\r\n\r\n")
         else:
-            self.send_response(int(kind))
+            *interim, final = kind.split("-")
+            for status in interim:
+                self.wfile.write(f"HTTP/1.1 {status} Interim\r\nRetry-After: 99\r\n\r\n".encode())
+            self.send_response(int(final))
             self.send_header("Retry-After", "2")
             self.send_header("Location", f"https://localhost:{self.connection.getsockname()[1]}/204")
             self.end_headers()

@@ -1,20 +1,33 @@
-"""One HTTPS request to an address that others chose."""
+"""One HTTPS request to an address that others chose.
+
+urllib3 makes the request, in version 1.26 or 2, whichever boto3 has brought. This module adds what it lacks: a check of
+the address, a deadline for the whole request, and interim responses.
+"""
 
 from __future__ import annotations
 
+import errno
 import http.client
-import ipaddress
 import socket
 import ssl
+import threading
 from collections.abc import Callable, Mapping
 from concurrent.futures import ThreadPoolExecutor, wait
-from contextlib import suppress
+from contextlib import closing, suppress
 from dataclasses import dataclass
 from email.utils import parsedate_to_datetime
 from functools import cache
 from http import HTTPStatus
-from typing import Final
+from typing import Any, Final
 from urllib.parse import urlsplit
+
+from urllib3 import HTTPSConnectionPool, exceptions
+from urllib3.connection import HTTPSConnection
+from urllib3.util.ssl_ import is_ipaddress
+from urllib3.util.ssl_match_hostname import CertificateError
+
+from claim_check.errors import Unavailable
+from claim_check.webhooks.addresses import ForbiddenAddress, connect
 
 TIMEOUT_SECONDS: Final = 10.0
 """For the whole request, from the look-up of the name to the end of the headers."""
@@ -23,8 +36,10 @@ SLOW_SECONDS: Final = 1.0
 """After this time without an answer, a request counts as a timeout until there is one."""
 
 TIMEOUT: Final = "timeout"
-_GLOBAL_UNICAST: Final = ipaddress.IPv6Network("2000::/3")
-"""Among the others are many that lead to IPv4 addresses, private ones included."""
+NOT_PUBLIC: Final = "address is not public"
+
+_NO_RESOURCES: Final = frozenset({errno.EBUSY, errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM})
+"""Errors of this process, for which no endpoint is responsible."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,97 +64,145 @@ class Answer:
     @property
     def is_final(self) -> bool:
         """Whether another attempt cannot succeed: redirects are not followed, and 4xx refuses the event."""
-        return self.status is not None and self.status // 100 in {3, 4} and self.status != HTTPStatus.TOO_MANY_REQUESTS
-
-
-class ForbiddenAddress(OSError):
-    """The name leads to an address that is not public."""
+        if self.status is None:
+            return self.text == NOT_PUBLIC
+        return self.status // 100 in {3, 4} and self.status != HTTPStatus.TOO_MANY_REQUESTS
 
 
 def post(
     url: str, body: bytes, headers: Mapping[str, str], *, allow_private: bool, now: float, on_slow: Callable[[], object]
 ) -> Answer:
-    """Send a body, and never raise for what the endpoint does. ``on_slow`` is called after `SLOW_SECONDS`."""
-    parts = urlsplit(url)
-    connection = _Connection(parts.hostname or "", parts.port or 443, allow_private=allow_private)
-    target = f"{parts.path or '/'}?{parts.query}" if parts.query else parts.path or "/"
-    headers = {"Content-Type": "application/json", "User-Agent": "claim-check", **headers}
+    """Send a body, and never raise for what the endpoint does. ``on_slow`` is called after `SLOW_SECONDS`.
+
+    Raises:
+        Unavailable: This process has no thread, socket, or memory for the request.
+    """
+    request = _Request(url, allow_private=allow_private)
     thread = ThreadPoolExecutor(1, "request")  # a look-up cannot be ended, and a socket's timeout begins with each byte
-    request = thread.submit(connection.post, target, body, headers, now)
+    try:
+        answer = thread.submit(request.send, body, headers, now)
+    except RuntimeError as error:
+        raise Unavailable("the function cannot start a thread for the request") from error
     thread.shutdown(wait=False)
     try:
-        if not wait([request], SLOW_SECONDS).done:
+        if not wait([answer], SLOW_SECONDS).done:
             on_slow()
-        return request.result(TIMEOUT_SECONDS - SLOW_SECONDS)
+        return answer.result(TIMEOUT_SECONDS - SLOW_SECONDS)
     except TimeoutError:
         return Answer(TIMEOUT)
     finally:
-        connection.abort()
+        request.abort()
+
+
+class _Request:
+    """A request that another thread can abort."""
+
+    def __init__(self, url: str, *, allow_private: bool) -> None:
+        parts = urlsplit(url)
+        self.target = (parts.path or "/") + (f"?{parts.query}" if parts.query else "")
+        self._host = parts.hostname or ""
+        self._port = parts.port or 443
+        self._allow_private = allow_private
+        self._lock = threading.Lock()
+        self._aborted = False
+        self._socket: socket.socket | None = None
+
+    def send(self, body: bytes, headers: Mapping[str, str], now: float) -> Answer:
+        """Send the request, and read the answer up to the end of its headers."""
+        headers = {"Content-Type": "application/json", "User-Agent": "claim-check", **headers}
+        try:
+            host = self._host.encode("idna").decode()
+            tls = _tls(for_address=is_ipaddress(host))
+            with _Pool(host, self._port, timeout=TIMEOUT_SECONDS, ssl_context=tls, owner=self) as pool:
+                response = pool.urlopen(
+                    "POST", "/", body=body, headers=headers, retries=False, redirect=False, preload_content=False
+                )
+                with closing(response):
+                    retry_after = _seconds(response.headers.get("Retry-After"), now)
+                    return Answer(str(response.status), response.status, retry_after)
+        except ForbiddenAddress:
+            return Answer(NOT_PUBLIC)
+        except (exceptions.HTTPError, UnicodeError) as error:
+            return _no_answer(error)
+
+    def connect(self) -> socket.socket:
+        """Open the connection, unless the request was aborted."""
+        opened = connect(self._host, self._port, allow_private=self._allow_private, timeout=TIMEOUT_SECONDS)
+        opened.settimeout(TIMEOUT_SECONDS)
+        with self._lock:
+            self._socket = opened
+            if self._aborted:
+                opened.close()
+                raise TimeoutError
+            return opened.dup()  # TLS takes over the socket that it is given
+
+    def abort(self) -> None:
+        """End the request, and release its connection."""
+        with self._lock:
+            self._aborted = True
+            if self._socket is not None:
+                with closing(self._socket), suppress(OSError):
+                    self._socket.shutdown(socket.SHUT_RDWR)  # unlike close(), it ends a read that waits
+
+
+class _FinalResponse(http.client.HTTPResponse):
+    """Skips all interim responses, such as 103 Early Hints. Python skips only 100 Continue."""
+
+    def begin(self) -> None:
+        super().begin()
+        while HTTPStatus.SWITCHING_PROTOCOLS < self.status < HTTPStatus.OK:
+            self.headers = None  # type: ignore[assignment]  # or begin() does nothing
+            super().begin()
+        del self.headers["Content-Length"]  # the body is not read, so an invalid length must not hide the status
+
+
+class _Connection(HTTPSConnection):
+    """The connection of one `_Request`."""
+
+    response_class = _FinalResponse
+
+    def __init__(self, *, owner: _Request, **options: Any) -> None:  # noqa: ANN401 - of urllib3
+        super().__init__(**options)
+        self._owner = owner
+
+    def _new_conn(self) -> socket.socket:
+        return self._owner.connect()
+
+    def putrequest(self, method: str, url: str, *arguments: Any, **options: Any) -> None:  # noqa: ANN401, ARG002 - of urllib3
+        """The pool does not get the target, which can contain a token: it would log it, and change its encoding."""
+        super().putrequest(method, self._owner.target, *arguments, **options)
+
+    def request(self, *arguments: Any, **options: Any) -> None:  # noqa: ANN401 - of urllib3
+        """An endpoint can answer and close the connection before it has read the body."""
+        with suppress(BrokenPipeError, ConnectionResetError, ssl.SSLEOFError):
+            super().request(*arguments, **options)
+
+
+class _Pool(HTTPSConnectionPool):
+    ConnectionCls = _Connection
 
 
 @cache
-def _tls() -> ssl.SSLContext:
+def _tls(*, for_address: bool) -> ssl.SSLContext:
     """Trusts the certificates of the system, or those that ``SSL_CERT_FILE`` names; reading them takes long."""
-    return ssl.create_default_context()
+    context = ssl.create_default_context()
+    context.check_hostname = not for_address  # urllib3 then compares it; version 1.26 passes no IP address to TLS
+    return context
 
 
-class _Connection(http.client.HTTPSConnection):
-    """Connects to an address that was checked, so that a second look-up of the name cannot lead elsewhere."""
-
-    def __init__(self, host: str, port: int, *, allow_private: bool) -> None:
-        super().__init__(host, port, timeout=TIMEOUT_SECONDS, context=_tls())
-        self._allow_private = allow_private
-        self._aborted = False
-
-    def post(self, target: str, body: bytes, headers: Mapping[str, str], now: float) -> Answer:
-        """Send one request, and read the answer up to the end of its headers."""
-        try:
-            with suppress(BrokenPipeError, ConnectionResetError, ssl.SSLEOFError):  # it may answer without reading all
-                self.request("POST", target, body, headers)
-            answer = self.getresponse()
-            return Answer(str(answer.status), answer.status, _seconds(answer.getheader("Retry-After"), now))
-        except ForbiddenAddress:
-            return Answer("address is not public", 400)
-        except ssl.SSLCertVerificationError as error:
-            return Answer(f"certificate: {error.verify_message}")
-        except (OSError, http.client.HTTPException, ValueError) as error:
-            return Answer(TIMEOUT if isinstance(error, TimeoutError) else type(error).__name__)
-        finally:
-            self.close()
-
-    def connect(self) -> None:
-        found = socket.getaddrinfo(self.host, self.port, type=socket.SOCK_STREAM)
-        addresses = [str(address[0]) for *_, address in found]
-        allowed = [one for one in addresses if self._allow_private or _is_public(one)]
-        if not allowed:
-            raise ForbiddenAddress
-        for number, address in enumerate(allowed, 1):
-            try:
-                plain = socket.create_connection((address, self.port), TIMEOUT_SECONDS / len(allowed))
-                break
-            except OSError:
-                if number == len(allowed):
-                    raise
-        plain.settimeout(TIMEOUT_SECONDS)
-        self.sock = _tls().wrap_socket(plain, server_hostname=self.host, do_handshake_on_connect=False)
-        if self._aborted:  # before there was a socket to close
-            raise TimeoutError
-        self.sock.do_handshake()
-
-    def abort(self) -> None:
-        """End the request from another thread."""
-        self._aborted = True
-        if sock := self.sock:
-            with suppress(OSError):
-                socket.socket.shutdown(sock, socket.SHUT_RDWR)  # unlike close(), it ends a read that waits
-
-
-def _is_public(address: str) -> bool:
-    found = ipaddress.ip_address(address.partition("%")[0])
-    found = getattr(found, "ipv4_mapped", None) or found
-    if isinstance(found, ipaddress.IPv6Address):
-        return found.is_global and found in _GLOBAL_UNICAST and found.sixtofour is None
-    return found.is_global and not found.is_multicast
+def _no_answer(error: Exception) -> Answer:
+    """What has prevented an answer; raises `Unavailable` if the cause is in this process."""
+    cause = next((argument for argument in error.args if isinstance(argument, Exception)), error)
+    if isinstance(cause, ssl.SSLCertVerificationError):
+        return Answer(f"certificate: {cause.verify_message}")
+    if isinstance(cause, CertificateError):
+        return Answer("certificate: not valid for this address")
+    if isinstance(cause, TimeoutError | exceptions.TimeoutError):
+        return Answer(TIMEOUT)
+    local_errors = {socket.EAI_MEMORY} if isinstance(cause, socket.gaierror) else _NO_RESOURCES
+    if isinstance(cause, OSError) and cause.errno in local_errors:
+        raise Unavailable(f"the function has no resources for the request: {cause.strerror}") from cause
+    return Answer(type(cause).__name__)
 
 
 def _seconds(retry_after: str | None, now: float) -> float | None:

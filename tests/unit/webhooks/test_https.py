@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
+import errno
+import logging
 import socket
+import threading
 import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
@@ -10,6 +13,7 @@ from threading import Event
 
 import pytest
 
+from claim_check.errors import Unavailable
 from claim_check.webhooks import https
 from claim_check.webhooks.https import Answer
 from demo.https_server import HttpsServer
@@ -21,6 +25,19 @@ def server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[HttpsServ
     """The server, and the certificate that clients must trust."""
     with https_server(tmp_path_factory.mktemp("tls")) as found:
         yield found
+
+
+@pytest.fixture(autouse=True)
+def only_our_server(server, monkeypatch):
+    """Whatever the code under test does with a stubbed address, it connects to nothing but the server of this file."""
+    connect = socket.socket.connect
+
+    def guarded(self, address):
+        if address[:2] != server[0].server_address:
+            raise ConnectionRefusedError
+        connect(self, address)
+
+    monkeypatch.setattr(socket.socket, "connect", guarded)
 
 
 def trust(monkeypatch: pytest.MonkeyPatch, certificate: Path) -> None:
@@ -58,6 +75,11 @@ def request(
         ("429", Answer("429", 429, 2.0), False, False),
         ("302", Answer("302", 302, 2.0), False, True),
         ("404", Answer("404", 404, 2.0), False, True),
+        ("102-200", Answer("200", 200, 2.0), True, False),
+        ("103-100-103-102-204", Answer("204", 204, 2.0), True, False),
+        ("103-503", Answer("503", 503, 2.0), False, False),
+        ("malformed", Answer("200", 200), True, False),
+        ("endless", Answer("timeout"), False, False),
         ("reset", Answer("RemoteDisconnected"), False, False),
         ("slow", Answer("timeout"), False, False),
         ("drip", Answer("timeout"), False, False),
@@ -73,7 +95,7 @@ def test_each_answer_is_understood(
     is_final: bool,
 ) -> None:
     trust(monkeypatch, server[1])
-    hangs, slow = path in {"slow", "drip"}, Event()
+    hangs, slow = path in {"slow", "drip", "endless"}, Event()
     if hangs:
         monkeypatch.setattr(https, "SLOW_SECONDS", 0.1)
         monkeypatch.setattr(https, "TIMEOUT_SECONDS", 0.5)
@@ -117,6 +139,9 @@ def test_a_certificate_must_be_valid(server: tuple[HttpsServer, Path], monkeypat
     assert request(server[0], "204").text.startswith("certificate: ")
     trust(monkeypatch, server[1])
     assert request(server[0], "204", host="127.0.0.1").text.startswith("certificate: ")
+    resolved = socket.getaddrinfo(*server[0].server_address, type=socket.SOCK_STREAM)
+    monkeypatch.setattr(socket, "getaddrinfo", lambda *_, **__: resolved)
+    assert request(server[0], "204", host="another.example").text.startswith("certificate: ")
 
 
 PRIVATE = [
@@ -167,8 +192,47 @@ def test_the_name_is_looked_up_once(monkeypatch: pytest.MonkeyPatch) -> None:
         connected.append(address[0])
         raise ConnectionRefusedError
 
-    monkeypatch.setattr("claim_check.webhooks.https._is_public", lambda one: one != "127.0.0.1")
+    monkeypatch.setattr("claim_check.webhooks.addresses.is_public", lambda one: one != "127.0.0.1")
     monkeypatch.setattr(socket, "getaddrinfo", lambda *_, **__: [(0, 0, 0, "", (next(answers), 443))])
     monkeypatch.setattr(socket, "create_connection", connect)
     assert post("https://x").text == "ConnectionRefusedError"
     assert connected == ["203.0.113.7"]
+
+
+def test_the_request_has_the_path_of_the_endpoint_and_no_log_has_it(server, monkeypatch, caplog):
+    trust(monkeypatch, server[1])
+    caplog.set_level(logging.DEBUG)
+    path = "malformed/../a%2fb[1]?token=secret|%7e"
+    assert request(server[0], path, body=b'{"a":1}').accepted
+    received, headers, body = server[0].requests[-1]
+    assert (received, headers["host"], body) == (path, f"localhost:{server[0].server_port}", b'{"a":1}')
+    assert "secret" not in caplog.text
+
+
+def raising(error):
+    def fail(*_, **__):
+        raise error
+
+    return fail
+
+
+@pytest.mark.parametrize(
+    "owner, name, error",
+    [
+        (socket, "create_connection", OSError(errno.EMFILE, "Too many open files")),
+        (socket, "getaddrinfo", OSError(errno.EBUSY, "Device or resource busy")),
+        (socket, "getaddrinfo", socket.gaierror(socket.EAI_MEMORY, "Memory allocation failure")),
+        (threading.Thread, "start", RuntimeError("can't start new thread")),
+    ],
+)
+def test_a_lack_of_resources_is_not_an_answer_of_the_endpoint(server, monkeypatch, owner, name, error):
+    monkeypatch.setattr(owner, name, raising(error))
+    with pytest.raises(Unavailable):
+        request(server[0], "204")
+
+
+@pytest.mark.parametrize("host", ["unknown.example", "bücher.example", "a..example"])
+def test_a_name_without_an_address_is_a_failure_of_the_endpoint(monkeypatch, host):
+    monkeypatch.setattr(socket, "getaddrinfo", raising(socket.gaierror(socket.EAI_NONAME, "Name not known")))
+    answer = post(f"https://{host}")
+    assert (answer.status, answer.accepted, answer.is_final) == (None, False, False)
