@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import re
+from collections.abc import Mapping
 from typing import Final
 
 ENVELOPE_VERSION: Final = 1
@@ -52,7 +54,19 @@ FOREIGN_ATTRIBUTES: Final = frozenset({ATTRIBUTE_PAYLOAD_SIZE, ATTRIBUTE_LEGACY_
 """Amazon's Extended Client Libraries read them as the mark of a pointer; the value is the payload's size, bytes."""
 
 ENDPOINT: Final = "webhook.endpoint"
-"""Domain reference of a message that is for one endpoint of webhooks: its id."""
+"""Domain reference of a message for which `is_webhook_delivery` holds: the id of its endpoint."""
 
 STORED: Final = "webhook.stored"
 """Domain reference of such a message if its payload is the claim of a payload in S3."""
+
+_DELIVERY_ID: Final = re.compile("[0-9a-f]{64}")
+
+
+def is_webhook_delivery(message_id: str | None, idempotency_key: str | None, domain_ref: Mapping[str, object]) -> bool:
+    """Whether these fields mark a message for one endpoint of webhooks. `Event` refuses this combination.
+
+    In every other message, `ENDPOINT` and `STORED` are data of the publisher.
+    """
+    if ENDPOINT not in domain_ref or message_id is None:
+        return False
+    return idempotency_key in {None, message_id} and _DELIVERY_ID.fullmatch(message_id) is not None

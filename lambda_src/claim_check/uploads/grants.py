@@ -12,7 +12,7 @@ that the lifecycle rule deletes. For the same reason a confirm is refused shortl
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from http import HTTPStatus
 from typing import Any, Final
@@ -105,8 +105,7 @@ def to_declaration(document: object, *, max_bytes: int) -> Declaration:
         if declared.get(name) is None or declared[name] == "":
             raise InvalidEvent(name, "missing", limit=", ".join(REQUIRED), fix="declare all of them")
     sha256, length = declared["sha256"], declared["contentLength"]
-    event = Event(**invocation.event_fields(declared), payload=b"")
-    event = replace(event, idempotency_key=f"{IDENTITY_PREFIX}{event.idempotency_key or event.message_id}")
+    event = _event(declared)
     if event.content_type.endswith(" "):  # HTTP trims headers, so the object would differ from its declaration
         problem, limit = f"{shown(event.content_type)} ends with a space", "a media type without trailing spaces"
         raise InvalidEvent("contentType", problem, limit=limit, fix="remove the space")
@@ -124,6 +123,15 @@ def to_declaration(document: object, *, max_bytes: int) -> Declaration:
         limit = f"up to {max_bytes} bytes, the largest payload of this pipeline"
         raise EventTooLarge("contentLength", f"{length} bytes", limit=limit, fix="raise its max_payload, or split it")
     return Declaration(event=event, sha256=sha256, content_length=length)
+
+
+def _event(declared: Mapping[str, Any]) -> Event:
+    """The declared event, with `IDENTITY_PREFIX` before its idempotency key."""
+    fields = invocation.event_fields(declared)
+    domain_ref = fields.pop("domain_ref", {})  # added with the prefix, with which no name in it is a marker
+    event = Event(**fields, payload=b"")
+    key = f"{IDENTITY_PREFIX}{event.idempotency_key or event.message_id}"
+    return replace(event, idempotency_key=key, domain_ref=domain_ref)
 
 
 class Uploads:
