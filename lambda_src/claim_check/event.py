@@ -20,7 +20,7 @@ from typing import Any, BinaryIO, Final, Self
 from claim_check import object_keys
 from claim_check.errors import InvalidEvent
 from claim_check.limits import KIB, SQS_MAX_ATTRIBUTES, USER_ATTRIBUTES_MAX
-from claim_check.wire_format import ENDPOINT, FOREIGN_ATTRIBUTES, RESERVED_ATTRIBUTES, TEST_PREFIX
+from claim_check.wire_format import ENDPOINT, FOREIGN_ATTRIBUTES, RESERVED_ATTRIBUTES, TEST_PREFIX, is_webhook_delivery
 
 MESSAGE_ID_MAX_LENGTH: Final = 128
 KEY_MAX_LENGTH: Final = 1024
@@ -29,9 +29,6 @@ KEY_MAX_LENGTH: Final = 1024
 CONTENT_TYPE_MAX_LENGTH: Final = 255
 DOMAIN_REF_MAX_BYTES: Final = 4 * KIB
 """The domain reference is for a few ids, as JSON."""
-
-_WEBHOOK_REF_BYTES: Final = 200
-"""Room for the references that webhooks add to those of an event."""
 
 EVENT_VERSION_MAX: Final = 2**31 - 1
 DOMAIN_INTEGER_MAX: Final = 2**53 - 1
@@ -116,6 +113,9 @@ class Event:
         _check_group_id(self.group_id)
         object.__setattr__(self, "domain_ref", _checked_domain_ref(self.domain_ref))
         object.__setattr__(self, "attributes", _checked_attributes(self.attributes))
+        if is_webhook_delivery(self.message_id, self.idempotency_key, self.domain_ref):
+            problem = f"the name {ENDPOINT} with an id of 64 hexadecimal digits marks the delivery of a webhook"
+            raise InvalidEvent("domain_ref", problem, limit="another name, or another id", fix="rename the reference")
 
     @classmethod
     def json(cls, document: Any, *, content_type: str = "application/json", **fields: Any) -> Self:  # noqa: ANN401 - JSON
@@ -246,7 +246,7 @@ def _checked_domain_ref(value: object) -> Mapping[str, str | int]:
         if not _is_reference(item):
             raise _invalid_domain_ref(f"the value {shown(item)} of {shown(name)}")
     size = len(json.dumps(copy, ensure_ascii=False, separators=(",", ":")).encode())
-    if size > DOMAIN_REF_MAX_BYTES + (_WEBHOOK_REF_BYTES if ENDPOINT in copy else 0):
+    if size > DOMAIN_REF_MAX_BYTES:
         raise _invalid_domain_ref(f"{size} bytes as JSON")
     return MappingProxyType(copy)
 
