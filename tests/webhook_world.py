@@ -28,6 +28,7 @@ class Deliveries:
         self.world, self.endpoints = World(), endpoints
         self.requests: list[tuple[float, str, dict[str, Any], dict[str, str]]] = []
         self.answers: Callable[[str], Answer] = lambda _: Answer("204", 204)
+        self.slow = False
         runtime = self.world.clock.runtime(telemetry=self.world.telemetry)
         writer = PayloadWriter(self.world.objects, bucket=BUCKET, before_send_seconds=3600, runtime=runtime)
         producer = Producer(
@@ -43,13 +44,17 @@ class Deliveries:
         )
         monkeypatch.setattr("claim_check.webhooks.handler.post", self._post)
 
-    def _post(self, url: str, body: bytes, headers: dict[str, str], **_: object) -> Answer:
+    def _post(
+        self, url: str, body: bytes, headers: dict[str, str], *, on_slow: Callable[[], object], **_: object
+    ) -> Answer:
         self.requests.append((self.world.clock.now(), url, json.loads(body), headers))
         (endpoint,) = (one for one in self.endpoints.rows.values() if one.url == url)
         signed = headers["webhook-id"], int(headers["webhook-timestamp"]), body
         assert headers["webhook-signature"].split() == [
             signature(secret, *signed) for name in ("new", "old") for secret in signing_secrets(name, endpoint)
         ]
+        if self.slow:
+            on_slow()
         return self.answers(url)
 
     def settle(self, *, rounds: int = 400) -> None:

@@ -3,19 +3,23 @@
 from __future__ import annotations
 
 import os
+from dataclasses import asdict
 from itertools import product
 from typing import Annotated, Any
 
 import typer
 
+from claim_check.aws.endpoint_table import DynamoDbEndpoints
+from claim_check.aws.secrets import secret
 from claim_check.aws.session import shared
-from claim_check.aws.webhooks import DynamoDbEndpoints, secret
 from claim_check.aws.wiring import inbox_table
-from claim_check.object_keys import id_hash
+from claim_check.consume.inbox import InboxRow
+from claim_check.errors import InvalidSetting
+from claim_check.object_keys import id_hash, is_name
 from claim_check.settings import ConsumerSettings, WebhookSettings
 from claim_check.tables import inbox_key
 from claim_check.webhooks import delivery_id, signing_secrets
-from claim_check.webhooks.endpoints import FAILURES, Endpoint
+from claim_check.webhooks.endpoints import FAILURES, Endpoint, HistoryEntry
 from claim_check_ops import terminal
 from claim_check_ops.deployments import webhook_settings
 from claim_check_ops.inbox import idempotency_keys
@@ -62,6 +66,7 @@ def show(
     Exits with 0, or with 2 if the command is used wrongly or an AWS service refuses or does not answer.
     """
     with exit_codes(failed=WRONG_USE):
+        _check_tenant(tenant)
         endpoints, _, consumer = _open(table, function)
         every = endpoints.of(tenant)
         keys = {
@@ -69,16 +74,10 @@ def show(
             for key, name in product(idempotency_keys(identity), [one.endpoint_id for one in every])
         }
         rows = {keys[key]: row for key, row in inbox_table(consumer.inbox_table).rows([*keys]).items()}
-    found = [
-        {"id": one.endpoint_id, "url": one.url, "state": None, "attempts": 0, "answers": None}
-        | (
-            {"state": row.state, "attempts": row.attempts or row.attempts_spent, "answers": row.last_message}
-            if (row := rows.get(one.endpoint_id))
-            else {}
-        )
-        for one in every
-    ]
-    text = terminal.table(None, ("id", "url", "state", ">attempts", "answers"), (one.values() for one in found))
+        found = [_delivery_document(endpoints, endpoint, rows.get(endpoint.endpoint_id)) for endpoint in every]
+    columns = ("id", "url", "state", "attempts", "answers")
+    lines = ([delivery[column] for column in columns] for delivery in found)
+    text = terminal.table(None, ("id", "url", "state", ">attempts", "answers"), lines)
     terminal.show({"deliveries": found}, text, as_json=as_json)
 
 
@@ -122,6 +121,7 @@ def remove(
     command is used wrongly.
     """
     with exit_codes():
+        _check_tenant(tenant)
         removed = _open(table, function)[0].remove(tenant, endpoint_id)
     if not removed:
         terminal.echo(f"Tenant {tenant} has no endpoint {endpoint_id}. Fix: see `claim-check webhooks list`", err=True)
@@ -131,6 +131,29 @@ def remove(
 def _open(table: str | None, function: str | None) -> tuple[DynamoDbEndpoints, WebhookSettings, ConsumerSettings]:
     settings, consumer = webhook_settings(os.environ, function=function, table=table)
     return DynamoDbEndpoints(shared().dynamodb, settings.table), settings, consumer
+
+
+def _check_tenant(tenant: str) -> None:
+    """Other texts could name the tombstones and histories in the table."""
+    if not is_name(tenant):
+        raise InvalidSetting(f"tenant {tenant!r}: 1 to 128 letters, digits and . _ -")
+
+
+def _delivery_document(endpoints: DynamoDbEndpoints, endpoint: Endpoint, row: InboxRow | None) -> dict[str, Any]:
+    history: list[HistoryEntry] = []
+    if row is not None and row.message_id is not None:
+        history = endpoints.history(endpoint.key, endpoint.endpoint_id, row.message_id)
+    last_error = row.last_message if row else None
+    answers = ", ".join(entry.answer for entry in history)
+    return {
+        "id": endpoint.endpoint_id,
+        "url": endpoint.url,
+        "state": row.state if row else None,
+        "attempts": (row.attempts or row.attempts_spent) if row else 0,
+        "answers": f"endpoint {endpoint.endpoint_id} answered {answers}" if history else last_error,
+        "lastError": last_error,
+        "history": [{**asdict(entry), "at": terminal.iso(entry.at)} for entry in history],
+    }
 
 
 def _document(one: Endpoint) -> dict[str, Any]:

@@ -3,19 +3,24 @@
 from __future__ import annotations
 
 import uuid
+from dataclasses import replace
 
 import pytest
 
+from claim_check.aws.endpoint_table import DynamoDbEndpoints
 from claim_check.aws.session import Clients
-from claim_check.aws.webhooks import DynamoDbEndpoints
 from claim_check.tables import PARTITION_KEY, SORT_KEY
-from claim_check.webhooks.endpoints import FAILURES, OPEN_SECONDS, Endpoint
+from claim_check.webhooks.breaker import RESERVED_SECONDS, Breaker
+from claim_check.webhooks.endpoints import FAILURES, OPEN_SECONDS, Endpoint, HistoryEntry
 from claim_check.webhooks.https import Answer
 from tests.fakes.webhooks import InMemoryEndpoints
 
 TENANT = "t-1"
 ONE = Endpoint(key=TENANT, endpoint_id="one", url="https://one", event_types=("Paid", "Sent"))
 TWO = Endpoint(key=TENANT, endpoint_id="two", url="https://two")
+NOW = 1_800_000_000.25
+DOWN = Answer("503", 503)
+WORKS = Answer("204", 204)
 
 
 @pytest.fixture(scope="module")
@@ -37,52 +42,119 @@ def real(clients: Clients) -> DynamoDbEndpoints:
     return DynamoDbEndpoints(clients.dynamodb, table)
 
 
-def test_five_failures_in_a_row_open_the_breaker_and_one_delivery_probes(
-    items: InMemoryEndpoints | DynamoDbEndpoints,
-) -> None:
-    def row() -> Endpoint:
-        found = items.find(TENANT, ONE.endpoint_id)
-        assert found is not None
-        return found
+def breaker(items, now, *, attempt=2, age=0.0):
+    """The breaker of `ONE`, as a delivery sees it now."""
+    endpoint = items.find(TENANT, ONE.endpoint_id)
+    return Breaker(items, endpoint, delivery_id="d", attempt=attempt, published_at=now - age)
+
+
+def test_five_failures_in_a_row_open_the_breaker_and_one_delivery_probes(items) -> None:
+    def pause(now):
+        return breaker(items, now).pause(now)
+
+    def record(answer, now):
+        breaker(items, now).record(answer, now)
 
     items.add(ONE)
     items.add(TWO)
-    assert sorted(items.of(TENANT), key=lambda one: one.endpoint_id) == [ONE, TWO]
+    assert sorted(items.of(TENANT), key=lambda endpoint: endpoint.endpoint_id) == [ONE, TWO]
     assert items.find(TENANT, "three") is None
 
-    down, works, silent, now = Answer("503", 503), Answer("204", 204), Answer("timeout"), 1_800_000_000.25
-    new = row()
-    assert [items.pause(new, now=now) for _ in range(3)] == [0, 1, 1], "it may never answer"
-    assert items.pause(row(), now=now + 4) == 4, "as long as the first delivery already takes"
-    for answer in [down] * (FAILURES - 1) + [works] + [down] * FAILURES:
-        items.record(row(), answer, now=now)
-        assert items.pause(row(), now=now) == (OPEN_SECONDS if row().failures == FAILURES else 0)
-    seen = row()
-    assert (seen.failures, seen.last_answer, seen.answered_at) == (FAILURES, "503", now)
-    now += OPEN_SECONDS
-    assert [items.pause(seen, now=now) for _ in range(3)] == [0, 1, 1], "one of them probes"
-    assert items.pause(row(), now=now + 1) == OPEN_SECONDS
-    items.record(row(), down, now=now + 10)
-    assert items.pause(row(), now=now + 39) == OPEN_SECONDS
-    items.record(row(), works, now=now + 40)
-    assert items.pause(row(), now=now + 41) == 0
+    new = breaker(items, NOW)
+    assert [new.pause(NOW) for _ in range(3)] == [0, 1, 1], "it may never answer"
+    assert pause(NOW + 4) == 4, "as long as the first delivery already takes"
+    for answer in [DOWN] * (FAILURES - 1) + [WORKS] + [DOWN] * (FAILURES - 1):
+        record(answer, NOW)
+        assert pause(NOW) == 0
+    record(DOWN, NOW)
+    assert pause(NOW) == OPEN_SECONDS
+    row = items.find(TENANT, ONE.endpoint_id)
+    assert (row.failures, row.last_answer, row.answered_at) == (FAILURES, "503", NOW)
 
-    slow = items.mark_slow(row())
-    assert [items.pause(row(), now=now + 42) for _ in range(2)] == [0, 1], "one more delivery finds out"
-    items.record(slow, works, now=now + 43)
-    assert [items.pause(row(), now=now + 43) for _ in range(2)] == [0, 0]
-    items.record(row(), silent, now=now + 50)
-    assert [items.pause(row(), now=now + 52) for _ in range(2)] == [0, OPEN_SECONDS]
-    items.record(row(), works, now=now + 53)
+    now = NOW + OPEN_SECONDS
+    probe = breaker(items, now)
+    assert [probe.pause(now) for _ in range(3)] == [0, 1, 1], "one of them probes"
+    probe.record(DOWN, now + 10)
+    assert pause(now + 39) == 1
+    record(WORKS, now + 40)
+    assert pause(now + 41) == 0
+
+    slow = breaker(items, now + 41)
+    slow.mark_slow()
+    assert [pause(now + 42) for _ in range(2)] == [0, 1], "one more delivery finds out"
+    slow.record(WORKS, now + 43)
+    assert [pause(now + 43) for _ in range(2)] == [0, 0]
+    record(Answer("timeout"), now + 50)
+    assert [pause(now + 52) for _ in range(2)] == [0, 10]
     assert items.find(TENANT, TWO.endpoint_id) == TWO
+
+
+def test_the_next_turn_is_kept_for_the_delivery_with_the_fewest_attempts(items) -> None:
+    due = NOW + OPEN_SECONDS
+    items.add(replace(ONE, failures=FAILURES, open_until=due, last_answer="503"))
+    slower = breaker(items, NOW, attempt=3)
+    assert breaker(items, NOW + 10, attempt=2, age=10).pause(NOW + 10) == OPEN_SECONDS - 10
+    slower.pause(NOW)  # it has read the row before, and cannot take the reservation away
+    assert breaker(items, due, attempt=3).pause(due) == OPEN_SECONDS
+    assert breaker(items, due, attempt=2, age=60).pause(due) == OPEN_SECONDS, "an older one"
+    assert breaker(items, due, attempt=2, age=OPEN_SECONDS).pause(due) == 0
+    assert items.find(TENANT, ONE.endpoint_id).next_rank is None
+
+
+def test_a_reservation_ends_if_its_delivery_does_not_return_or_the_endpoint_works(items) -> None:
+    due = NOW + OPEN_SECONDS
+    items.add(replace(ONE, failures=FAILURES, open_until=due, last_answer="503"))
+    assert breaker(items, NOW).pause(NOW) == OPEN_SECONDS
+    now = due + RESERVED_SECONDS
+    probe = breaker(items, now, attempt=9)
+    assert probe.pause(now) == 0
+    waiting = breaker(items, now)
+    waiting.pause(now)
+    probe.record(WORKS, now)
+    waiting.pause(now)
+    assert items.find(TENANT, ONE.endpoint_id).next_rank is None
+
+
+def test_first_attempts_pass_an_open_breaker_and_do_not_postpone_the_next_turn(items) -> None:
+    due = NOW + OPEN_SECONDS
+    items.add(replace(ONE, failures=FAILURES, open_until=due, last_answer="503"))
+    first = breaker(items, NOW + 20, attempt=1)
+    assert first.pause(NOW + 20) == 0
+    first.record(DOWN, NOW + 20)
+    assert breaker(items, due).pause(due) == 0
+
+
+def test_each_delivery_has_its_history(items) -> None:
+    entries = [
+        HistoryEntry(attempt=1, at=NOW, answer="503", status=503),
+        HistoryEntry(attempt=2, at=NOW + 1, answer="timeout"),
+    ]
+    for entry in (*entries, entries[-1]):  # the SDK can repeat a write
+        items.add_history(ONE, "d-1", entry, expires_at=int(NOW) + 60)
+    assert items.history(TENANT, ONE.endpoint_id, "d-1") == entries
+    assert items.history(TENANT, ONE.endpoint_id, "d-2") == items.history(TENANT, TWO.endpoint_id, "d-1") == []
+
+
+@pytest.mark.integration
+def test_histories_are_no_endpoints_and_are_erased_with_theirs(real: DynamoDbEndpoints) -> None:
+    entry = HistoryEntry(attempt=1, at=NOW, answer="503", status=503)
+    for name in ("e", "e-2"):
+        endpoint = Endpoint(key="erased", endpoint_id=name, url="https://a")
+        real.add(endpoint)
+        real.add_history(endpoint, "d-1", entry, expires_at=int(NOW) + 60)
+    real.erase("erased", "e")
+    assert [real.history("erased", name, "d-1") for name in ("e", "e-2")] == [[], [entry]]
+    assert [endpoint.endpoint_id for endpoint in real.every() if "erased" in endpoint.key] == ["e-2"]
 
 
 @pytest.mark.integration
 def test_endpoints_are_listed_and_removed(real: DynamoDbEndpoints) -> None:
     real.add(Endpoint(key="another", endpoint_id="failing", url="https://a", failures=2))
-    assert [one.endpoint_id for one in real.every(failures=1)] == ["failing"]
+    real.add(Endpoint(key="another", endpoint_id="working", url="https://b"))
+    assert [endpoint.endpoint_id for endpoint in real.every(failures=1) if endpoint.key == "another"] == ["failing"]
     found = real.find("another", "failing")
     assert found is not None
     assert [real.remove("another", "failing") for _ in range(2)] == [True, False]
-    real.record(found, Answer("503", 503), now=1.0)
+    real.record_failure(found, "503", now=1.0, open_until=None)
+    real.reserve_turn(found, "1")
     assert real.find("another", "failing") is None, "a late answer does not add it again"

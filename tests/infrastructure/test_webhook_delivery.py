@@ -26,6 +26,8 @@ def test_the_example_has_a_queue_that_outlasts_outages_and_a_narrow_role(tmp_pat
     assert variables["CLAIM_CHECK_MAX_ATTEMPTS"] == "51"
     assert variables["CLAIM_CHECK_WEBHOOK_ALLOW_PRIVATE"] == "false"
     assert only(template, "AWS::Lambda::EventSourceMapping")["ScalingConfig"] == {"MaximumConcurrency": 20}
+    (endpoints,) = (table for name, table in resources(template, "AWS::DynamoDB::Table").items() if "Endpoints" in name)
+    assert endpoints["TimeToLiveSpecification"] == {"AttributeName": "ttl", "Enabled": True}
     actions = json.dumps([one["Action"] for one in statements(only(template, "AWS::IAM::Policy"))])
     assert all(name in actions for name in ("secretsmanager:GetSecretValue", "s3:GetObject", "dynamodb:Query"))
     (expiration,) = (

@@ -86,10 +86,13 @@ def test_an_event_reaches_the_endpoint_that_works_and_the_other_one_has_a_histor
 
         row = wait_until(dead, what="the event of the endpoint that is down", interval=1)
         assert row["lastCode"] == ErrorCode.ENDPOINT_FAILED
-        assert row["lastMessage"] == "endpoint down answered 503, 503, 503"
+        assert row["lastMessage"] == "endpoint down answered 503"
         shown = {one["id"]: one for one in run("webhooks", "show", TENANT, "order-1")["deliveries"]}
         assert (shown["down"]["state"], shown[works["id"]]["state"]) == ("DEAD_LETTERED", "COMPLETED")
         assert (shown["down"]["attempts"], shown["down"]["answers"]) == (3, "endpoint down answered 503, 503, 503")
+        assert [entry["status"] for entry in shown["down"]["history"]] == [503, 503, 503]
+        assert shown[works["id"]]["history"] == []
+        assert run_command(embedded_aws, "webhooks", "show", f"history#{TENANT}#down", "a", **variables).returncode == 2
         (one,) = run("webhooks", "list", "--failing")["endpoints"]
         assert (one["id"], one["failures"], one["lastAnswer"]) == ("down", 3, "503")
         assert run_command(embedded_aws, "webhooks", "remove", TENANT, "down", **variables).returncode == 0

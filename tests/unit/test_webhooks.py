@@ -18,6 +18,7 @@ from claim_check.event import DOMAIN_REF_MAX_BYTES
 from claim_check.limits import WEBHOOK_DELAYS
 from claim_check.testing.faults import Crash, When
 from claim_check.webhooks import https, signature, signing_secrets
+from claim_check.webhooks.breaker import Breaker
 from claim_check.webhooks.endpoints import OPEN_SECONDS, Endpoint
 from claim_check.webhooks.https import Answer
 from claim_check.wire_format import ENDPOINT, STORED
@@ -69,7 +70,9 @@ def test_attempts_follow_the_published_schedule_and_end_in_the_dlq_with_all_answ
     ((_, code),) = deliveries.world.dead_lettered()
     assert code == ErrorCode.ENDPOINT_FAILED
     (row,) = [row for row in deliveries.world.table.rows.values() if row.state == "DEAD_LETTERED"]
-    assert str(row.last_message).endswith("503, timeout, 503")
+    assert row.last_message == "endpoint e-0 answered 503"
+    history = deliveries.endpoints.history(TENANT, "e-0", row.message_id)
+    assert [entry.answer for entry in history] == ["503", "timeout"] * 25 + ["503"]
 
 
 def test_a_breaker_that_opens_costs_time_but_no_attempts(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -81,7 +84,7 @@ def test_a_breaker_that_opens_costs_time_but_no_attempts(monkeypatch: pytest.Mon
     gaps = [b - a for a, b in itertools.pairwise(times)]
     assert len(times) == ATTEMPTS
     assert all(max(planned, OPEN_SECONDS) <= gap for gap, planned in zip(gaps[4:], WEBHOOK_DELAYS[4:], strict=True))
-    assert 42 * 60 < times[-1] - times[0] < 46 * 60
+    assert 40 * 60 < times[-1] - times[0] < 43 * 60
 
 
 def test_endpoints_receive_a_link_if_their_message_has_no_room_for_the_payload(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -154,7 +157,7 @@ def test_a_link_leads_to_payloads_of_the_tenant_only(monkeypatch: pytest.MonkeyP
     claim = deliveries.world.envelope().payload
     assert isinstance(claim, Claim)
     forged = replace(claim, key=claim.key.replace(f"/{TENANT}/", "/another/"))
-    envelope = deliveries.world.envelope(forged.to_json().encode(), inline=True)
+    envelope = deliveries.world.envelope(forged.to_json().encode(), inline=True, identity="0" * 64)
     deliveries.world.send(replace(envelope, domain_ref={ENDPOINT: "e-0", STORED: 1}))
     deliveries.settle()
     assert deliveries.requests == []
@@ -222,16 +225,17 @@ class SimulatedLambda:
 
     def deliver(self, sent: float, name: str) -> float:
         """Deliver as `Webhooks` does; returns when the message has ended."""
-        endpoint, table = self.endpoints.rows[name], self.endpoints
-        if pause := table.pause(endpoint, now=self.now):
+        endpoint = self.endpoints.rows[name]
+        breaker = Breaker(self.endpoints, endpoint, delivery_id=name, attempt=1, published_at=sent)
+        if pause := breaker.pause(self.now):
             self.at(self.now + pause, partial(self.send, sent, name))
             return self.now
         hangs = endpoint.url == "https://hangs" and self.now >= self.hangs_at
         end = self.now + (https.TIMEOUT_SECONDS if hangs else 0.1)
         answer = Answer(https.TIMEOUT) if hangs else Answer("204", 204)
-        self.at(end, partial(table.record, endpoint, answer, now=end))
+        self.at(end, partial(breaker.record, answer, end))
         if hangs:
-            self.at(self.now + https.SLOW_SECONDS, partial(table.mark_slow, endpoint))
+            self.at(self.now + https.SLOW_SECONDS, breaker.mark_slow)
             self.at(end, partial(self.send, sent, name))
         elif endpoint.url == "https://works":
             self.latencies.append(end - sent)

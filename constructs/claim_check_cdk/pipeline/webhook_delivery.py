@@ -7,12 +7,13 @@ from dataclasses import replace
 from typing import Any, Final
 
 from aws_cdk import Duration, RemovalPolicy
+from aws_cdk import aws_dynamodb as dynamodb
 from aws_cdk import aws_secretsmanager as secretsmanager
 from constructs import Construct
 
 from claim_check.limits import WEBHOOK_DELAYS, WEBHOOK_RETRY_AFTER_SECONDS
 from claim_check.settings import ProducerSettings, WebhookSettings
-from claim_check.tables import PARTITION_KEY, SORT_KEY
+from claim_check.tables import PARTITION_KEY, SORT_KEY, TTL
 from claim_check_cdk.pipeline.claim_check_pipeline import ClaimCheckPipeline
 from claim_check_cdk.pipeline.message_queue import MessageQueue
 from claim_check_cdk.pipeline.queue_consumer import set_environment
@@ -41,7 +42,7 @@ class WebhookDelivery(Construct):
 
     Attributes:
         pipeline: The pipeline to which you publish.
-        endpoints: The table of the endpoints.
+        endpoints: The table of the endpoints, and of their answers to events that failed.
         secret: The secret from which the signing secrets of the endpoints are derived.
     """
 
@@ -92,6 +93,11 @@ class WebhookDelivery(Construct):
         self.endpoints = DomainTable(
             self, "Endpoints", partition_key=PARTITION_KEY, sort_key=SORT_KEY, encryption_key=key
         ).table
+        cfn_table = self.endpoints.node.default_child
+        assert isinstance(cfn_table, dynamodb.CfnTable)  # noqa: S101 - narrows jsii's type
+        cfn_table.time_to_live_specification = dynamodb.CfnTable.TimeToLiveSpecificationProperty(
+            attribute_name=TTL, enabled=True
+        )
         self.secret = secretsmanager.Secret(
             self,
             "Secret",

@@ -1,24 +1,19 @@
-"""The endpoints of webhooks in DynamoDB."""
+"""The endpoints of webhooks, and the histories of their deliveries, in DynamoDB."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import replace
 from typing import TYPE_CHECKING, Any, Final
 
 from claim_check import tables
-from claim_check.aws.dynamodb import get_item, query, scan, to_dynamodb, update
-from claim_check.tables import PARTITION_KEY, SORT_KEY
-from claim_check.webhooks.endpoints import FAILURES, OPEN_SECONDS, Endpoint
-from claim_check.webhooks.https import TIMEOUT, TIMEOUT_SECONDS
+from claim_check.aws.dynamodb import get_item, query, scan, to_dynamodb, update, write
+from claim_check.consume.transaction import TableWrite
+from claim_check.tables import PARTITION_KEY, SORT_KEY, TTL
+from claim_check.webhooks.endpoints import Endpoint, HistoryEntry
+from claim_check.webhooks.https import TIMEOUT
 
 if TYPE_CHECKING:
     from mypy_boto3_dynamodb import DynamoDBClient
-
-    from claim_check.webhooks.https import Answer
-
-_RECORD_EVERY_SECONDS: Final = 60.0
-"""Successes of a healthy endpoint are recorded so often."""
 
 _REMOVED: Final = "removed#"
 """Begins the partition key of a tombstone; no tenant does."""
@@ -48,7 +43,10 @@ class DynamoDbEndpoints:
         return True
 
     def erase(self, tenant_id: str, endpoint_id: str) -> None:
-        """Delete an endpoint, and its tombstone."""
+        """Delete an endpoint, its histories, and its tombstone."""
+        histories = _history_partition(tenant_id, endpoint_id)
+        for item in self._items(histories):
+            self._client.delete_item(TableName=self._table, Key=_key(histories, item[SORT_KEY]))
         for partition in (tenant_id, _REMOVED + tenant_id):
             self._client.delete_item(TableName=self._table, Key=_key(partition, endpoint_id))
 
@@ -68,26 +66,46 @@ class DynamoDbEndpoints:
         item = get_item(self._client, self._table, {PARTITION_KEY: tenant_id, SORT_KEY: endpoint_id})
         return _endpoint(item) if item else None
 
-    def pause(self, endpoint: Endpoint, *, now: float) -> float:
-        if not endpoint.one_at_a_time:
-            return 0.0
-        if endpoint.open_until > now:
-            return endpoint.pause(now)
-        values = {":seen": endpoint.open_until, ":until": now + TIMEOUT_SECONDS}
-        return 0.0 if self._update(endpoint, "SET openUntil = :until", values, condition="openUntil = :seen") else 1.0
+    def take_turn(self, endpoint: Endpoint, *, until: float) -> bool:
+        values = {":seen": endpoint.open_until, ":until": until}
+        return self._update(endpoint, "SET openUntil = :until REMOVE nextRank", values, condition="openUntil = :seen")
 
-    def mark_slow(self, endpoint: Endpoint) -> Endpoint:
+    def reserve_turn(self, endpoint: Endpoint, rank: str) -> None:
+        condition = "failures > :none AND (attribute_not_exists(nextRank) OR nextRank > :rank)"
+        self._update(endpoint, "SET nextRank = :rank", {":rank": rank, ":none": 0}, condition=condition)
+
+    def mark_slow(self, endpoint: Endpoint) -> None:
         self._update(endpoint, "SET lastAnswer = :answer", {":answer": TIMEOUT})
-        return replace(endpoint, last_answer=TIMEOUT)
 
-    def record(self, endpoint: Endpoint, answer: Answer, *, now: float) -> None:
-        change, values = "SET lastAnswer = :answer, answeredAt = :now", {":answer": answer.text, ":now": now}
-        if not (answer.accepted or answer.is_final):
-            if endpoint.failures + 1 >= FAILURES:
-                change, values[":until"] = f"{change}, openUntil = :until", now + OPEN_SECONDS
-            self._update(endpoint, f"{change} ADD failures :one", {**values, ":one": 1})
-        elif endpoint.failures or endpoint.one_at_a_time or now - endpoint.answered_at > _RECORD_EVERY_SECONDS:
-            self._update(endpoint, f"{change}, failures = :none", {**values, ":none": 0})
+    def record_failure(self, endpoint: Endpoint, answer: str, *, now: float, open_until: float | None) -> None:
+        change = "SET lastAnswer = :answer, answeredAt = :now"
+        values = {":answer": answer, ":now": now, ":one": 1}
+        if open_until is not None:
+            change += ", openUntil = :until"
+            values[":until"] = open_until
+        self._update(endpoint, f"{change} ADD failures :one", values)
+
+    def record_success(self, endpoint: Endpoint, answer: str, *, now: float) -> None:
+        change = "SET lastAnswer = :answer, answeredAt = :now, failures = :none REMOVE nextRank"
+        self._update(endpoint, change, {":answer": answer, ":now": now, ":none": 0})
+
+    def add_history(self, endpoint: Endpoint, delivery_id: str, entry: HistoryEntry, *, expires_at: int) -> None:
+        append = TableWrite(
+            action="Update",
+            table=self._table,
+            key={PARTITION_KEY: _history_partition(endpoint.key, endpoint.endpoint_id), SORT_KEY: delivery_id},
+            update="SET entries = list_append(if_not_exists(entries, :none), :entry), #ttl = :ttl",
+            names={"#ttl": TTL},
+            values={":none": [], ":entry": [tables.to_item(entry)], ":ttl": expires_at},
+        )
+        write(self._client, append)
+
+    def history(self, tenant_id: str, endpoint_id: str, delivery_id: str) -> list[HistoryEntry]:
+        """The answers to a delivery, oldest first; none if its first attempt was accepted."""
+        key = {PARTITION_KEY: _history_partition(tenant_id, endpoint_id), SORT_KEY: delivery_id}
+        item = get_item(self._client, self._table, key) or {}
+        entries = (tables.from_item(HistoryEntry, entry) for entry in item.get("entries", []))
+        return list(dict.fromkeys(entries))  # the SDK may have repeated a write
 
     def _items(self, partition: str) -> Iterator[dict[str, Any]]:
         return query(self._client, self._table, "pk = :partition", {":partition": partition})
@@ -98,6 +116,10 @@ class DynamoDbEndpoints:
         """Change an endpoint; returns False if it was removed, or the condition does not hold."""
         key = {PARTITION_KEY: endpoint.key, SORT_KEY: endpoint.endpoint_id}
         return update(self._client, self._table, key, change, condition=condition, values=values) is not None
+
+
+def _history_partition(tenant_id: str, endpoint_id: str) -> str:
+    return f"history#{tenant_id}#{endpoint_id}"
 
 
 def _key(partition: str, endpoint_id: str) -> dict[str, Any]:

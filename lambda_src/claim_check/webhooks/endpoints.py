@@ -1,18 +1,14 @@
-"""The endpoints of webhooks, and their circuit breakers, which all functions share."""
+"""The endpoints of webhooks, with the state of their circuit breakers, and what they have answered."""
 
 from __future__ import annotations
 
 import re
 from collections.abc import Sequence
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Final, Protocol
+from typing import Final, Protocol
 
 from claim_check.errors import InvalidSetting
 from claim_check.object_keys import is_name
-from claim_check.webhooks.https import TIMEOUT, TIMEOUT_SECONDS
-
-if TYPE_CHECKING:
-    from claim_check.webhooks.https import Answer
 
 FAILURES: Final = 5
 """Failures in a row that open the breaker of an endpoint."""
@@ -27,8 +23,10 @@ _URL: Final = re.compile(r"https://[\w.-]+(?::(\d{1,5}))?([/?][!-~]*)?")
 class Endpoint:
     """An HTTPS endpoint that receives events of the tenant `key`: those of its event types, or all if it has none.
 
-    Before it has answered, after a timeout, and after `FAILURES` in a row it gets one delivery at a time, and the next
-    one not before `open_until`. Times are epoch seconds.
+    Attributes:
+        failures: Failures in a row.
+        open_until: When the next turn begins, while deliveries take turns; epoch seconds.
+        next_rank: Rank of the delivery that has reserved that turn. A lower rank takes precedence.
     """
 
     key: str
@@ -37,6 +35,7 @@ class Endpoint:
     event_types: Sequence[str] = ()
     failures: int = 0
     open_until: float = 0.0
+    next_rank: str | None = None
     last_answer: str | None = None
     answered_at: float = 0.0
 
@@ -56,18 +55,26 @@ class Endpoint:
         """Whether it receives events of this type."""
         return not self.event_types or event_type in self.event_types
 
-    @property
-    def one_at_a_time(self) -> bool:
-        """Whether deliveries wait for each other, since one that never answers would occupy all functions."""
-        return self.failures >= FAILURES or self.last_answer in {None, TIMEOUT}
 
-    def pause(self, now: float) -> float:
-        """Seconds until a delivery that must wait looks again: at first as long as the one before already takes."""
-        return OPEN_SECONDS if self.failures else max(1.0, now + TIMEOUT_SECONDS - self.open_until)
+@dataclass(frozen=True, slots=True, kw_only=True)
+class HistoryEntry:
+    """The answer to one attempt at a delivery.
+
+    Attributes:
+        attempt: From 1; counted anew after a redrive.
+        at: Epoch seconds.
+        answer: The status code, or what prevented an answer, such as ``timeout``.
+        status: The status code; None without an answer.
+    """
+
+    attempt: int
+    at: float
+    answer: str
+    status: int | None = None
 
 
 class EndpointTable(Protocol):
-    """Keeps endpoints and their circuit breakers."""
+    """Keeps endpoints for all functions. A write never adds an endpoint that was removed, and raises `Unavailable`."""
 
     def of(self, tenant_id: str) -> Sequence[Endpoint]:
         """All endpoints of a tenant."""
@@ -75,11 +82,20 @@ class EndpointTable(Protocol):
     def find(self, tenant_id: str, endpoint_id: str) -> Endpoint | None:
         """An endpoint; None if it was removed."""
 
-    def pause(self, endpoint: Endpoint, *, now: float) -> float:
-        """Seconds to wait; 0 if it works, and for the one delivery whose turn it is."""
+    def take_turn(self, endpoint: Endpoint, *, until: float) -> bool:
+        """Set ``open_until`` and end the reservation; False if ``open_until`` has changed since it was read."""
 
-    def mark_slow(self, endpoint: Endpoint) -> Endpoint:
-        """Record that it has not answered yet; returns the endpoint as it is then."""
+    def reserve_turn(self, endpoint: Endpoint, rank: str) -> None:
+        """Set ``next_rank``, unless a lower one is set or the endpoint has no failures."""
 
-    def record(self, endpoint: Endpoint, answer: Answer, *, now: float) -> None:
-        """Record an answer: failures in a row open the breaker, and a success closes it."""
+    def mark_slow(self, endpoint: Endpoint) -> None:
+        """Make a timeout the last answer."""
+
+    def record_failure(self, endpoint: Endpoint, answer: str, *, now: float, open_until: float | None) -> None:
+        """Count a failure; ``open_until`` is set unless it is None."""
+
+    def record_success(self, endpoint: Endpoint, answer: str, *, now: float) -> None:
+        """Reset the failures, and end the reservation."""
+
+    def add_history(self, endpoint: Endpoint, delivery_id: str, entry: HistoryEntry, *, expires_at: int) -> None:
+        """Add to the history of a delivery, which may be deleted at ``expires_at``, epoch seconds."""

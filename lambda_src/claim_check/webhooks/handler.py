@@ -2,19 +2,31 @@
 
 from __future__ import annotations
 
-import hashlib
 import json
-from collections.abc import Callable, Sequence
+import logging
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
 from claim_check.envelope import Claim, Inline, format_time
-from claim_check.errors import EndpointFailed, EndpointPaused, EndpointRefused, UnverifiedPayload
-from claim_check.event import Event
-from claim_check.limits import SQS_MAX_BATCH_ENTRIES, WEBHOOK_DELAYS, WEBHOOK_RETRY_AFTER_SECONDS
-from claim_check.webhooks.https import post
-from claim_check.webhooks.signing import signature, signing_secrets
-from claim_check.wire_format import ENDPOINT, STORED
+from claim_check.errors import (
+    EndpointFailed,
+    EndpointPaused,
+    EndpointRefused,
+    InvalidEnvelope,
+    InvalidEvent,
+    ReadRefused,
+    Unavailable,
+    UnverifiedPayload,
+)
+from claim_check.limits import DAY_SECONDS, SQS_MAX_BATCH_ENTRIES, WEBHOOK_DELAYS, WEBHOOK_RETRY_AFTER_SECONDS
+from claim_check.publish.producer import Unpublished
+from claim_check.webhooks.breaker import Breaker
+from claim_check.webhooks.deliveries import WebhookMessage, make_deliveries, read_delivery
+from claim_check.webhooks.endpoints import HistoryEntry
+from claim_check.webhooks.https import TIMEOUT_SECONDS, Answer, post
+from claim_check.webhooks.signing import signed_headers
 
 if TYPE_CHECKING:
     from claim_check.consume.message import Message
@@ -25,11 +37,13 @@ if TYPE_CHECKING:
 LINK_SECONDS: Final = 3600
 """How long an endpoint can fetch a payload from S3."""
 
-MAX_PAUSE_SECONDS: Final = 120.0
-"""Longest wait for a paused endpoint. After 1,000 receives, in a day or more, SQS itself dead-letters the message."""
+HISTORY_SECONDS: Final = 14 * DAY_SECONDS
+"""How long the answers to a delivery are kept after the last one: as long as a dead-letter queue keeps a message."""
 
-_ANSWERS_LENGTH: Final = 500
-"""Characters of earlier answers that an error text keeps."""
+_RECORDING_SECONDS: Final = 2
+"""Time that must be left after a request, to record its result."""
+
+_LOG: Final = logging.getLogger(__name__)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -58,96 +72,114 @@ class Webhooks:
 
     def handle(self, message: Message) -> None:
         """Deliver an event to one endpoint, or send the messages for all of its endpoints."""
-        payload, endpoint_id = message.payload, message.domain_ref.get(ENDPOINT)
+        payload = message.payload
         if not isinstance(payload, Inline | Claim) or not payload.verified:
             raise UnverifiedPayload("webhooks deliver only payloads whose SHA-256 is known")
-        if endpoint_id is None:
-            self._dispatch(message, payload)
-        elif endpoint := self.endpoints.find(message.tenant_id, str(endpoint_id)):  # otherwise it was removed
-            self._deliver(message, payload, endpoint)
+        try:
+            if delivery := read_delivery(message, payload):
+                self._deliver(message, delivery)
+            else:
+                self._dispatch(message, payload)
+        except ReadRefused as error:  # it must not cost an attempt
+            raise Unavailable(f"the endpoints cannot be read. {error}") from error
 
     def _dispatch(self, message: Message, payload: Inline | Claim) -> None:
         """Send a message for each endpoint. Whenever this is repeated, they are recognized as duplicates."""
-        stored = isinstance(payload, Claim)
-        content = (payload.to_json() if isinstance(payload, Claim) else payload.body).encode()
-        events = [
-            Event(
-                message.event_type,
-                event_version=message.event_version,
-                tenant_id=message.tenant_id,
-                message_id=delivery_id(message.idempotency_key, one.endpoint_id),
-                payload=content,
-                content_type="application/json",
-                occurred_at=message.occurred_at or message.published_at,
-                correlation_id=message.correlation_id or message.message_id,
-                domain_ref={**message.domain_ref, ENDPOINT: one.endpoint_id, **({STORED: 1} if stored else {})},
-                group_id=one.endpoint_id,  # SQS shares the functions fairly between endpoints
-            )
-            for one in self.endpoints.of(message.tenant_id)
-            if one.wants(message.event_type)
-        ]
+        endpoints = self.endpoints.of(message.tenant_id)
+        endpoint_ids = [endpoint.endpoint_id for endpoint in endpoints if endpoint.wants(message.event_type)]
+        events = make_deliveries(message, payload, endpoint_ids)
         for start in range(0, len(events), SQS_MAX_BATCH_ENTRIES):  # a thousand copies would not fit into memory
             for result in self.producer.publish_batch(events[start : start + SQS_MAX_BATCH_ENTRIES]):
-                if (error := getattr(result, "error", None)) is not None:
-                    raise error
+                if isinstance(result, Unpublished):
+                    raise _dispatch_error(result.error)
 
-    def _deliver(self, message: Message, payload: Inline | Claim, endpoint: Endpoint) -> None:
-        now, name = self.runtime.now(), f"endpoint {endpoint.endpoint_id}"
-        if pause := self.endpoints.pause(endpoint, now=now):
-            waited = now - message.published_at.timestamp() if message.published_at else 0.0
-            text = f"{name} is paused; it answered {_answers(message.last_error)}".removesuffix("; it answered ")
-            raise EndpointPaused(text, seconds=max(pause, min(waited / 4, MAX_PAUSE_SECONDS)))
-        body, identity, timestamp = self._body(message, payload), message.message_id, int(now)
-        secrets = signing_secrets(self.secrets(), endpoint)
-        headers = {
-            "webhook-id": identity,
-            "webhook-timestamp": str(timestamp),
-            "webhook-signature": " ".join(signature(one, identity, timestamp, body) for one in secrets),
-        }
-
-        def on_slow() -> None:
-            nonlocal endpoint
-            endpoint = self.endpoints.mark_slow(endpoint)
-
-        answer = post(endpoint.url, body, headers, allow_private=self.allow_private, now=now, on_slow=on_slow)
-        self.endpoints.record(endpoint, answer, now=self.runtime.now())
+    def _deliver(self, message: Message, delivery: WebhookMessage) -> None:
+        endpoint = self.endpoints.find(message.tenant_id, delivery.endpoint_id)
+        if endpoint is None:  # it was removed
+            return
+        name = f"endpoint {endpoint.endpoint_id}"
+        if not endpoint.wants(message.event_type):
+            raise EndpointRefused(f"{name} is not registered for this event type")
+        answer = self._send(message, delivery, endpoint)
         if answer.accepted:
             return
-        text = f"{name} answered {_answers(message.last_error, answer.text)}"
+        text = f"{name} answered {answer.text}"
         if answer.is_final:
             raise EndpointRefused(text)
         planned = self.delays[min(message.attempt, len(self.delays)) - 1]
         raise EndpointFailed(text, seconds=max(planned, min(answer.retry_after or 0.0, WEBHOOK_RETRY_AFTER_SECONDS)))
 
-    def _body(self, message: Message, payload: Inline | Claim) -> bytes:
+    def _send(self, message: Message, delivery: WebhookMessage, endpoint: Endpoint) -> Answer:
+        """Make the request if the breaker allows it. What can fail on our side comes first, so that no turn is lost."""
+        body = self._body(message, delivery)
+        secrets = self.secrets()
+        if message.remaining_seconds() < TIMEOUT_SECONDS + _RECORDING_SECONDS:
+            raise Unavailable("the function has too little time left for a request")
+        now = self.runtime.now()
+        breaker = Breaker(
+            self.endpoints,
+            endpoint,
+            delivery_id=message.message_id,
+            attempt=message.attempt,
+            published_at=message.published_at.timestamp() if message.published_at else now,
+        )
+        if pause := breaker.pause(now):
+            raise EndpointPaused(f"endpoint {endpoint.endpoint_id} is paused", seconds=pause)
+
+        def on_slow() -> None:
+            with _logging_failures():
+                breaker.mark_slow()
+
+        headers = signed_headers(secrets, endpoint, message.message_id, int(now), body)
+        answer = post(endpoint.url, body, headers, allow_private=self.allow_private, now=now, on_slow=on_slow)
+        with _logging_failures():
+            breaker.record(answer, self.runtime.now())
+        with _logging_failures():
+            self._add_history(message, endpoint, answer)
+        return answer
+
+    def _add_history(self, message: Message, endpoint: Endpoint, answer: Answer) -> None:
+        if answer.accepted and message.attempt == 1 and not message.redriven:  # the usual case needs no write
+            return
+        now = self.runtime.now()
+        entry = HistoryEntry(attempt=message.attempt, at=now, answer=answer.text, status=answer.status)
+        self.endpoints.add_history(endpoint, message.message_id, entry, expires_at=int(now) + HISTORY_SECONDS)
+
+    def _body(self, message: Message, delivery: WebhookMessage) -> bytes:
         """The JSON that an endpoint receives: small payloads as they were published, large ones as a link."""
         occurred = message.occurred_at or message.published_at
-        if isinstance(payload, Inline) and STORED not in message.domain_ref:
-            name, content = "data", payload.body
-        else:
-            claim = Claim.from_json(payload.body) if isinstance(payload, Inline) else payload
-            claim.check_place(bucket=self.bucket, tenant_id=message.tenant_id, event_type=message.event_type)
-            link = {
-                "url": self.link_to(claim),
-                "contentType": claim.content_type,
-                "contentLength": claim.content_length,
-                "sha256": claim.sha256,
-            }
-            name, content = "payload", json.dumps(link)
         about = {
             "type": message.event_type,
             "timestamp": occurred and format_time(occurred),
-            "domainRef": {key: one for key, one in message.domain_ref.items() if key not in {ENDPOINT, STORED}},
+            "domainRef": delivery.domain_ref,
         }
-        return f'{json.dumps(about)[:-1]}, "{name}": {content}}}'.encode()
+        if isinstance(delivery.payload, Inline):
+            return f'{json.dumps(about)[:-1]}, "data": {delivery.payload.body}}}'.encode()
+        claim = delivery.payload
+        claim.check_place(bucket=self.bucket, tenant_id=message.tenant_id, event_type=message.event_type)
+        link = {
+            "url": self.link_to(claim),
+            "contentType": claim.content_type,
+            "contentLength": claim.content_length,
+            "sha256": claim.sha256,
+        }
+        return json.dumps({**about, "payload": link}).encode()
 
 
-def delivery_id(idempotency_key: str, endpoint_id: str) -> str:
-    """Id of the message that delivers an event to one endpoint."""
-    return hashlib.sha256(f"{idempotency_key}#{endpoint_id}".encode()).hexdigest()
+def _dispatch_error(error: Exception) -> Exception:
+    """A delivery that the producer refuses is too large, and a retry cannot change that."""
+    if isinstance(error, InvalidEvent):
+        return InvalidEnvelope(
+            f"domainRef: the message for an endpoint is too large. Allowed: {error.limit}. "
+            "Fix: move data from domainRef into the payload, and publish the event again"
+        )
+    return error
 
 
-def _answers(before: str | None, latest: str = "") -> str:
-    """All answers to a delivery so far, from the error text of the attempt before."""
-    earlier = (before or "").partition(" answered ")[2]
-    return ", ".join(filter(None, [earlier[-_ANSWERS_LENGTH:], latest]))
+@contextmanager
+def _logging_failures() -> Iterator[None]:
+    """Once a request has started, only the endpoint decides the result of the attempt."""
+    try:
+        yield
+    except Unavailable as error:
+        _LOG.warning("the answer of an endpoint was not recorded: %s", error)

@@ -22,3 +22,9 @@ def signature(secret: str, identity: str, timestamp: int, body: bytes) -> str:
     key = base64.b64decode(secret.removeprefix("whsec_"))
     signed = f"{identity}.{timestamp}.".encode() + body
     return f"v1,{base64.b64encode(hmac.digest(key, signed, 'sha256')).decode()}"
+
+
+def signed_headers(secrets: str, endpoint: Endpoint, identity: str, timestamp: int, body: bytes) -> dict[str, str]:
+    """The headers of a request, with a signature for each secret."""
+    signatures = [signature(secret, identity, timestamp, body) for secret in signing_secrets(secrets, endpoint)]
+    return {"webhook-id": identity, "webhook-timestamp": str(timestamp), "webhook-signature": " ".join(signatures)}

@@ -1,0 +1,93 @@
+"""The circuit breaker of an endpoint: which delivery may be sent, and how long the others wait.
+
+While deliveries take turns, the next turn belongs to the one with the fewest attempts, and among these to the newest.
+Otherwise events that always fail would take the turns, and an endpoint that accepts all others would stay paused.
+"""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from http import HTTPStatus
+from typing import TYPE_CHECKING, Final
+
+from claim_check.webhooks.endpoints import FAILURES, OPEN_SECONDS
+from claim_check.webhooks.https import TIMEOUT, TIMEOUT_SECONDS
+
+if TYPE_CHECKING:
+    from claim_check.webhooks.endpoints import Endpoint, EndpointTable
+    from claim_check.webhooks.https import Answer
+
+MAX_PAUSE_SECONDS: Final = 120.0
+"""Longest wait for a paused endpoint. After 1,000 receives, in a day or more, SQS itself dead-letters the message."""
+
+RESERVED_SECONDS: Final = 30.0
+"""How long a turn is kept for the delivery that has reserved it."""
+
+_RECORD_EVERY_SECONDS: Final = 60.0
+"""Successes of a healthy endpoint are recorded so often."""
+
+_LATEST_MILLISECOND: Final = 10**15 - 1
+"""Later than any date, so that ranks have one length."""
+
+
+class Breaker:
+    """The breaker of an endpoint, as one attempt at one delivery sees it. Times are epoch seconds."""
+
+    def __init__(
+        self, table: EndpointTable, endpoint: Endpoint, *, delivery_id: str, attempt: int, published_at: float
+    ) -> None:
+        self._table = table
+        self._endpoint = endpoint
+        self._published_at = published_at
+        self._rank = f"{attempt:06}#{_LATEST_MILLISECOND - int(published_at * 1000):015}#{delivery_id}"
+        self._needs_turn = _needs_turn(endpoint, attempt)
+
+    def pause(self, now: float) -> float:
+        """Seconds to wait; 0 if the delivery may be sent now."""
+        if not self._needs_turn:
+            return 0.0
+        endpoint = self._endpoint
+        is_next = endpoint.next_rank is None or self._rank <= endpoint.next_rank
+        if now >= endpoint.open_until + (0 if is_next else RESERVED_SECONDS):
+            has_turn = self._table.take_turn(endpoint, until=now + TIMEOUT_SECONDS)
+            return 0.0 if has_turn else self._at_least(1.0, now)
+        if not endpoint.failures:  # wait as long as the request before already takes
+            return self._at_least(now + TIMEOUT_SECONDS - endpoint.open_until, now)
+        if not is_next:
+            return self._at_least(OPEN_SECONDS, now)
+        if self._rank != endpoint.next_rank:
+            self._table.reserve_turn(endpoint, self._rank)
+        return max(1.0, endpoint.open_until - now)
+
+    def mark_slow(self) -> None:
+        """Record that the endpoint has not answered yet."""
+        self._endpoint = replace(self._endpoint, last_answer=TIMEOUT)
+        self._table.mark_slow(self._endpoint)
+
+    def record(self, answer: Answer, now: float) -> None:
+        """Failures in a row open the breaker, and any other answer closes it."""
+        endpoint = self._endpoint
+        if answer.accepted or answer.is_final:
+            if endpoint.failures or _may_hang(endpoint) or now - endpoint.answered_at > _RECORD_EVERY_SECONDS:
+                self._table.record_success(endpoint, answer.text, now=now)
+            return
+        failures = endpoint.failures + 1
+        opens = failures == FAILURES or (failures > FAILURES and self._needs_turn)
+        self._table.record_failure(endpoint, answer.text, now=now, open_until=now + OPEN_SECONDS if opens else None)
+
+    def _at_least(self, seconds: float, now: float) -> float:
+        """A pause that grows with the age of the delivery."""
+        return max(1.0, seconds, min((now - self._published_at) / 4, MAX_PAUSE_SECONDS))
+
+
+def _needs_turn(endpoint: Endpoint, attempt: int) -> bool:
+    """An open breaker lets first attempts pass: the endpoint may fail only for certain events."""
+    if _may_hang(endpoint):
+        return True
+    asks_for_less = endpoint.last_answer == str(HTTPStatus.TOO_MANY_REQUESTS.value)
+    return endpoint.failures >= FAILURES and (attempt > 1 or asks_for_less)
+
+
+def _may_hang(endpoint: Endpoint) -> bool:
+    """An endpoint that never answers would occupy all functions."""
+    return endpoint.last_answer in {None, TIMEOUT}

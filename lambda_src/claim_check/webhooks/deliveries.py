@@ -1,0 +1,94 @@
+"""Deliveries: the messages that bring an event to one endpoint each.
+
+A delivery has the fields of its event, with `ENDPOINT` and `STORED` added to the domain reference. If the event uses
+these names itself, they are escaped until the request is made.
+"""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Mapping
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Final
+
+from claim_check.envelope import Claim, Inline
+from claim_check.event import Event
+from claim_check.wire_format import ENDPOINT, STORED, is_webhook_delivery
+
+if TYPE_CHECKING:
+    from claim_check.consume.message import Message
+
+_MARKERS: Final = frozenset({ENDPOINT, STORED})
+_ESCAPE: Final = "~"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class WebhookMessage:
+    """What a delivery contains.
+
+    Attributes:
+        payload: The content of the event, or its claim.
+        domain_ref: That of the event, as it was published.
+    """
+
+    endpoint_id: str
+    payload: Inline | Claim
+    domain_ref: Mapping[str, str | int]
+
+
+class _AcceptedEvent(Event):
+    """An event that a consumer has accepted. An envelope can have values that `Event` refuses, such as 64-bit ids."""
+
+    def __post_init__(self) -> None:
+        """Check nothing again."""
+
+
+def delivery_id(idempotency_key: str, endpoint_id: str) -> str:
+    """Id of the message that delivers an event to one endpoint."""
+    return hashlib.sha256(f"{idempotency_key}#{endpoint_id}".encode()).hexdigest()
+
+
+def make_deliveries(message: Message, payload: Inline | Claim, endpoint_ids: list[str]) -> list[Event]:
+    """The deliveries of an event. Whenever they are made again, they have the same identity and content."""
+    domain_ref = {_escape(name): value for name, value in message.domain_ref.items()}
+    if isinstance(payload, Claim):
+        content = payload.to_json().encode()
+        domain_ref[STORED] = 1
+    else:
+        content = payload.content
+    return [
+        _AcceptedEvent(
+            message.event_type,
+            event_version=message.event_version,
+            tenant_id=message.tenant_id,
+            message_id=delivery_id(message.idempotency_key, endpoint_id),
+            payload=content,
+            content_type="application/json",
+            occurred_at=message.occurred_at or message.published_at,
+            correlation_id=message.correlation_id or message.message_id,
+            domain_ref={**domain_ref, ENDPOINT: endpoint_id},
+            group_id=endpoint_id,  # SQS shares the functions fairly between endpoints
+        )
+        for endpoint_id in endpoint_ids
+    ]
+
+
+def read_delivery(message: Message, payload: Inline | Claim) -> WebhookMessage | None:
+    """What a delivery contains; None if the message is an event for all endpoints."""
+    if not is_webhook_delivery(message.message_id, message.idempotency_key, message.domain_ref):
+        return None
+    if isinstance(payload, Inline) and STORED in message.domain_ref:
+        payload = Claim.from_json(payload.body)
+    return WebhookMessage(
+        endpoint_id=str(message.domain_ref[ENDPOINT]),
+        payload=payload,
+        domain_ref={_unescape(name): value for name, value in message.domain_ref.items() if name not in _MARKERS},
+    )
+
+
+def _escape(name: str) -> str:
+    return _ESCAPE + name if name.lstrip(_ESCAPE) in _MARKERS else name
+
+
+def _unescape(name: str) -> str:
+    return name.removeprefix(_ESCAPE) if name.lstrip(_ESCAPE) in _MARKERS else name

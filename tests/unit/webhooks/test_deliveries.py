@@ -1,0 +1,136 @@
+"""The data of an event never decides where it is delivered, and every valid envelope is delivered."""
+
+import hashlib
+import json
+from dataclasses import replace
+
+import pytest
+
+from claim_check.envelope import Claim, decode
+from claim_check.errors import ErrorCode, InvalidEvent
+from claim_check.event import Event
+from claim_check.publish.invocation import to_event
+from claim_check.wire_format import ENDPOINT, STORED
+from tests.fakes.webhooks import InMemoryEndpoints
+from tests.harness import EVENT_TYPE, TENANT
+from tests.upload_world import UploadWorld, declaration
+from tests.webhook_world import Deliveries
+
+HASH = hashlib.sha256(b"event-1#e-0").hexdigest()
+MARKERS = [
+    {ENDPOINT: "nobody"},
+    {ENDPOINT: "e-0"},
+    {ENDPOINT: "e-2"},
+    {STORED: 1},
+    {ENDPOINT: "e-2", STORED: 1, f"~{ENDPOINT}": "a", f"~~{STORED}": "b", "~other": "c"},
+]
+
+
+@pytest.fixture
+def deliveries(monkeypatch):
+    endpoints = InMemoryEndpoints("https://a", "https://b", "https://other-type")
+    endpoints.add(replace(endpoints.rows["e-2"], event_types=("Other",)))
+    return Deliveries(monkeypatch, endpoints)
+
+
+def received(deliveries, field):
+    deliveries.settle()
+    return {url: body.get(field) for _, url, body, _ in deliveries.requests}
+
+
+def queued_by_0_2(domain_ref, body):
+    return json.dumps(
+        {
+            "v": 1,
+            "messageId": HASH,
+            "eventType": EVENT_TYPE,
+            "eventVersion": 1,
+            "tenantId": TENANT,
+            "correlationId": "event-1",
+            "idempotencyKey": HASH,
+            "domainRef": domain_ref,
+            "inline": {"contentType": "application/json", "body": body},
+        }
+    )
+
+
+@pytest.mark.parametrize("domain_ref", MARKERS, ids=str)
+def test_the_domain_reference_of_a_publisher_is_only_data(deliveries, domain_ref):
+    event = Event.json({"total": 7}, event_type=EVENT_TYPE, tenant_id=TENANT, domain_ref=domain_ref)
+    deliveries.handler.producer.publish(event)
+    assert received(deliveries, "domainRef") == {"https://a": domain_ref, "https://b": domain_ref}
+    assert received(deliveries, "data") == {"https://a": {"total": 7}, "https://b": {"total": 7}}
+
+
+@pytest.mark.parametrize("domain_ref", MARKERS, ids=str)
+def test_the_domain_reference_of_an_upload_is_only_data(deliveries, domain_ref):
+    uploads = UploadWorld()
+    declared = declaration(messageId=HASH, idempotencyKey=HASH, domainRef=domain_ref)
+    uploads.uploaded(declared)
+    assert uploads.confirm(declared)[0] == 200
+    (queued,) = uploads.world.queued()
+    deliveries.world.send_body(queued.message.body)
+    assert received(deliveries, "domainRef") == {"https://a": domain_ref, "https://b": domain_ref}
+
+
+@pytest.mark.parametrize("key", [None, HASH])
+def test_a_publisher_cannot_make_the_message_for_one_endpoint(key):
+    invocation = {"tenantId": TENANT, "eventType": EVENT_TYPE, "payload": {}, "domainRef": {ENDPOINT: "e-2"}}
+    with pytest.raises(InvalidEvent, match=r"^domain_ref: .*webhook\.endpoint.*Fix: "):
+        to_event(invocation | {"messageId": HASH, "idempotencyKey": key}, message_id="request-1")
+
+
+def test_an_endpoint_never_receives_a_type_that_it_does_not_want(deliveries):
+    deliveries.world.send_body(queued_by_0_2({ENDPOINT: "e-2"}, "{}"))
+    assert received(deliveries, "data") == {}
+    assert [code for _, code in deliveries.world.dead_lettered()] == [ErrorCode.ENDPOINT_REFUSED]
+
+
+def test_a_message_that_0_2_has_queued_is_delivered(deliveries):
+    deliveries.world.send_body(queued_by_0_2({"invoice": 7, "webhook.endpoint": "e-0"}, '{"total":7}'))
+    assert received(deliveries, "data") == {"https://a": {"total": 7}}
+    ((*_, body, headers),) = deliveries.requests
+    assert (body["domainRef"], headers["webhook-id"]) == ({"invoice": 7}, HASH)
+
+
+def test_a_claim_that_0_2_has_queued_is_delivered_as_a_link(deliveries):
+    claim = deliveries.world.envelope().payload
+    deliveries.world.send_body(queued_by_0_2({"webhook.endpoint": "e-0", "webhook.stored": 1}, claim.to_json()))
+    assert received(deliveries, "payload")["https://a"]["sha256"] == claim.sha256
+
+
+def test_the_message_for_an_endpoint_is_the_one_that_0_2_reads(deliveries):
+    sent = deliveries.world.send(deliveries.world.envelope(identity="event-1"))
+    deliveries.world.deliver(deliveries.consumer())
+    first = decode(deliveries.world.queued()[0].message.body)
+    assert (first.message_id, first.idempotency_key) == (HASH, HASH)
+    assert first.domain_ref == {"documentId": "doc-789", "webhook.endpoint": "e-0", "webhook.stored": 1}
+    assert Claim.from_json(first.payload.body) == sent.envelope.payload
+
+
+@pytest.mark.parametrize(
+    "fields",
+    [
+        {"domain_ref": {"id": 2**63 - 1}},
+        {"domain_ref": {"note": "line\nfeed", "": "no name", "half": "\ud800"}},
+        {"domain_ref": {"long": "x" * 20_000}},
+        {"correlation_id": "line\nfeed"},
+        {"correlation_id": None, "message_id": "claim-check:test:\t"},
+        {"event_version": 0},
+        {"event_version": 2**40},
+    ],
+    ids=lambda fields: ascii(fields)[:50],
+)
+@pytest.mark.parametrize("inline", [True, False])
+def test_an_envelope_of_another_publisher_is_delivered_although_event_would_refuse_it(deliveries, fields, inline):
+    envelope = replace(deliveries.world.envelope(b"{}", inline=inline), **fields)
+    deliveries.world.send(envelope)
+    assert received(deliveries, "domainRef") == {"https://a": envelope.domain_ref, "https://b": envelope.domain_ref}
+
+
+def test_an_event_without_room_for_the_endpoint_is_dead_lettered_at_once(deliveries):
+    envelope = replace(deliveries.world.envelope(b"{}", inline=True), domain_ref={"long": "x" * (2**20 - 600)})
+    sent = deliveries.world.send(envelope)
+    deliveries.world.deliver(deliveries.consumer())
+    assert [code for _, code in deliveries.world.dead_lettered()] == [ErrorCode.INVALID_ENVELOPE]
+    assert deliveries.world.row(sent).last_message.startswith("domainRef: ")
