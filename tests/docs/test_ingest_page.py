@@ -31,7 +31,9 @@ WORDS: Final = {
 
 def three_events(bucket: FakeBucket) -> list[dict[str, Any]]:
     """Written, overwritten, removed."""
-    records = [bucket.put(KEY, b"one\n"), bucket.put(KEY, b"two\n"), bucket.delete(KEY)]
+    records = [bucket.put(KEY, b"one\n")]
+    bucket.clock.advance(1)
+    records += [bucket.put(KEY, b"two\n"), bucket.delete(KEY)]
     for record, sequencer in zip(records, SEQUENCERS, strict=True):
         record["s3"]["object"]["sequencer"] = sequencer
     return records
