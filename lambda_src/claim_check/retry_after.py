@@ -4,6 +4,10 @@ from __future__ import annotations
 
 import math
 from datetime import UTC
+from typing import Final
+
+_LONGEST_SECONDS: Final = 999_999_999.0
+"""Keeps the result finite. Each caller has a much lower limit."""
 
 
 def retry_after_seconds(value: float | str | None, now: float) -> float | None:
@@ -14,7 +18,7 @@ def retry_after_seconds(value: float | str | None, now: float) -> float | None:
         seconds = float(value)
     except ValueError:
         return _seconds_until(str(value), now)
-    return None if math.isnan(seconds) else max(0.0, seconds)
+    return None if math.isnan(seconds) else min(max(0.0, seconds), _LONGEST_SECONDS)
 
 
 def _seconds_until(date: str, now: float) -> float | None:

@@ -14,6 +14,7 @@ from threading import Event
 import pytest
 
 from claim_check.errors import Unavailable
+from claim_check.retry_after import retry_after_seconds
 from claim_check.webhooks import https
 from claim_check.webhooks.https import Answer
 from demo.https_server import HttpsServer
@@ -131,7 +132,7 @@ def test_a_name_server_that_does_not_answer_is_a_timeout(monkeypatch: pytest.Mon
     ],
 )
 def test_no_header_of_an_endpoint_is_an_error(header: str, seconds: float | None) -> None:
-    assert https._seconds(header, time.time()) == seconds
+    assert retry_after_seconds(header, time.time()) == seconds
 
 
 def test_a_certificate_must_be_valid(server: tuple[HttpsServer, Path], monkeypatch: pytest.MonkeyPatch) -> None:
