@@ -85,7 +85,7 @@ def delay_after(error: Exception, *, failures: int, fraction: float) -> int:
 
 
 def reason_of(error: Exception, *handlers: Callable[..., object], with_traceback: bool = False) -> Reason:
-    """Code and loggable text of an error: the text of the library's own errors, type and line of all others.
+    """Code and loggable text of an error: the text of library errors and `InvalidPayload`, else type and line.
 
     The line is the last one in the package of one of the handlers. The name of a violated constraint of PostgreSQL and
     the error code of AWS are added.
@@ -93,7 +93,7 @@ def reason_of(error: Exception, *handlers: Callable[..., object], with_traceback
     code: object = error.code if isinstance(error, ConsumeError) else None
     if not isinstance(code, str) or not is_name(code) or code in _METRICS:
         code = ErrorCode.HANDLER_FAILED
-    if type(error) in _LIBRARY_ERRORS:
+    if type(error) in _LIBRARY_ERRORS or isinstance(error, errors.InvalidPayload):
         text = str(error)
     else:
         functions = [function for handler in handlers for function in functions_of(handler)]

@@ -5,7 +5,8 @@ from email.utils import formatdate
 
 import pytest
 
-from claim_check import RetryLater, Table
+from claim_check import InvalidPayload, RetryLater, Table
+from claim_check.consume.failures import Reason, reason_of
 from claim_check.retry import DEFAULT_BACKOFF
 from claim_check.testing import run, run_ingest
 from tests.ingest_world import IngestWorld
@@ -74,3 +75,10 @@ def test_a_test_shows_the_traceback_of_its_handler_once(capsys):
 def test_a_test_that_succeeds_prints_nothing(capsys):
     run(lambda _, tx: tx.put(Table("rows", partition_key="id"), {"id": "1"}))
     assert capsys.readouterr() == ("", "")
+
+
+def test_an_invalid_payload_with_a_code_of_its_own_keeps_its_text():
+    class InvalidReport(InvalidPayload):
+        code = "InvalidReport"
+
+    assert reason_of(InvalidReport("line 3: no price")) == Reason("InvalidReport", "line 3: no price")
