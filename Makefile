@@ -143,7 +143,7 @@ lock: setup ## Choose the newest allowed versions anew and write all lock files
 	@$(COMPILE) --upgrade --generate-hashes requirements-bench.in --output-file requirements-bench.txt
 	@$(COMPILE) --upgrade --generate-hashes requirements-docs.in --output-file requirements-docs.txt
 	@cd lambda_src/claim_check && $(CURDIR)/$(COMPILE) --upgrade --generate-hashes requirements.in --output-file requirements.lock
-	@echo pypdf | $(COMPILE) --upgrade --generate-hashes --constraint requirements-dev.txt - --output-file lambda_src/claim_check_examples/requirements.lock
+	@echo 'pypdf[crypto]' | $(COMPILE) --upgrade --generate-hashes --constraint requirements-dev.txt - --output-file lambda_src/claim_check_examples/requirements.lock
 	@cd lambda_src/claim_check && $(CURDIR)/$(COMPILE) --upgrade --generate-hashes --constraint requirements.lock $(CURDIR)/pyproject.toml --extra postgres --output-file requirements-postgres.lock
 	@printf '%s\n' '# What `cdk synth` and the command `claim-check` need, exactly. Written by `make lock`. No hashes: pip refuses an' \
 	  '# editable install beside them. requirements-dev.txt holds the same versions with hashes.' '-e .' \
