@@ -6,6 +6,7 @@ import json
 from collections.abc import Callable
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime
+from decimal import Decimal
 from functools import cached_property, partial
 from pathlib import Path
 from typing import Final
@@ -18,7 +19,7 @@ from claim_check.extended_client import pointer_identity
 from claim_check.object_keys import object_key
 from claim_check.runtime import Runtime
 from claim_check.wire_format import ATTRIBUTE_TENANT_ID
-from claim_check_examples.file_facts import FileFacts
+from claim_check_examples.documents import ORDER_UPLOADED
 from demo import extended_client, sample_files
 from demo.deployment import Deployment
 from demo.scenario import TENANT
@@ -35,12 +36,15 @@ class File:
 
     path: Path
     content_type: str
+    event_type: str = EVENT_TYPE
     rows: int | None = None
+    total: Decimal | None = None
 
     @property
-    def facts(self) -> FileFacts:
-        """What the example's handler finds out."""
-        return FileFacts(self.content_type, self.rows)
+    def facts(self) -> dict[str, object]:
+        """What the example's handler finds out; None for what the row must not have."""
+        detected = None if self.event_type == ORDER_UPLOADED else self.content_type
+        return {"detectedType": detected, "rows": self.rows, "total": self.total}
 
     @cached_property
     def sha256(self) -> str:
@@ -103,6 +107,13 @@ class Messages:
         )
         csv = folder / "export.csv"
         self._csv = File(rows=sample_files.write_csv(csv), path=csv, content_type="text/csv")
+        order = folder / "order.json"
+        self._order = File(
+            total=sample_files.write_order(order),
+            path=order,
+            content_type="application/json",
+            event_type=ORDER_UPLOADED,
+        )
 
     def first(self) -> list[Case]:
         """Every way to send a file, and everything that can be wrong with a message."""
@@ -110,6 +121,7 @@ class Messages:
         with_old_client = foreign is not None and foreign.buckets and extended_client.installed()
         return [
             self._file("64 MiB binary", self._publish, self._binary),
+            self._file("10 MB JSON with prices", self._publish, self._order),
             self._file("5 MiB CSV", self._publish, self._csv),
             self._file("small JSON", self._invoke, self._json),
             self._file("PDF", self._invoke, self._pdf),
@@ -143,7 +155,7 @@ class Messages:
     def _publish(self, name: str, file: File) -> Sent:
         event = Event(
             tenant_id=TENANT,
-            event_type=EVENT_TYPE,
+            event_type=file.event_type,
             payload=file.path,
             content_type=file.content_type,
             message_id=self._message_id(name),

@@ -16,7 +16,6 @@ from claim_check.aws.inbox_table import DynamoDbInbox
 from claim_check.consume.inbox import InboxRow
 from claim_check.metrics import Metric
 from claim_check_examples.documents import document_key
-from claim_check_examples.file_facts import FileFacts
 from claim_check_ops.verify import record_of
 from demo.deployment import Deployment
 from demo.document_messages import PROCESSED, Case, File, Messages, Sent
@@ -137,8 +136,7 @@ class Documents(Scenario):
         if item is None:
             return ["no document row"]
         row = from_dynamodb(item)
-        rows = row.get("rows")
-        facts = FileFacts(row["detectedType"], None if rows is None else int(rows))
+        facts = {name: row.get(name) for name in file.facts}
         same = (int(row["size"]), row["sha256"]) == (file.path.stat().st_size, file.sha256)
         problems = [] if same else ["document row: other size or SHA-256"]
         return problems if facts == file.facts else [*problems, f"document row: {facts}"]

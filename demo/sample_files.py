@@ -4,6 +4,7 @@ import hashlib
 import json
 import struct
 import zlib
+from decimal import Decimal
 from pathlib import Path
 from typing import Final
 
@@ -17,6 +18,22 @@ def write_json(path: Path) -> Path:
     """A small JSON document."""
     path.write_text(json.dumps({"documentId": "doc-789", "status": "received", "pages": 3}), encoding="utf-8")
     return path
+
+
+def write_order(path: Path, *, items: int = 126_000) -> Decimal:
+    """An order as JSON, of 10 MB by default, with prices such as 2.5; returns its exact total."""
+    prices = ("2.5", "19.99", "0.1", "7")
+    rows = []
+    total = Decimal(0)
+    for number in range(items):
+        price = prices[number % len(prices)]
+        count = number % 5 + 1
+        rows.append(
+            {"sku": f"A-{number:06d}", "name": f"Article number {number}", "price": float(price), "count": count}
+        )
+        total += Decimal(price) * count
+    path.write_text(json.dumps({"orderId": "order-1", "items": rows}), encoding="utf-8")
+    return total
 
 
 def write_pdf(path: Path, *, text: str = "Claim check") -> Path:

@@ -59,12 +59,11 @@ class EvidenceStack(AppStack):
 
         self.register = self._pipeline("register", EVIDENCE_FILED, payload_access="none")
         self.scan = self._pipeline("scan", EVIDENCE_FILED, isolate_tenants=True)
-        self.index = self._pipeline("index", TEXT_EXTRACTED, payload_access="memory", isolate_tenants=True)
+        self.index = self._pipeline("index", TEXT_EXTRACTED, isolate_tenants=True)
         publisher = self.to_json_string(self.index.producer_environment(topic=self.topic))
         self.extract_text = self._pipeline(
             "extract_text",
             EVIDENCE_FILED,
-            payload_access="file",
             isolate_tenants=True,
             requirements_lock=PDF_LIBRARY,
             handler_environment={TEXT_PUBLISHER: publisher},

@@ -2,49 +2,70 @@
 
 from __future__ import annotations
 
-import csv
 import os
 from functools import cache
-from typing import Final
+from typing import Any, Final
 
-from claim_check import Message, PermanentError, Table, Transaction
+from claim_check import InvalidPayload, Message, Table, Transaction
 from claim_check_examples.file_facts import examine
 
 DOCUMENTS_TABLE: Final = "DOCUMENTS_TABLE"
 """Environment variable: name of the table of documents."""
 
+ORDER_UPLOADED: Final = "OrderUploaded"
+"""Event type of an order: ``{"items": [{"price": 2.5, "count": 4}, …]}``."""
 
-class UnreadableFile(PermanentError):
+
+class UnreadableFile(InvalidPayload):
     """The file is not what its content type says; trying again cannot help."""
 
     code = "UnreadableFile"
 
 
 def handle(message: Message, tx: Transaction) -> None:
-    """Stream the file once and write its row: size, SHA-256, type by its first bytes, rows of a CSV."""
+    """Write the row of an order, or of any other file."""
+    if message.event_type == ORDER_UPLOADED:
+        add_order(message, tx)
+    else:
+        add_file(message, tx)
+
+
+def add_order(message: Message, tx: Transaction) -> None:
+    """Write the total of an order."""
+    order = message.json()
+    total = sum(item["price"] * item["count"] for item in order["items"])
+    tx.put(_documents(), _row(message) | {"total": round(total, 2)})
+
+
+def add_file(message: Message, tx: Transaction) -> None:
+    """Write the type of a file according to its first bytes, and the number of rows of a CSV file."""
+    stream = message.open()
     try:
-        facts = examine(message.open(), content_type=message.content_type)
-    except (UnicodeDecodeError, csv.Error) as error:
-        raise UnreadableFile("a text/csv file cannot be parsed as UTF-8 CSV") from error
-    tx.put(
-        _documents(),
-        {
-            "pk": document_key(message.tenant_id, message.message_id),
-            "tenantId": message.tenant_id,
-            "messageId": message.message_id,
-            **{f"ref_{name}": value for name, value in message.domain_ref.items()},
-            "contentType": message.content_type,
-            "size": message.content_length,
-            "sha256": message.sha256,
-            "detectedType": facts.detected_type,
-            **({} if facts.rows is None else {"rows": facts.rows}),
-        },
-    )
+        facts = examine(stream, content_type=message.content_type)
+    except InvalidPayload as error:
+        raise UnreadableFile(str(error)) from error
+    stream.finish()  # an Extended Client's message has its SHA-256 only when all of it was read
+    row = _row(message) | {"detectedType": facts.detected_type}
+    if facts.rows is not None:
+        row["rows"] = facts.rows
+    tx.put(_documents(), row)
 
 
 def document_key(tenant_id: str, message_id: str) -> str:
     """Key of a document's row; tenant ids cannot hold the separator."""
     return f"{tenant_id}#{message_id}"
+
+
+def _row(message: Message) -> dict[str, Any]:
+    return {
+        "pk": document_key(message.tenant_id, message.message_id),
+        "tenantId": message.tenant_id,
+        "messageId": message.message_id,
+        **{f"ref_{name}": value for name, value in message.domain_ref.items()},
+        "contentType": message.content_type,
+        "size": message.content_length,
+        "sha256": message.sha256,
+    }
 
 
 @cache

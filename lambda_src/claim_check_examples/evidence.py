@@ -4,14 +4,13 @@ from __future__ import annotations
 
 import json
 import os
-import re
-import tempfile
+import textwrap
 from functools import cache
-from pathlib import Path
 from typing import Any, Final
 
-from claim_check import Condition, Event, Message, PermanentError, Producer, Table, Transaction
-from claim_check_examples.file_facts import CHUNK_BYTES
+from claim_check import Condition, Event, InvalidPayload, Message, PermanentError, Producer, Table, Transaction
+from claim_check_examples.file_facts import media_type
+from claim_check_examples.words import different_words
 
 EVIDENCE_TABLE: Final = "EVIDENCE_TABLE"
 """Environment variable: name of the table."""
@@ -25,11 +24,13 @@ TEXT_EXTRACTED: Final = "TextExtracted"
 TEST_VIRUS: Final = b"X5O!P%@AP[4\\PZX54(P^)7CC)7}$" + b"EICAR-STANDARD-ANTIVIRUS-TEST-FILE!$H+H*"
 """What every malware scanner reports, in two parts, so that none reports this file."""
 
-_MAX_WORDS: Final = 5_000
-"""A row has at most 400 KB."""
+CHUNK_BYTES: Final = 256 * 1024
+
+_ROW_CHARACTERS: Final = 90_000
+"""A row has at most 400 KB, and a character has up to four bytes."""
 
 
-class UnreadableFile(PermanentError):
+class UnreadableFile(InvalidPayload):
     """The file is not what its content type says; trying again cannot help."""
 
     code = "UnreadableFile"
@@ -49,7 +50,9 @@ def register(message: Message, tx: Transaction) -> None:
 
 def scan(message: Message, tx: Transaction) -> None:
     """Search the file for malware. A real scanner takes the place of these lines."""
-    stream, infected, end = message.open(), False, b""
+    stream = message.open()
+    infected = False
+    end = b""
     while chunk := stream.read(CHUNK_BYTES):
         end += chunk
         infected = infected or TEST_VIRUS in end
@@ -59,23 +62,23 @@ def scan(message: Message, tx: Transaction) -> None:
 
 def extract_text(message: Message, _: Transaction) -> None:
     """Publish the text of a PDF as an event of its own: its readers need no permission to read the file."""
-    if message.content_type != "application/pdf":
+    if media_type(message.content_type) != "application/pdf":
         return
     from pypdf import PdfReader  # noqa: PLC0415 - in the asset of this function only
-    from pypdf.errors import PyPdfError  # noqa: PLC0415 - as above
+    from pypdf.errors import FileNotDecryptedError, PyPdfError  # noqa: PLC0415 - as above
 
-    with tempfile.TemporaryDirectory() as folder:
-        try:
-            pages = PdfReader(message.download(Path(folder) / "file")).pages
-            text = "\n".join(page.extract_text() for page in pages)
-        except PyPdfError as error:
-            raise UnreadableFile("the PDF cannot be read") from error
+    try:
+        text = "\n".join(page.extract_text() for page in PdfReader(message.open()).pages)
+    except FileNotDecryptedError as error:
+        raise UnreadableFile("the PDF needs a password. Fix: file a copy without one") from error
+    except PyPdfError as error:
+        raise UnreadableFile("the PDF is damaged") from error
     _publisher().publish(
         Event(
             TEXT_EXTRACTED,
             tenant_id=message.tenant_id,
             message_id=message.message_id,  # if this runs again, the text is published once nevertheless
-            payload=text.encode(),
+            payload=text.encode(errors="replace"),  # fonts can map to invalid characters
             content_type="text/plain",
             correlation_id=message.correlation_id,
         )
@@ -83,9 +86,11 @@ def extract_text(message: Message, _: Transaction) -> None:
 
 
 def index(message: Message, tx: Transaction) -> None:
-    """Write the words of a text, by which a search finds the file."""
-    words = sorted(set(re.findall(r"\w{3,}", message.read().decode().lower())))
-    _put(message, tx, "words", words=words[:_MAX_WORDS])
+    """Write the words of a text, by which a search finds the file, to the rows ``words``, ``words#2``, and so on."""
+    words = different_words(message.open_text())
+    parts = textwrap.wrap(" ".join(words), _ROW_CHARACTERS) or [""]
+    for number, part in enumerate(parts, 1):
+        _put(message, tx, "words" if number == 1 else f"words#{number}", words=part.split())
 
 
 def evidence_key(tenant_id: str, message_id: str) -> str:

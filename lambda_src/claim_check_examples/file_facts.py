@@ -1,19 +1,16 @@
-"""What can be said of a file by reading it once, in pieces: memory stays the same, whatever is in the file. Pure."""
+"""The type of a file, and the number of rows of a CSV file, in constant memory."""
 
 from __future__ import annotations
 
-import csv
-import io
-from collections.abc import Iterator
+import codecs
 from dataclasses import dataclass
-from typing import Final
+from typing import Final, TextIO
 
-from claim_check.limits import KIB
+from claim_check import InvalidPayload
+from claim_check.payloads.verified_stream import VerifiedStream
+from claim_check_examples.csv_files import read_rows
 
-CHUNK_BYTES: Final = 256 * KIB
 HEAD_BYTES: Final = 512
-MAX_RECORD_CHARACTERS: Final = 1024 * KIB
-"""A longer CSV record is refused: a file without line ends would otherwise be held in memory as a whole."""
 
 _SIGNATURES: Final = (
     (b"%PDF-", "application/pdf"),
@@ -30,59 +27,50 @@ class FileFacts:
     """Facts of a file.
 
     Attributes:
-        detected_type: Media type as the first bytes tell it.
-        rows: Number of CSV records, its header line not counted; None if it is no CSV.
+        detected_type: Media type according to the first bytes.
+        rows: Number of rows of a CSV file, without its header and empty rows; None for other files.
     """
 
     detected_type: str
     rows: int | None
 
 
-def examine(stream: io.BufferedReader, *, content_type: str) -> FileFacts:
-    """Read a stream to its end.
-
-    Args:
-        stream: The file.
-        content_type: What its producer says it is: CSV cannot be told from its first bytes.
+def examine(stream: VerifiedStream, *, content_type: str) -> FileFacts:
+    """The facts of a file. Only ``content_type`` shows whether it is a CSV file.
 
     Raises:
-        UnicodeDecodeError: A CSV is not UTF-8.
-        csv.Error: A CSV cannot be parsed.
+        InvalidPayload: A CSV file is not valid.
     """
-    if content_type.partition(";")[0].strip().lower() == "text/csv":
-        return FileFacts("text/csv", max(0, count_records(stream) - 1))
-    file = io.BufferedReader(stream, CHUNK_BYTES)
-    detected = detect(file.read(HEAD_BYTES))
-    while file.read(CHUNK_BYTES):
-        pass
-    return FileFacts(detected, None)
+    if media_type(content_type) == "text/csv":
+        return FileFacts("text/csv", count_rows(stream.open_text()))
+    return FileFacts(detect(stream.read(HEAD_BYTES)), None)
+
+
+def media_type(content_type: str) -> str:
+    """A content type in lower case, without parameters such as ``charset``."""
+    return content_type.partition(";")[0].strip().lower()
 
 
 def detect(head: bytes) -> str:
-    """The media type that a file's first bytes tell, ``application/octet-stream`` if they tell none."""
-    for signature, media_type in _SIGNATURES:
+    """The media type according to the first bytes of a file; ``application/octet-stream`` if they are unknown."""
+    for signature, detected in _SIGNATURES:
         if head.startswith(signature):
-            return media_type
-    if head.lstrip()[:1] in {b"{", b"["}:
+            return detected
+    if head.removeprefix(codecs.BOM_UTF8).lstrip()[:1] in {b"{", b"["}:
         return "application/json"
     return "application/octet-stream"
 
 
-def count_records(stream: io.BufferedReader) -> int:
-    """Number of records in a CSV, blank lines not counted; raises like `examine`."""
-    text = io.TextIOWrapper(io.BufferedReader(stream, CHUNK_BYTES), encoding="utf-8-sig", newline="")
-    length = 0
-
-    def lines() -> Iterator[str]:
-        nonlocal length
-        while line := text.readline(MAX_RECORD_CHARACTERS):
-            length += len(line)
-            if length >= MAX_RECORD_CHARACTERS:
-                raise csv.Error(f"a record has {MAX_RECORD_CHARACTERS} characters or more")
-            yield line
-
-    records = 0
-    for record in csv.reader(lines()):
-        length = 0
-        records += bool(record)
-    return records
+def count_rows(text: TextIO) -> int:
+    """Number of rows below the header. A row that is wider than the header is refused: the header may be a title."""
+    rows = read_rows(text)
+    header_line, header = next(rows, (0, []))
+    count = 0
+    for line, cells in rows:
+        if len(cells) > len(header):
+            raise InvalidPayload(
+                f"line {line}: has {len(cells)} columns, but the header in line {header_line} has {len(header)}. "
+                "Fix: remove titles above the header, name each column, and quote values that contain the separator"
+            )
+        count += 1
+    return count

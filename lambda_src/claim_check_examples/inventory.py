@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-import csv
 import os
 from functools import cache
 from typing import Final
 
-from claim_check import PermanentError, Table, Transaction
+from claim_check import InvalidPayload, PermanentError, Table, Transaction
 from claim_check.ingest import ObjectChange
 from claim_check.payloads.verified_stream import VerifiedStream
 from claim_check_examples.file_facts import examine
@@ -16,20 +15,20 @@ INVENTORY_TABLE: Final = "INVENTORY_TABLE"
 """Environment variable: name of the table of the inventory."""
 
 
-class UnreadableObject(PermanentError):
+class UnreadableObject(InvalidPayload):
     """The object is not what its content type says; trying again cannot help."""
 
     code = "UnreadableObject"
 
 
 def add(change: ObjectChange, stream: VerifiedStream | None, tx: Transaction) -> None:
-    """Stream the object once and write its row: size, type by its first bytes, rows of a CSV."""
+    """Write the row of an object: size, type by its first bytes, rows of a CSV."""
     if stream is None:
         raise PermanentError("the inventory reads every object, so payload_access must not be 'none'")
     try:
         facts = examine(stream, content_type=change.content_type or "")
-    except (UnicodeDecodeError, csv.Error) as error:
-        raise UnreadableObject("a text/csv object cannot be parsed as UTF-8 CSV") from error
+    except InvalidPayload as error:
+        raise UnreadableObject(str(error)) from error
     tx.put(
         _inventory(),
         {

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-import csv
-import io
+import re
 from typing import TYPE_CHECKING, Final
 
 import psycopg
 
-from claim_check import Message, PermanentError
+from claim_check import InvalidPayload, Message
+from claim_check_examples.csv_files import read_rows
 
 if TYPE_CHECKING:
     from claim_check.sql import Transaction
@@ -21,23 +21,38 @@ CREATE TABLE IF NOT EXISTS sale (
 """
 """The tables of this application. Nothing in them refuses a report that is stored twice."""
 
+_CENTS: Final = re.compile(r"0*([1-9][0-9]{0,8})")
 
-class InvalidReport(PermanentError):
-    """A report that is not CSV, or that the tables refuse; trying again cannot help."""
+
+class InvalidReport(InvalidPayload):
+    """A report that is not a CSV file of articles and their prices in cents; trying again cannot help."""
 
     code = "InvalidReport"
 
 
 def handle(message: Message, tx: Transaction) -> None:
-    """Store a report with all its lines, or nothing."""
+    """Store a report with all its lines, or nothing. One line at a time is in memory."""
+    shop = message.domain_ref["shop"]
     try:
-        # The first statement begins the transaction, so the payload is read before it.
-        with io.TextIOWrapper(io.BufferedReader(message.open()), "utf-8", newline="") as text:
-            sales = [(article, int(cents)) for article, cents in csv.reader(text)]
-        shop = message.domain_ref["shop"]
         [(report,)] = tx.connection.execute("INSERT INTO report (shop) VALUES (%s) RETURNING id", [shop]).fetchall()
         with tx.connection.cursor().copy("COPY sale (report, article, cents) FROM STDIN") as copy:
-            for sale in sales:
-                copy.write_row((report, *sale))
-    except (ValueError, csv.Error, psycopg.DataError, psycopg.IntegrityError) as error:
-        raise InvalidReport("a report is a CSV of articles and their prices in cents") from error
+            for line, cells in read_rows(message.open_text()):
+                copy.write_row((report, *parse_sale(line, cells)))
+    except InvalidPayload as error:
+        raise InvalidReport(str(error)) from error
+    except (psycopg.DataError, psycopg.IntegrityError) as error:  # their texts quote values
+        raise InvalidReport(f"the tables refuse the report: {type(error).__name__}") from error
+
+
+def parse_sale(line: int, cells: list[str]) -> tuple[str, int]:
+    """The article and the cents of a row such as ``tea,250``."""
+    match cells:
+        case [article, _] if article.lower() in {"total", "subtotal", "sum"}:
+            cause = "is a total, not a sale"
+        case [article, price] if article:
+            if cents := _CENTS.fullmatch(price):
+                return article, int(cents[1])
+            cause = "the price is not a whole number of cents from 1 to 999999999"
+        case _:
+            cause = "needs two values, an article and a price"
+    raise InvalidPayload(f"line {line}: {cause}. Fix: write each line like tea,250, without title, header, or total")

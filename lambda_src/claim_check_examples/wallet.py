@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from functools import cache
 from typing import TYPE_CHECKING, Any, Final, Literal
 
-from claim_check import Condition, ConsumeError, Message, PermanentError, Table, Transaction
+from claim_check import Condition, ConsumeError, InvalidPayload, Message, Table, Transaction
 
 if TYPE_CHECKING:
     from mypy_boto3_dynamodb import DynamoDBClient
@@ -25,7 +25,7 @@ BALANCE: Final = "balance"
 Result = Literal["applied", "overdraft"]
 
 
-class UnreadableMovement(PermanentError):
+class UnreadableMovement(InvalidPayload):
     """The message is no movement; trying again cannot help."""
 
     code = "UnreadableMovement"
@@ -86,9 +86,10 @@ def parse(document: Any) -> Movement:  # noqa: ANN401 - decoded JSON
 def handle(message: Message, tx: Transaction) -> None:
     """Apply one movement: the new balance and the movement's own row, together with the inbox's."""
     try:
-        movement = parse(message.json())
-    except ValueError as error:  # not JSON, or not UTF-8
-        raise UnreadableMovement("the payload is not JSON") from error
+        document = message.json()
+    except InvalidPayload as error:
+        raise UnreadableMovement(str(error)) from error
+    movement = parse(document)
     account = account_key(message.tenant_id, movement.account)
     before = _read(account)
     after, result = apply(before, movement)

@@ -36,6 +36,12 @@ def test_no_handler_can_read_a_file_with_the_role_of_its_function(assembly: Path
     assert set(re.findall(r'/payloads/[^"]*', json.dumps(readable))) <= {"/payloads/tenants/*/TextExtracted/*"}
 
 
+@pytest.mark.parametrize("name", ["register", "scan", "index", "extracttext"])
+def test_each_handler_has_the_default_memory_and_storage(assembly, name):
+    (function,) = resources(assembly, "AWS::Lambda::Function", f"{name}Consumer")
+    assert (function["MemorySize"], function.get("EphemeralStorage", {"Size": 512})) == (512, {"Size": 512})
+
+
 def test_the_page_states_how_long_files_are_kept(assembly: Path) -> None:
     (bucket,) = resources(assembly, "AWS::S3::Bucket", "Payloads")
     days = max(one.get("ExpirationInDays", 0) for one in bucket["LifecycleConfiguration"]["Rules"])

@@ -1,10 +1,15 @@
 """A handler that writes to PostgreSQL, with the database that ``claim-check local up --postgres`` provides."""
 
+import tracemalloc
 from pathlib import Path
 
 import aws_cdk as cdk
+import psycopg
 import pytest
 
+from claim_check.limits import MIB
+from claim_check.testing import run
+from claim_check_examples.sales import TABLES, handle
 from claim_check_ops.local import EmbeddedAws
 from claim_check_ops.local.postgres import CONTEXT, local_database
 from demo.deployment import SALES_TABLE, find_deployment
@@ -26,3 +31,71 @@ def test_rows_and_the_record_of_the_message_are_committed_together(embedded_aws:
         sales.execute()
     assert sales.problems == []
     assert [row.name for row in sales.rows] == ["sent twice", "last line refused"]
+
+
+@pytest.fixture
+def store(postgres_server, database):
+    """Delivers a report to the handler; returns the result and the rows of the table."""
+    with database.connection() as connection:
+        url = psycopg.conninfo.make_conninfo(postgres_server.url, dbname=connection.info.dbname)
+
+    def deliver(content, handler=handle):
+        with psycopg.connect(url, autocommit=True) as connection:
+            connection.execute(TABLES)
+            connection.execute("TRUNCATE report, sale")
+            result = run(handler, content, content_type="text/csv", domain_ref={"shop": "s-1"}, database=url)
+            return result, connection.execute("SELECT article, cents FROM sale").fetchall()
+
+    return deliver
+
+
+@pytest.mark.parametrize(
+    "content",
+    [
+        b"tea,250\nmilk,120",
+        b"tea,250\nmilk,120\n\n",
+        b"\xef\xbb\xbftea;250\r\n;\r\nmilk;120\r\n",
+        "tea\t250\r\nmilk\t120\r\n".encode("utf-16"),
+    ],
+    ids=["clean", "blank line", "spreadsheet", "UTF-16"],
+)
+def test_each_form_of_a_report_gives_the_same_rows(store, content):
+    assert store(content)[1] == [("tea", 250), ("milk", 120)]
+
+
+@pytest.mark.parametrize(
+    "content, cause",
+    [
+        (b"secret;2,50\nmilk;1,20\n", "line 1: the price"),
+        (b"tea,250\n\nsecret,-100\n", "line 3: the price"),
+        (b"tea,250\nsecret,0\n", "line 2: the price"),
+        (b"tea,250\nsecret,99999999999\n", "line 2: the price"),
+        (b"secret,\ntea,250\n", "line 1: needs two values"),
+        (b"tea,250\nsecret,2,50\n", "line 2: needs two values"),
+        (b"tea,250\n,120\n", "line 2: needs two values"),
+        (b"tea,250\nmilk,120\nTotal,370\n", "line 3: is a total"),
+        (b"tea,250\nsecret\xe9,120\n", "line 2 is not valid utf-8"),
+    ],
+    ids=["decimal comma", "negative", "zero", "too large", "title", "three values", "no article", "total", "encoding"],
+)
+def test_a_report_is_refused_as_a_whole_with_line_and_cause(store, content, cause):
+    result, rows = store(content)
+    assert (result.attempts, result.dead_lettered, rows) == (1, "InvalidReport", [])
+    assert cause in str(result.error)
+    assert "secret" not in str(result.error)
+
+
+def test_a_long_report_is_not_held_in_memory(store):
+    peaks = []
+
+    def measured(message, tx):
+        tracemalloc.start()
+        try:
+            handle(message, tx)
+            peaks.append(tracemalloc.get_traced_memory()[1])
+        finally:
+            tracemalloc.stop()
+
+    _, rows = store((b"t" * 400 + b",250\n") * 25_000, measured)  # 10 MB
+    assert len(rows) == 25_000
+    assert peaks[0] < 5 * MIB

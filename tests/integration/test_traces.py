@@ -84,7 +84,7 @@ def test_trace_and_correlation_reach_the_consumers_log(documents: Deployment) ->
     assert (line["traceId"], line["correlationId"]) == (trace_id, correlation_id)
     assert line["errorCode"] == UnreadableFile.code
     logs = "\n".join(documents.aws.lambda_logs(documents.consumer_function))
-    assert "UnreadableFile: a text/csv file cannot be parsed" in logs  # the whole traceback, on the embedded AWS only
+    assert "documents.UnreadableFile: payload: line" in logs  # the whole traceback, on the embedded AWS only
 
 
 @pytest.fixture

@@ -1,49 +1,23 @@
-"""The example handlers, which people copy: what they find in a file, and that no file takes all memory."""
+"""The handlers of documents and of the inventory: what they find in a file."""
 
-from __future__ import annotations
-
-import csv
-import io
-import itertools
-from typing import TYPE_CHECKING
+import hashlib
+import json
 
 import pytest
 
 from claim_check.limits import MIB
-from claim_check.testing import run
+from claim_check.testing import run, run_ingest
 from claim_check_examples import documents, inventory
-from claim_check_examples.file_facts import examine
+from demo.sample_files import write_order
+from tests.foreign_world import ForeignWorld
 from tests.ingest_world import IngestWorld
 
-if TYPE_CHECKING:
-    from _typeshed import WriteableBuffer
 
-
-class Endless(io.RawIOBase):
-    """A file that repeats itself; whoever reads more than 16 MiB holds too much of it."""
-
-    def __init__(self, text: bytes) -> None:
-        """Repeat a text."""
-        self._bytes = itertools.cycle(text)
-        self._read = 0
-
-    def readable(self) -> bool:
-        """Say so."""
-        return True
-
-    def readinto(self, buffer: WriteableBuffer, /) -> int:
-        """Fill the buffer."""
-        view = memoryview(buffer).cast("B")
-        self._read += len(view)
-        assert self._read <= 16 * MIB, "it reads on and on"
-        view[:] = bytes(itertools.islice(self._bytes, len(view)))
-        return len(view)
-
-
-@pytest.mark.parametrize("text", [b"x", b"a,", b'"a\n"', b'"a\n",'], ids=["field", "line", "quotes", "record"])
-def test_a_csv_whose_record_never_ends_is_refused(text: bytes) -> None:
-    with pytest.raises(csv.Error):
-        examine(Endless(text), content_type="text/csv")
+@pytest.fixture(autouse=True)
+def tables(monkeypatch):
+    monkeypatch.setenv(documents.DOCUMENTS_TABLE, "documents")
+    monkeypatch.setenv(inventory.INVENTORY_TABLE, "inventory")
+    documents._documents.cache_clear()
 
 
 @pytest.mark.parametrize(
@@ -51,29 +25,55 @@ def test_a_csv_whose_record_never_ends_is_refused(text: bytes) -> None:
     [
         (b"a,b\n1,2\n", "text/csv", "text/csv", 1),
         (b'\xef\xbb\xbfa,b\r\n1,"two\r\nlines"\r\n\r\n3,4', "Text/CSV; charset=utf-8", "text/csv", 2),
+        (b"a;b\r\n1,5;2,5\r\n;\r\n", "text/csv", "text/csv", 1),
+        ("a\tb\r\n1\t2\r\n".encode("utf-16"), "text/csv", "text/csv", 1),
+        (b"a,b\ncaf\xe9,\n", "text/csv; charset=windows-1252", "text/csv", 1),
         (b"", "text/csv", "text/csv", 0),
         (b"%PDF-1.7" + b"x" * MIB, "application/pdf", "application/pdf", None),
+        (b'\xef\xbb\xbf{"a": 1}', "application/json", "application/json", None),
         (b' {"a": 1}', "application/octet-stream", "application/json", None),
         (b"", "application/octet-stream", "application/octet-stream", None),
     ],
 )
-def test_the_row_of_a_document(
-    monkeypatch: pytest.MonkeyPatch, content: bytes, content_type: str, detected: str, rows: int | None
-) -> None:
-    monkeypatch.setenv(documents.DOCUMENTS_TABLE, "documents")
-    documents._documents.cache_clear()
+def test_the_row_of_a_document(content, content_type, detected, rows):
     (row,) = run(documents.handle, content, content_type=content_type).rows("documents")
     assert (row["size"], row["detectedType"], row.get("rows")) == (len(content), detected, rows)
 
 
-@pytest.mark.parametrize("content", [b"a,b\n\xff,1\n", b"x" * 2 * MIB])
-def test_what_is_no_csv_is_dead_lettered(content: bytes) -> None:
-    result = run(documents.handle, content, content_type="text/csv")
-    assert (result.attempts, result.dead_lettered) == (1, documents.UnreadableFile.code)
+@pytest.mark.parametrize(
+    "content, cause",
+    [
+        (b"a,b\n\xff,1\n", "line 2 is not valid utf-8"),
+        (b'a,b\n"tea,250\nmilk,120\n', "line 2: not valid CSV"),
+        (b"Sales of July\n\na;b\n1;2\n", "line 3: has 2 columns, but the header in line 1 has 1"),
+        (b"Sales of July,,\r\na,b,c\r\n1,2,3\r\n", "line 2: has 3 columns, but the header in line 1 has 1"),
+        (b"x" * 2 * MIB, "line 1: the row has more than"),
+    ],
+    ids=["encoding", "open quote", "title", "title with empty cells", "endless line"],
+)
+def test_what_is_no_table_is_dead_lettered_with_line_and_cause(content, cause):
+    document = run(documents.handle, content, content_type="text/csv")
+    assert (document.attempts, document.dead_lettered) == (1, "UnreadableFile")
+    assert cause in str(document.error)
+    ingested = run_ingest(inventory.add, inventory.remove, ("a.csv", content))
+    assert (ingested.attempts, ingested.dead_lettered) == (1, "UnreadableObject")
+    assert cause in str(ingested.error)
 
 
-def test_the_row_of_an_object(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setenv(inventory.INVENTORY_TABLE, "inventory")
+def test_the_total_of_an_order_is_stored_in_whole_cents():
+    order = json.dumps({"items": [{"price": 0.1, "count": 3}, {"price": 2.5, "count": 1}, {"price": 0.1, "count": 1}]})
+    (row,) = run(documents.handle, order.encode(), event_type=documents.ORDER_UPLOADED).rows("documents")
+    assert row["total"] == 2.9
+
+
+def test_a_large_order_needs_no_setting(tmp_path):
+    total = write_order(tmp_path / "order.json")
+    (row,) = run(documents.handle, tmp_path / "order.json", event_type=documents.ORDER_UPLOADED).rows("documents")
+    assert row["size"] >= 10_000_000
+    assert row["total"] == float(total)
+
+
+def test_the_row_of_an_object():
     world = IngestWorld()
     ingester = world.ingester(inventory.add, inventory.remove)
     assert world.handle(world.bucket.put("a.json", b'{"a": 1}'), ingester=ingester).acknowledged
@@ -82,3 +82,11 @@ def test_the_row_of_an_object(monkeypatch: pytest.MonkeyPatch) -> None:
     assert added.item is not None
     assert (added.item["size"], added.item["detectedType"]) == (8, "application/json")
     assert (removed.action, removed.key) == ("Delete", {"pk": "a.json"})
+
+
+def test_the_file_of_an_extended_client_is_read_to_its_end_for_its_hash():
+    content = b"%PDF-1.7" + b"x" * 2 * MIB
+    world = ForeignWorld()
+    world.offload(content=content)
+    assert world.deliver(world.consumer(documents.handle)) == []
+    assert [write.item["sha256"] for write in world.table.applied] == [hashlib.sha256(content).hexdigest()]

@@ -1,14 +1,18 @@
 """The handlers of the evidence example, tested as users test theirs."""
 
+import io
+import tracemalloc
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
+from pypdf import PdfWriter
 
-from claim_check import Event
+from claim_check.limits import MIB
 from claim_check.testing import run
 from claim_check_examples import evidence
-from claim_check_examples.evidence import TEST_VIRUS, extract_text, index, register, scan
-from claim_check_examples.file_facts import CHUNK_BYTES
+from claim_check_examples.evidence import CHUNK_BYTES, TEST_VIRUS, extract_text, index, register, scan
+from claim_check_examples.words import CHUNK_CHARACTERS, MAX_CHARACTERS
 from demo.sample_files import write_pdf
 
 
@@ -33,24 +37,105 @@ def test_a_virus_is_found_wherever_it_is(before: int) -> None:
     assert not row["infected"]
 
 
-def test_the_text_of_a_pdf_becomes_an_event_whose_words_are_found(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    published: list[Event] = []
+@pytest.fixture
+def published(monkeypatch):
+    events = []
+    monkeypatch.setattr(evidence, "_publisher", lambda: SimpleNamespace(publish=events.append))
+    return events
 
-    class Recorder:
-        def publish(self, event: Event) -> None:
-            published.append(event)
 
-    monkeypatch.setattr(evidence, "_publisher", Recorder)
-    pdf = write_pdf(tmp_path / "pdf", text="Two people saw two cars").read_bytes()
-    assert run(extract_text, pdf, content_type="application/pdf", payload_access="file").dead_lettered is None
-    assert run(extract_text, pdf, content_type="image/png", payload_access="file").dead_lettered is None
-    assert (
-        run(extract_text, b"%PDF", content_type="application/pdf", payload_access="file").dead_lettered
-        == "UnreadableFile"
-    )
+@pytest.fixture
+def pdf(tmp_path):
+    return write_pdf(tmp_path / "pdf", text="Two people saw two cars")
+
+
+def encrypted(pdf, password):
+    writer = PdfWriter(clone_from=pdf)
+    writer.encrypt(password, owner_password="owner", algorithm="AES-128")
+    content = io.BytesIO()
+    writer.write(content)
+    return content.getvalue()
+
+
+def indexed(text):
+    result = run(index, text.encode())
+    assert result.error is None
+    return [word for row in result.rows("evidence") for word in row["words"]]
+
+
+@pytest.mark.parametrize("content_type", ["application/pdf", "Application/PDF; charset=binary"])
+def test_the_text_of_a_pdf_becomes_an_event_whose_words_are_found(published, pdf, content_type):
+    assert run(extract_text, pdf, content_type=content_type).dead_lettered is None
     (event,) = published
-    assert isinstance(event.payload, bytes)
-    (row,) = run(index, event.payload, payload_access="memory", message_id=event.message_id).rows("evidence")
-    assert row["words"] == ["cars", "people", "saw", "two"]
+    (row,) = run(index, event.payload, message_id=event.message_id).rows("evidence")
+    assert (row["sk"], row["words"]) == ("words", ["cars", "people", "saw", "two"])
+
+
+def test_other_files_have_no_text(published, pdf):
+    assert run(extract_text, pdf, content_type="image/png").dead_lettered is None
+    assert published == []
+
+
+def test_an_encrypted_pdf_that_opens_without_a_password_is_read(published, pdf):
+    run(extract_text, encrypted(pdf, ""), content_type="application/pdf")
+    assert [event.payload for event in published] == [b"Two people saw two cars"]
+    lock = Path(evidence.__file__).with_name("requirements.lock").read_text(encoding="utf-8")
+    assert "\ncryptography==" in lock, "pypdf needs it for AES, also in the function"
+
+
+def test_a_pdf_that_cannot_be_read_is_dead_lettered_with_the_cause(pdf):
+    for content, cause in [(b"%PDF", "damaged"), (encrypted(pdf, "secret"), "needs a password")]:
+        result = run(extract_text, content, content_type="application/pdf")
+        assert (result.attempts, result.dead_lettered) == (1, "UnreadableFile")
+        assert cause in str(result.error)
+
+
+@pytest.mark.parametrize(
+    "text, words",
+    [
+        ("o\ufb03ce \ufb01le", ["file", "office"]),
+        ("Cafe\u0301 CAFÉ", ["café"]),
+        ("हिन्दी भाषा", ["भाषा", "हिन्दी"]),
+        ("is it a", []),
+    ],
+    ids=["ligatures", "accents", "vowel signs", "short words"],
+)
+def test_words_are_indexed_as_people_type_them(text, words):
+    assert indexed(text) == words
+
+
+@pytest.mark.parametrize("before", range(CHUNK_CHARACTERS - 7, CHUNK_CHARACTERS + 1))
+def test_a_word_is_whole_wherever_it_is(before):
+    assert indexed(" " * before + "cafe\u0301s tea") == ["cafés", "tea"]
+
+
+def test_a_text_without_words_has_a_row_too():
+    assert [row["words"] for row in run(index, b"").rows("evidence")] == [[]]
+
+
+@pytest.mark.parametrize("start", ["w", "\U00020000" * 200], ids=["short", "four bytes for each letter"])
+def test_all_words_are_stored_up_to_the_limit(start):
+    words = [f"{start}{number:06d}" for number in range(MAX_CHARACTERS // (len(start) + 7))]
+    assert indexed(" ".join(words)) == words
+
+
+@pytest.mark.parametrize("separator", [" ", ""], ids=["many words", "one word"])
+def test_a_text_with_more_words_is_dead_lettered(separator):
+    result = run(index, separator.join(f"w{number:06d}" for number in range(150_000)).encode())
+    assert (result.attempts, result.dead_lettered, result.writes) == (1, "TooManyWords", [])
+
+
+def test_a_long_text_is_not_held_in_memory():
+    peaks = []
+
+    def measured(message, tx):
+        tracemalloc.start()
+        try:
+            index(message, tx)
+            peaks.append(tracemalloc.get_traced_memory()[1])
+        finally:
+            tracemalloc.stop()
+
+    (row,) = run(measured, b"responsibilities,acknowledgements," * 250_000).rows("evidence")  # 8 MiB in one line
+    assert row["words"] == ["acknowledgements", "responsibilities"]
+    assert peaks[0] < 4 * MIB
