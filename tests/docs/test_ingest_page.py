@@ -13,6 +13,7 @@ from typing import Any, Final
 import pytest
 
 from claim_check.metrics import Metric
+from claim_check.testing import run_ingest
 from tests.docs.kit import DOCS, ROOT, synthesize
 from tests.docs.test_examples import load
 from tests.fakes.ingest import FakeBucket
@@ -60,6 +61,13 @@ def test_the_worked_example_ends_the_same_in_both_orders(monkeypatch: pytest.Mon
         f"| {what[number]} | `{SEQUENCERS[number]}` | {forwards[number]} | {backwards[number]} |" for number in range(3)
     ]
     assert "\n".join(rows) in PAGE
+
+
+@pytest.mark.parametrize("content", [b"a\nb\n", b"a\r\nb", b"caf\xe9\rb\r", "a\nb\n".encode("utf-16")])
+def test_the_handler_counts_lines(monkeypatch, content):
+    monkeypatch.setenv("CATALOGUE_TABLE", "catalogue")
+    handlers = load("ingest/catalogue/handlers.py")
+    assert [row["lines"] for row in run_ingest(handlers.add, handlers.remove, (KEY, content)).rows("catalogue")] == [2]
 
 
 def test_the_example_s_app_has_what_the_page_says(tmp_path: Path) -> None:

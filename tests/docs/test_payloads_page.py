@@ -30,7 +30,7 @@ from tests.docs.test_examples import load
 pytestmark = pytest.mark.integration
 
 BUCKET = "recipes"
-LINES = b"tea\nmilk\nbread\n"
+LINES = b"tea\nmilk\nbread"
 
 
 @pytest.fixture(scope="module")
@@ -137,7 +137,7 @@ def test_a_state_machine(embedded_aws: EmbeddedAws, payloads: PayloadStore) -> N
         roleArn="arn:aws:iam::000000000000:role/recipes",
     )["stateMachineArn"]
     started = states.start_execution(
-        stateMachineArn=machine, input=json.dumps({"claim": payloads.put(b"tea\r\nmilk\r\n").to_json()})
+        stateMachineArn=machine, input=json.dumps({"claim": payloads.put(b"tea\r\nmilk").to_json()})
     )
 
     def finished() -> dict[str, Any] | None:

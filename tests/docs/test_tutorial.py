@@ -102,9 +102,10 @@ def test_the_tutorial(tutorial: Tutorial) -> None:
     # Step 7: nothing of it changes the table.
     tutorial.python(PROJECT / "publish.py", first, "invoices-2026-07")
     tutorial.python(PROJECT / "publish.py", tutorial.file("other.csv", b"other\n"), "invoices-2026-07")
-    tutorial.python(PROJECT / "publish.py", tutorial.file("bad.csv", b"\xff\xfe"), "bad-1")
-    wait_until(lambda: len(tutorial.dead_letters()) == 2, what="two dead letters", interval=0.2)
-    assert {reason["errorCode"] for reason in tutorial.dead_letters()} == {"Conflict", "NotText"}
+    tutorial.python(PROJECT / "publish.py", tutorial.file("empty.csv", b""), "empty-1")
+    tutorial.python(PROJECT / "publish.py", tutorial.file("bad.csv", b"caf\xe9\n"), "bad-1")
+    wait_until(lambda: len(tutorial.dead_letters()) == 3, what="three dead-lettered messages", interval=0.2)
+    assert {reason["errorCode"] for reason in tutorial.dead_letters()} == {"Conflict", "EmptyFile", "InvalidPayload"}
     assert looked() == seen
 
 

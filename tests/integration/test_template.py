@@ -81,7 +81,7 @@ def test_cloudformation_deploys_it_without_the_cdk(embedded_aws: EmbeddedAws, ma
 
     settings = ProducerSettings.from_environment(json.loads(outputs["ProducerEnvironment"]))
     file = made / "orders.csv"
-    file.write_text("tea,2\nmilk,1\n")
+    file.write_text("tea,2\nmilk,1")
     producer(settings, clients=Clients(aws.session), runtime=Runtime()).publish(
         Event(tenant_id="t-1", event_type="OrdersUploaded", message_id="orders", payload=file, content_type="text/csv")
     )

@@ -15,4 +15,4 @@ def send(file: Path) -> str:
 def receive(text: str) -> int:
     """What the receiver of that message does."""
     with payloads.open(Claim.from_json(text), tenant_id="acme") as stream:
-        return stream.read().count(b"\n")
+        return sum(1 for _ in stream.open_text())

@@ -15,7 +15,7 @@ processor = BatchProcessor(event_type=EventType.SQS)
 
 def handle_record(record: SQSRecord) -> None:
     with payloads.open(Claim.from_json(record.body)) as stream:
-        print(stream.read().count(b"\n"), "lines")
+        print(sum(1 for _ in stream.open_text()), "lines")
 
 
 def handler(event: dict[str, object], context: LambdaContext) -> PartialItemFailureResponse:

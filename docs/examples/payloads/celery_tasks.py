@@ -14,7 +14,7 @@ payloads = PayloadStore(os.environ["BUCKET"])
 @app.task
 def count_lines(claim: str) -> int:
     with payloads.open(Claim.from_json(claim)) as stream:
-        return stream.read().count(b"\n")
+        return sum(1 for _ in stream.open_text())
 
 
 def count_later(file: Path) -> str:

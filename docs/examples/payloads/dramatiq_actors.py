@@ -13,7 +13,7 @@ payloads = PayloadStore(os.environ["BUCKET"])
 @dramatiq.actor
 def count_lines(claim: str) -> None:
     with payloads.open(Claim.from_json(claim)) as stream:
-        print(stream.read().count(b"\n"), "lines")
+        print(sum(1 for _ in stream.open_text()), "lines")
 
 
 def count_later(file: Path) -> None:

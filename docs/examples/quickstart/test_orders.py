@@ -1,7 +1,5 @@
 """Count the lines of each uploaded file once."""
 
-import io
-
 from claim_check import Message, Table, Transaction
 from claim_check.testing import run
 
@@ -9,7 +7,7 @@ UPLOADS = Table("uploads", partition_key="id")
 
 
 def handle(message: Message, tx: Transaction) -> None:
-    lines = sum(1 for _ in io.BufferedReader(message.open()))  # a verified stream from S3
+    lines = sum(1 for _ in message.open_text())  # a verified stream from S3
     tx.put(UPLOADS, {"id": message.message_id, "lines": lines})  # committed once
 
 

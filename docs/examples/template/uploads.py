@@ -1,6 +1,5 @@
 """Counts the lines of each file that is published."""
 
-import io
 import os
 
 from claim_check import Message, Table, Transaction
@@ -9,5 +8,5 @@ UPLOADS = Table(os.environ["TABLE_NAME"], partition_key="id")
 
 
 def handle(message: Message, tx: Transaction) -> None:
-    lines = sum(1 for _ in io.BufferedReader(message.open()))
+    lines = sum(1 for _ in message.open_text())
     tx.put(UPLOADS, {"id": message.message_id, "lines": lines})

@@ -14,8 +14,8 @@ def catalogue() -> Table:
 
 def add(change: ObjectChange, stream: VerifiedStream | None, tx: Transaction) -> None:
     """An object was created or overwritten."""
-    chunks = iter(lambda: stream.read(65_536), b"") if stream else ()
-    lines = sum(chunk.count(b"\n") for chunk in chunks)
+    assert stream is not None, "None only with payload_access='none'"
+    lines = sum(1 for _ in stream.open_text(errors="replace"))
     tx.put(catalogue(), {"key": change.key.text, "lines": lines, "version": change.version_id or ""})
 
 
