@@ -6,8 +6,7 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from functools import partial
 from io import BytesIO
-from pathlib import Path
-from typing import TYPE_CHECKING, BinaryIO, TypeVar
+from typing import TYPE_CHECKING, TypeVar
 
 from claim_check.envelope import Claim, Envelope, Inline, UnverifiedClaim
 from claim_check.errors import (
@@ -25,6 +24,7 @@ from claim_check.runtime import Runtime, Telemetry, span
 
 if TYPE_CHECKING:
     from claim_check.consume.permits import Permit
+    from claim_check.event import Content
     from claim_check.payloads.objects import ObjectStore, OpenedObject, StoredObject
     from claim_check.settings import ConsumerSettings
 
@@ -125,7 +125,7 @@ class PayloadReader:
             download = self._download(envelope.tenant_id, payload)
         return payload_for(download, payload.content_type, permit)
 
-    def derive(self, envelope: Envelope, content: bytes | Path | BinaryIO, content_type: str | None) -> Claim:
+    def derive(self, envelope: Envelope, content: Content, content_type: str | None) -> Claim:
         """Write another object of an event, for `Message.derive`."""
         from claim_check.event import guess_content_type  # noqa: PLC0415 - most handlers write no payloads
         from claim_check.payloads.source import opened  # noqa: PLC0415 - see above
