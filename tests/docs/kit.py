@@ -36,7 +36,7 @@ class Block:
 def pages() -> list[Path]:
     """All pages, generated ones too."""
     top = [ROOT / name for name in ("README.md", "CONTRIBUTING.md", "CHANGELOG.md", "SECURITY.md")]
-    return top + [page for page in sorted(DOCS.rglob("*.md")) if "examples" not in page.parts]
+    return top + [page for page in sorted(DOCS.rglob("*.md")) if EXAMPLES not in page.parents]
 
 
 def blocks() -> list[Block]:
