@@ -39,12 +39,10 @@ def add_order(message: Message, tx: Transaction) -> None:
 
 def add_file(message: Message, tx: Transaction) -> None:
     """Write the type of a file according to its first bytes, and the number of rows of a CSV file."""
-    stream = message.open()
     try:
-        facts = examine(stream, content_type=message.content_type)
+        facts = examine(message.open(), content_type=message.content_type)
     except InvalidPayload as error:
         raise UnreadableFile(str(error)) from error
-    stream.finish()  # an Extended Client's message has its SHA-256 only when all of it was read
     row = _row(message) | {"detectedType": facts.detected_type}
     if facts.rows is not None:
         row["rows"] = facts.rows

@@ -333,18 +333,20 @@ def test_a_verified_message_is_not_counted_as_unverified(world: ForeignWorld) ->
     assert Metric.UNVERIFIED not in world.telemetry.counts
 
 
-def test_the_hash_of_an_unread_payload_is_not_made_up(world: ForeignWorld) -> None:
-    told: list[str] = []
+def test_the_hash_of_an_unread_payload_is_computed_and_never_made_up(world: ForeignWorld) -> None:
+    hashes: list[str] = []
 
-    def handler(message: Message, _: Transaction) -> None:
-        with pytest.raises(ValueError, match="read"):
-            told.append(message.sha256)
-        told.append(message.message_id)
+    def reading(message: Message, _: Transaction) -> None:
+        hashes.append(message.sha256)
 
-    for number, access in enumerate(("stream", "none")):
+    def not_reading(message: Message, tx: Transaction) -> None:
+        with pytest.raises(ValueError, match="payload access 'none'"):
+            reading(message, tx)
+
+    for number, (handler, access) in enumerate([(reading, "stream"), (not_reading, "none")]):
         world.offload(f"in/{number}")
         assert world.deliver(world.consumer(handler, access=access)) == []
-    assert told == [identity_of("in/0"), identity_of("in/1")]
+    assert hashes == [hashlib.sha256(CONTENT).hexdigest()]
 
 
 @pytest.mark.parametrize("told", [len(CONTENT) - 1, len(CONTENT) + 1])

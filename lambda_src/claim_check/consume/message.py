@@ -89,17 +89,17 @@ class Message:
     def sha256(self) -> str:
         """SHA-256 of the payload, hexadecimal.
 
-        An Extended Client's message does not have it: there it is the one of the bytes as they were read.
+        An Extended Client's message does not have it, so the rest of that payload is read to compute it.
 
         Raises:
-            ValueError: That payload was not read to its end yet, or this consumer opens no payloads.
+            InvalidSetting: It is such a message, and this consumer opens no payloads.
         """
         if not isinstance(self.payload, UnverifiedClaim):
             return self.payload.sha256
-        found = self._stream.sha256 if self._stream is not None else None
-        if found is None:
-            raise ValueError("the SHA-256 of an unverified payload is known once it was read to its end")
-        return found
+        payload = payload_of(self._readable())
+        if payload.sha256 is None:
+            payload.finish()
+        return str(payload.sha256)
 
     def remaining_seconds(self) -> float:
         """Time left before streams and transaction refuse further work."""

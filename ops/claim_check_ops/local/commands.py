@@ -63,12 +63,12 @@ def up(
                     *(f"  {stack}.{name} = {found[name]}" for stack, found in outputs.items() for name in found),
                     "Watch the messages in your browser:",
                     f"  {address}",
+                    "Errors of your handlers, and what they print, appear below.",
                     "It runs until Ctrl-C. In another shell of this folder `claim-check --local …` finds it.",
                     "For other programs there:",
                     *(f"  export {name}={shlex.quote(value)}" for name, value in variables.items()),
                     "Then, to deploy a change:",
                     f"  npx aws-cdk@2 deploy --all {options}",
-                    "Errors of your handlers, and what they print, appear here.",
                     as_json=False,
                 )
                 interrupted.wait()

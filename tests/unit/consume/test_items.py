@@ -116,7 +116,7 @@ def test_a_value_is_stored_in_the_obvious_way(value, stored):
         ({(4711,): 1}, "has a key of type tuple"),
         ({4711: 1, "4711": 2}, "has two keys that are the same as text"),
     ],
-    ids=ascii,
+    ids=lambda value: "set" if isinstance(value, set) else ascii(value),  # its order differs between processes
 )
 def test_a_refusal_names_path_type_and_fix_but_not_the_value(value, problem):
     tx = transaction()
