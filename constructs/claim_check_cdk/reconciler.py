@@ -24,7 +24,9 @@ from claim_check.settings import ReconcilerSettings
 from claim_check.tables import OPEN_INDEX, PARTITION_KEY
 from claim_check_cdk.monitoring.alarm_set import UNDELIVERED_ALARMS, AlarmSet, Rule, queue_metrics, service_name
 from claim_check_cdk.outbox.outbox import Outbox
-from claim_check_cdk.pipeline.parts import PipelineBucket
+from claim_check_cdk.pipeline.claim_check_pipeline import ClaimCheckPipeline
+from claim_check_cdk.pipeline.parts import PipelineBucket, PipelineQueue
+from claim_check_cdk.pipeline.retained_for_queues import PlannedQueue
 from claim_check_cdk.pipeline.retention_plan import DAY, HOUR
 from claim_check_cdk.pipeline.subscription import Subscription
 from claim_check_cdk.shared.buckets import grant_objects
@@ -225,13 +227,42 @@ def _received_keys(bucket: PipelineBucket, consumers: Sequence[Consumer]) -> str
 
 def _check_complete(bucket: PipelineBucket, consumers: Sequence[Consumer]) -> list[str]:
     """Refuse to delete payloads while something else can need them, as far as that is known here."""
-    known = [getattr(one, "queue", None) for one in consumers]
-    others = [one for one in getattr(bucket, "queues", ()) if one not in known and not isinstance(one, Subscription)]
     return [
         f"keep_completed: {name} can refer to payloads of this bucket, and its consumer is not among consumers. "
         "Fix: pass it; leave keep_completed out if it has no inbox, or delivers webhooks"
-        for name in sorted({one.retention_plan().name for one in others if None not in known})
+        for name in sorted({queue.retention_plan().name for queue in _forgotten_queues(bucket, consumers)})
     ]
+
+
+def _forgotten_queues(bucket: PipelineBucket, consumers: Sequence[Consumer]) -> list[PlannedQueue]:
+    """What the bucket keeps payloads for, and none of these consumers reads.
+
+    A consumer without the attribute ``queue`` accounts for the queue of the pipeline that has its name, or else for one
+    queue that no pipeline of this app reads.
+    """
+    read = [getattr(consumer, "queue", None) for consumer in consumers]
+    without_queue = {consumer.consumer_name for consumer in consumers if getattr(consumer, "queue", None) is None}
+    forgotten: list[PlannedQueue] = []
+    without_pipeline: list[PlannedQueue] = []
+    for queue in getattr(bucket, "queues", ()):
+        if isinstance(queue, Subscription) or queue in (*read, *forgotten, *without_pipeline):
+            continue
+        name = _consumer_name_of(queue)
+        if name in without_queue:
+            without_queue.remove(name)
+            read.append(queue)
+        elif name is None and isinstance(queue, PipelineQueue):
+            without_pipeline.append(queue)
+        else:
+            forgotten.append(queue)
+    return forgotten + without_pipeline if len(without_pipeline) > len(without_queue) else forgotten
+
+
+def _consumer_name_of(queue: PlannedQueue) -> str | None:
+    """Name of the consumer of the pipeline of this app that reads a queue."""
+    constructs = queue.node.root.node.find_all() if isinstance(queue, Construct) else []
+    pipelines = (construct for construct in constructs if isinstance(construct, ClaimCheckPipeline))
+    return next((pipeline.consumer_name for pipeline in pipelines if pipeline.queue is queue), None)
 
 
 def _alarm_rules(growth: float, every: int) -> dict[str, Rule]:

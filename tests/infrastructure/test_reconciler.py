@@ -19,6 +19,7 @@ from claim_check_cdk import (
     ClaimCheckPipeline,
     InboxTable,
     InvalidSettingsError,
+    MessageQueue,
     Outbox,
     PayloadBucket,
     Reconciler,
@@ -178,6 +179,25 @@ def test_nothing_is_deleted_that_something_else_refers_to() -> None:
         Template.from_stack(stack)
     for name in ("MessageQueue 'Stack/Forgotten/Queue'", "WebhookDelivery 'Stack/Webhooks'"):
         assert f"keep_completed: {name} can refer to payloads of this bucket" in str(caught.value)
+
+
+@pytest.mark.parametrize(
+    "forgotten, bare_queues, refused",
+    [(True, 0, ["Forgotten/Queue"]), (False, 1, []), (True, 1, ["Forgotten/Queue"]), (False, 2, ["Bare0", "Bare1"])],
+    ids=["a pipeline", "its own queue", "its own queue and a pipeline", "more queues than such consumers"],
+)
+def test_a_consumer_of_another_app_accounts_for_one_queue_only(
+    *, forgotten: bool, bare_queues: int, refused: list[str]
+) -> None:
+    stack = make_stack()
+    payloads = PayloadBucket(stack, "Payloads")
+    external = Consumer("search", InboxTable(stack, "Inbox", time_to_live=cdk.Duration.days(60)))
+    made = Reconciler(stack, "Reconciler", bucket=payloads, consumers=[external], keep_completed=cdk.Duration.days(7))
+    if forgotten:
+        ClaimCheckPipeline(stack, "Forgotten", handler="claim_check.handlers:none", bucket=payloads)
+    for number in range(bare_queues):
+        payloads.retain_for(MessageQueue(stack, f"Bare{number}"))
+    assert [text.split("'")[1].removeprefix("Stack/") for text in made.node.validate()] == refused
 
 
 def test_a_prefix_narrows_the_role() -> None:
