@@ -304,6 +304,8 @@ def test_unsent_rows_are_found_by_their_state_oldest_first(case: Case) -> None:
     assert {row.key for row in rows} <= {row.key for row in pending}
     assert {failed.key, done.key}.isdisjoint(row.key for row in pending)
     assert failed.key in {row.key for row in case.table.open_rows("FAILED")}
+    assert failed.key in {row.key for row in case.table.open_rows("FAILED", [failed.destination])}
+    assert list(case.table.open_rows("FAILED", ["another"])) == []
     for shard in tables.outbox_open_shards():
         ages = [row.staged_at for row in pending if tables.outbox_open_shard(row.key) == shard]
         assert ages == sorted(ages)
@@ -468,7 +470,7 @@ def test_a_failed_row_is_put_back_once_into_its_group(case: Case, on_poison: OnP
     assert set(run.claims.settle([failed])) == {first.key}
     assert run.next() == ([second.key] if on_poison == "continue" else [])
     run.claims.release()
-    settings = relay_settings({}, before_send_seconds=10**9)
+    settings = relay_settings({first.destination: "https://sqs/invoices"}, before_send_seconds=10**9)
     operator = FailedRows(case.table, InMemoryObjects(ManualClock()), settings, runtime=case.runtime)
     no_payload = replace(failed, payload_bucket=None, payload_key=None)
     assert operator.retry(first.key) == "payload gone"

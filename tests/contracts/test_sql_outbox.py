@@ -18,6 +18,7 @@ from sqlalchemy.orm import Session
 
 from claim_check.consume.message import Message
 from claim_check.errors import AlreadyStaged, Conflict, Unavailable
+from claim_check.outbox.failed import FailedRows
 from claim_check.outbox.relay import Relay
 from claim_check.outbox.sweep import Sweep
 from claim_check.runtime import Runtime
@@ -230,8 +231,22 @@ def test_relays_of_several_outboxes_share_the_table(world: SqlWorld) -> None:
     assert world.states() == ["SENT", "PENDING"]
     world.clock.advance(BEFORE_SEND_SECONDS + 1)
     world.relay().run(remaining_seconds=60)
-    assert world.states() == ["SENT", "FAILED"], "no relay has this destination"
-    assert "too old" in world.telemetry.lines[-1].event, "PostgreSQL leaves it to other relays until then"
+    assert world.states() == ["SENT", "PENDING"], "the relay of the other outbox may allow more time"
+
+
+def test_failed_rows_of_another_outbox_are_neither_counted_nor_changed(world: SqlWorld) -> None:
+    outbox = world.outbox(destinations=["invoices", "audit"])
+    with outbox.transaction() as tx:
+        for name in ("invoices", "audit"):
+            outbox.stage(event_of("o-1"), tx, destination=name)
+    world.database.execute(b"UPDATE claim_check.outbox SET state = 'FAILED'")
+    (theirs,) = (row for row in world.table.open_rows("FAILED") if row.destination == "audit")
+    settings = relay_settings({"invoices": world.queue_url})
+    failed = FailedRows(world.table, world.objects, settings, runtime=world.runtime())
+    assert [row.destination for row in failed.rows()] == ["invoices"]
+    assert failed.discard(theirs.key) == failed.retry(theirs.key) == "of another outbox"
+    assert Sweep(world.relay()).run(remaining_seconds=1).failed == 1
+    assert world.table.rows([theirs.key]) == {theirs.key: theirs}
 
 
 def test_a_result_whose_answer_was_lost_is_recorded_once(world: SqlWorld, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -49,10 +49,13 @@ class FakeOutboxTable(OutboxItems):
         with self.faults.around("rows"), self._lock:
             return {key: self.items[key] for key in keys if key in self.items}
 
-    def open_rows(self, state: OutboxState) -> Iterator[OutboxRow]:
+    shared = False
+
+    def open_rows(self, state: OutboxState, destinations=None) -> Iterator[OutboxRow]:
         """Rows of a state, oldest first."""
         with self.faults.around("open_rows"), self._lock:
             found = [row for row in self.items.values() if row.state == state]
+        found = [row for row in found if destinations is None or row.destination in destinations]
         yield from sorted(found, key=lambda row: row.staged_at)
 
     def tenant_rows(self, tenant_id: str) -> Iterator[OutboxRow]:

@@ -669,8 +669,8 @@ def test_a_sweep_tells_in_time_though_more_rows_wait_than_it_can_look_at(
         world.table.items[key] = replace(world.table.items[key], due_at=world.clock.now() + 3600)
     open_rows = world.table.open_rows
 
-    def slowly(state: OutboxState) -> Iterator[OutboxRow]:
-        for row in open_rows(state):
+    def slowly(state: OutboxState, destinations=None) -> Iterator[OutboxRow]:
+        for row in open_rows(state, destinations):
             world.clock.advance(1.0)
             yield row
 

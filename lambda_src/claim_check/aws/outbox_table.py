@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import hashlib
 import time
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any, Final
 
@@ -28,6 +28,8 @@ _STATE: Final = {"#state": "state"}
 class DynamoDbOutbox(OutboxItems):
     """`claim_check.outbox.rows.OutboxStore` on one DynamoDB table."""
 
+    shared = False
+
     def __init__(self, client: DynamoDBClient, table: str, *, sleep: Callable[[float], object] = time.sleep) -> None:
         self._client = client
         self.name = table
@@ -38,11 +40,12 @@ class DynamoDbOutbox(OutboxItems):
         rows = map(outbox_row, get_items(self._client, self.name, wanted, sleep=self._sleep))
         return {row.key: row for row in rows}
 
-    def open_rows(self, state: OutboxState) -> Iterator[OutboxRow]:
+    def open_rows(self, state: OutboxState, destinations: Collection[str] | None = None) -> Iterator[OutboxRow]:
         condition = "openShard = :shard AND begins_with(openSince, :state)"
         for shard in tables.outbox_open_shards():
             values = {":shard": shard, ":state": f"{state}#"}
-            yield from map(outbox_row, query(self._client, self.name, condition, values, IndexName=OPEN_INDEX))
+            rows = map(outbox_row, query(self._client, self.name, condition, values, IndexName=OPEN_INDEX))
+            yield from (row for row in rows if destinations is None or row.destination in destinations)
 
     def tenant_rows(self, tenant_id: str) -> Iterator[OutboxRow]:
         found = scan(self._client, self.name, "#id = :id", {":id": tenant_id}, names={"#id": "tenantId"})

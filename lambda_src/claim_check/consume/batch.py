@@ -13,7 +13,7 @@ from concurrent.futures import Future, ThreadPoolExecutor, wait
 from contextlib import contextmanager
 from contextvars import copy_context
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any, Final, TypeAlias
+from typing import Any, Final, TypeAlias
 
 from claim_check.consume.outcomes import MessageProcessor, Outcome, Reading
 from claim_check.delivery import Delivery, MessageQueue, VisibilityChange, from_lambda, is_fifo
@@ -22,9 +22,6 @@ from claim_check.limits import LEASE_SLACK_SECONDS, SQS_MAX_BATCH_ENTRIES, STOP_
 from claim_check.metrics import Metric
 from claim_check.retry import DEFAULT_BACKOFF
 from claim_check.runtime import Deadline, Runtime, span
-
-if TYPE_CHECKING:
-    pass
 
 MUCH_LONGER: Final = 2
 """How many times longer the queue's visibility timeout must be before it is worth a call to shorten it."""

@@ -8,7 +8,7 @@ import traceback
 from collections.abc import Awaitable, Callable
 from functools import partial, wraps
 from types import AsyncGeneratorType, GeneratorType
-from typing import TYPE_CHECKING, Any, Final, TypeAlias, TypeVar
+from typing import Any, Final, TypeAlias, TypeVar
 
 from claim_check.envelope import Claim, Envelope
 from claim_check.errors import (
@@ -16,10 +16,6 @@ from claim_check.errors import (
     HandlerFailed,
     InvalidSetting,
 )
-
-if TYPE_CHECKING:
-    pass
-
 
 _ATTRIBUTE: Final = "__claim_check_expects__"
 

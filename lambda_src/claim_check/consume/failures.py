@@ -6,16 +6,13 @@ import traceback
 from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from claim_check import errors
 from claim_check.consume.commit import CommitUnavailable, TransactionConflict
 from claim_check.errors import ConsumeError, ErrorCode, PermanentError, RetryLater
 from claim_check.metrics import METRIC_DIMENSION, Metric
 from claim_check.object_keys import is_name
-
-if TYPE_CHECKING:
-    pass
 
 
 @dataclass(frozen=True, slots=True)

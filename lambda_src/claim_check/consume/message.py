@@ -7,7 +7,7 @@ import json
 import shutil
 from collections.abc import Callable
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, BinaryIO, Final
+from typing import Any, BinaryIO, Final
 
 from claim_check.envelope import Claim, Envelope, UnverifiedClaim
 from claim_check.errors import (
@@ -18,9 +18,6 @@ from claim_check.errors import (
 from claim_check.limits import KIB
 from claim_check.payloads.verified_stream import VerifiedStream
 from claim_check.runtime import Deadline
-
-if TYPE_CHECKING:
-    pass
 
 CHUNK_BYTES: Final = 256 * KIB
 

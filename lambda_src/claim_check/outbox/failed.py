@@ -6,13 +6,13 @@ from collections.abc import Iterator
 from dataclasses import replace
 from typing import Literal
 
-from claim_check.outbox.rows import OutboxRow, OutboxStore
+from claim_check.outbox.rows import OutboxRow, OutboxStore, own_destinations
 from claim_check.payloads.objects import ObjectStore
 from claim_check.runtime import Runtime
 from claim_check.settings import RelaySettings
 from claim_check.tables import OutboxState
 
-Decided = Literal["retried", "discarded", "not failed", "too old", "payload gone"]
+Decided = Literal["retried", "discarded", "not failed", "of another outbox", "too old", "payload gone"]
 """The result for a row: one of the first two, or why it was left as it is."""
 
 
@@ -31,10 +31,11 @@ class FailedRows:
         self._objects = objects
         self._settings = settings
         self._runtime = runtime
+        self._destinations = own_destinations(store, settings)
 
     def rows(self, state: OutboxState = "FAILED") -> Iterator[OutboxRow]:
         """Rows of a state, oldest first within each shard."""
-        return self._store.open_rows(state)
+        return self._store.open_rows(state, self._destinations)
 
     def retry(self, key: str) -> Decided:
         """Have the next sweep send a row: its attempts start anew, its age does not.
@@ -46,8 +47,8 @@ class FailedRows:
             Unavailable: A service did not answer.
         """
         row = self._failed(key)
-        if row is None:
-            return "not failed"
+        if not isinstance(row, OutboxRow):
+            return row
         now = self._runtime.now()
         if now - row.staged_at > self._settings.before_send_seconds:
             return "too old"
@@ -64,14 +65,19 @@ class FailedRows:
             Unavailable: A service did not answer.
         """
         row = self._failed(key)
-        if row is None:
-            return "not failed"
+        if not isinstance(row, OutboxRow):
+            return row
         now = self._runtime.now()
         discarded = replace(
             row, state="DISCARDED", body=None, attributes={}, updated_at=now, ttl=int(now) + self._settings.ttl_seconds
         )
         return "discarded" if self._store.replace_failed(discarded, self._runtime) else "not failed"
 
-    def _failed(self, key: str) -> OutboxRow | None:
+    def _failed(self, key: str) -> OutboxRow | Decided:
+        """A failed row of this outbox, or why the key is not that of one."""
         row = self._store.rows([key]).get(key)
-        return row if row is not None and row.state == "FAILED" else None
+        if row is None or row.state != "FAILED":
+            return "not failed"
+        if self._destinations is not None and row.destination not in self._destinations:
+            return "of another outbox"
+        return row

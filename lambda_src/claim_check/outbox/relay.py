@@ -14,7 +14,7 @@ from claim_check.delivery import MessageSender, SendResult
 from claim_check.errors import ErrorCode, PublishError, Unavailable
 from claim_check.limits import LEASE_SLACK_SECONDS
 from claim_check.metrics import Metric
-from claim_check.outbox.rows import Claims, OutboxRow, OutboxStore, Run
+from claim_check.outbox.rows import Claims, OutboxRow, OutboxStore, Run, own_destinations
 from claim_check.publish import batching as packing
 from claim_check.retry import OUTBOX_BACKOFF
 from claim_check.runtime import Level, Runtime
@@ -58,6 +58,7 @@ class Relay:
         self, store: OutboxStore, queue: MessageSender, settings: RelaySettings, *, runtime: Runtime = Runtime()
     ) -> None:
         self.store = store
+        self.destinations = own_destinations(store, settings)
         self.runtime = runtime
         self.stopped = False
         self._queue = queue

@@ -228,7 +228,13 @@ class Claims(Protocol):
 
 
 class OutboxStore(StagingStore, Protocol):
-    """Keeps the rows and groups of an outbox. Every write is a single request; none is applied in part."""
+    """Keeps the rows and groups of an outbox. Every write is a single request; none is applied in part.
+
+    Attributes:
+        shared: Whether other outboxes can have rows in it, too.
+    """
+
+    shared: bool
 
     def replace_failed(self, row: OutboxRow, runtime: Runtime) -> bool:
         """Replace a row if it is still failed; returns whether it was.
@@ -236,10 +242,11 @@ class OutboxStore(StagingStore, Protocol):
         A row that is pending again keeps its place in its group; if the group continued without it, it comes last.
         """
 
-    def open_rows(self, state: OutboxState) -> Iterator[OutboxRow]:
+    def open_rows(self, state: OutboxState, destinations: Collection[str] | None = None) -> Iterator[OutboxRow]:
         """Rows that are ``PENDING`` or ``FAILED``, oldest first within each shard; lazily, page by page.
 
-        Read through an index, which may be a moment behind: read a row again by its key before acting on it.
+        Only those of these destinations, if they are given. Read through an index, which may be a moment behind: read a
+        row again by its key before acting on it.
         """
 
     def tenant_rows(self, tenant_id: str) -> Iterator[OutboxRow]:
@@ -253,3 +260,8 @@ class OutboxStore(StagingStore, Protocol):
 
     def wait(self, seconds: float) -> bool:
         """Wait for new rows, so many seconds at most; False, at once, if a stream reports them."""
+
+
+def own_destinations(store: OutboxStore, settings: RelaySettings) -> Collection[str] | None:
+    """The destinations whose rows belong to an outbox; None if all do, also those of a destination that was removed."""
+    return settings.destinations.keys() if store.shared else None

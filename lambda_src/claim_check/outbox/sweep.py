@@ -136,7 +136,8 @@ class Sweep:
         ends = self._runtime.monotonic() + remaining_seconds
         try:
             first = relay.run(remaining_seconds=remaining_seconds, min_age_seconds=min_age_seconds)
-            failed = sum(1 for _ in islice(relay.store.open_rows("FAILED"), MAX_FAILED_ROWS))
+            failed_rows = relay.store.open_rows("FAILED", relay.destinations)
+            failed = sum(1 for _ in islice(failed_rows, MAX_FAILED_ROWS))
             swept = Swept(first.pending, first.sent, failed, first.lag_seconds)
             telemetry.count(Metric.OUTBOX_LAG, swept.lag_seconds)
             telemetry.count(Metric.OUTBOX_FAILED, swept.failed)

@@ -278,7 +278,6 @@ def _outbox(destination: str, reader: OutboxStore) -> _Source:
         return tables.outbox_key(destination=destination, tenant_id=parts.tenant_id, id_hash=parts.id_hash)
 
     def open_rows() -> Iterator[OutboxRow]:
-        rows = chain(reader.open_rows("PENDING"), reader.open_rows("FAILED"))
-        return (row for row in rows if row.destination == destination)
+        return chain(reader.open_rows("PENDING", [destination]), reader.open_rows("FAILED", [destination]))
 
     return _Source(destination, key_of, reader.rows, open_rows)

@@ -69,7 +69,7 @@ RETURNING {_COLUMNS}, {_ASYNCHRONOUS}
 """
 _LEASE_DUE: Final = _LEASE.format(f"""
   SELECT key FROM claim_check.outbox AS row
-  WHERE state = 'PENDING' AND {_DUE} AND (destination = ANY(%(destinations)s) OR staged_at < %(abandoned)s)
+  WHERE state = 'PENDING' AND {_DUE} AND destination = ANY(%(destinations)s)
     AND (group_key IS NULL OR group_key <> ALL(%(groups)s) AND group_key NOT IN (
       SELECT group_key FROM claim_check.outbox WHERE state = 'FAILED' AND group_position IS NOT NULL
     ))
@@ -79,10 +79,7 @@ _LEASE_DUE: Final = _LEASE.format(f"""
     )
   ORDER BY staged_at, key LIMIT %(limit)s FOR UPDATE SKIP LOCKED
 """).encode()
-"""The oldest rows that are due; of a group only the first one, and none if it was just continued, or has failed.
-
-Other outboxes may share the table. Rows of their destinations are taken when no relay has sent them in time, to fail.
-"""
+"""The oldest rows that are due; of a group only the first one, and none if it was just continued, or has failed."""
 
 _LEASE_NEXT: Final = _LEASE.format("""
   SELECT (
@@ -150,6 +147,8 @@ UPDATE claim_check.outbox SET group_position = (SELECT last_position FROM positi
 class PostgresOutbox:
     """`claim_check.outbox.rows.OutboxStore` in a PostgreSQL database."""
 
+    shared = True
+
     def __init__(self, database: Database) -> None:
         self._database = database
 
@@ -201,9 +200,12 @@ class PostgresOutbox:
             found = self._database.execute(_READ, [list(keys)], refused=ReadRefused) if keys else []
         return {row.key: row for row in map(_row, found)}
 
-    def open_rows(self, state: OutboxState) -> Iterator[OutboxRow]:
+    def open_rows(self, state: OutboxState, destinations: Collection[str] | None = None) -> Iterator[OutboxRow]:
         condition = "state = %(state)s AND state IN ('PENDING', 'FAILED')"  # the second part is that of the index
-        return map(_row, self._database.pages(OutboxRow, "outbox", condition, by="staged_at", state=state))
+        if destinations is not None:
+            condition += " AND destination = ANY(%(names)s)"
+        names = list(destinations or ())
+        return map(_row, self._database.pages(OutboxRow, "outbox", condition, by="staged_at", state=state, names=names))
 
     def tenant_rows(self, tenant_id: str) -> Iterator[OutboxRow]:
         return map(_row, self._database.pages(OutboxRow, "outbox", "tenant_id = %(id)s", by="staged_at", id=tenant_id))
@@ -252,9 +254,7 @@ class PostgresClaims:
         groups, self._groups = self._groups, []
         rows = self._lease(_LEASE_NEXT, groups=groups) if groups else {}
         if not rows or self._run.runtime.monotonic() >= self._searches_at:
-            abandoned = to_time(self._run.runtime.now() - self._run.settings.before_send_seconds)
-            more = {"destinations": self._destinations, "abandoned": abandoned}
-            rows |= self._lease(_LEASE_DUE, groups=groups, limit=BATCH, **more)
+            rows |= self._lease(_LEASE_DUE, groups=groups, limit=BATCH, destinations=self._destinations)
             self._searches_at = self._run.runtime.monotonic() + 1
         self._leased.update(rows)
         return list(rows.values())

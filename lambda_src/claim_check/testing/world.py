@@ -6,7 +6,7 @@ import json
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from functools import wraps
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from claim_check.consume.batch import Consumer
 from claim_check.consume.calling import synchronous
@@ -20,9 +20,6 @@ from claim_check.testing.objects import InMemoryObjects
 from claim_check.testing.queue import InMemoryQueues
 from claim_check.testing.results import Result
 from claim_check.wire_format import ATTRIBUTE_DEAD_LETTERED, ORIGINAL_MESSAGE_ID
-
-if TYPE_CHECKING:
-    pass
 
 _QUEUE: Final = "https://sqs.test/000000000000/events"
 BUCKET: Final = "payloads"
