@@ -19,12 +19,12 @@ from claim_check.delivery import MessageAttribute, OutgoingMessage
 from claim_check.envelope import Claim
 from claim_check.settings import ConsumerSettings, ForeignMessages
 from claim_check.testing.clock import ManualClock
-from claim_check_ops.dlq.messages import Selection
 from claim_check_ops.dlq.pace import Limit
 from claim_check_ops.dlq.planner import RedrivePlanner
 from claim_check_ops.dlq.queue import DeadLetterQueue
 from claim_check_ops.dlq.redrive import OnProgress, Redrive, RedriveOptions
 from claim_check_ops.dlq.report import Report
+from claim_check_ops.selection import Selection
 from tests.fakes.archive import FakeArchive
 from tests.fakes.aws_clients import QueueTags
 from tests.fakes.inbox_reader import FakeInboxReader

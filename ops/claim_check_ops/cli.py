@@ -9,8 +9,8 @@ import typer
 from claim_check_ops import terminal
 from claim_check_ops.db import app as db_app
 from claim_check_ops.dlq.commands import app as dlq_app
-from claim_check_ops.erase import erase
-from claim_check_ops.inbox import app as inbox_app
+from claim_check_ops.erase.command import erase
+from claim_check_ops.inbox.commands import app as inbox_app
 from claim_check_ops.ingest import app as ingest_app
 from claim_check_ops.init import init
 from claim_check_ops.local.commands import app as local_app
@@ -19,7 +19,7 @@ from claim_check_ops.outbox import app as outbox_app
 from claim_check_ops.plan import plan
 from claim_check_ops.reconcile import reconcile
 from claim_check_ops.send import send
-from claim_check_ops.status import status
+from claim_check_ops.status.command import status
 from claim_check_ops.ui import ui
 from claim_check_ops.verify import verify
 from claim_check_ops.webhooks import app as webhooks_app

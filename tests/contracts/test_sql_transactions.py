@@ -25,7 +25,7 @@ from claim_check.errors import DeadlineExceeded, ErrorCode, InfrastructureUnavai
 from claim_check.runtime import Deadline, Runtime
 from claim_check.sql import Database, PostgresInbox, Transaction
 from claim_check_ops.local.postgres import EmbeddedPostgres
-from claim_check_ops.status import locks
+from claim_check_ops.status.collect import locks
 from demo.waiting import wait_until
 from tests.docs.test_examples import load
 from tests.harness import TTL_SECONDS, Sent, World

@@ -16,7 +16,7 @@ from claim_check.retry import MIN_RECEIVE_COUNT, Backoff, receive_count_for
 from claim_check_cdk import FifoOptions, InvalidSettingsError, MessageQueue, RetentionTerms
 from claim_check_cdk.pipeline.retained_for_queues import lazy_number
 from claim_check_cdk.pipeline.retention_plan import DAY
-from claim_check_ops.status import OWN_QUEUE
+from claim_check_ops.status.collect import OWN_QUEUE
 from tests.infrastructure.kit import findings, imported_queue, make_stack, resources, statements
 
 

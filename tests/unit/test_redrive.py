@@ -21,9 +21,9 @@ from claim_check.limits import SQS_MAX_MESSAGE_BYTES
 from claim_check.metrics import Metric
 from claim_check.settings import ForeignMessages
 from claim_check.wire_format import ATTRIBUTE_PAYLOAD_SIZE, ATTRIBUTE_REDRIVE
-from claim_check_ops.dlq.messages import Selection
 from claim_check_ops.dlq.pace import Limit
 from claim_check_ops.dlq.planner import RedrivePlanner
+from claim_check_ops.selection import Selection
 from tests.dlq_world import DAY, DLQ_SECONDS, SOURCE_SECONDS, DlqWorld, broken
 from tests.fakes.archive import FakeArchive
 from tests.harness import BUCKET, TTL_SECONDS, documents

@@ -18,7 +18,7 @@ from claim_check.envelope import Claim, decode, encode
 from claim_check.errors import Unavailable
 from claim_check.testing.clock import START
 from claim_check_ops.cli import app
-from claim_check_ops.dlq.rerun import CompletedEvents, KeptMessages
+from claim_check_ops.inbox.rerun import CompletedEvents, KeptMessages
 from claim_check_ops.terminal import iso
 from tests.dlq_world import DlqWorld, broken
 from tests.fakes.inbox_reader import FakeInboxReader
@@ -286,7 +286,7 @@ def test_a_group_continues_when_the_event_that_blocks_it_is_skipped(monkeypatch:
     command = Command(monkeypatch, fifo=True)
     world = command.world
     monkeypatch.setattr(wiring, "inbox_table", lambda _: command.inbox())
-    monkeypatch.setattr("claim_check_ops.inbox.time.time", world.clock.now)
+    monkeypatch.setattr("claim_check_ops.inbox.skip.time.time", world.clock.now)
 
     def handler(message: Message, tx: Transaction) -> None:
         (broken if message.message_id == blocking.envelope.message_id else documents)(message, tx)

@@ -29,9 +29,10 @@ from claim_check_ops import aws
 from claim_check_ops.cli import app
 from claim_check_ops.deployments import Function
 from claim_check_ops.dlq.messages import redacted
-from claim_check_ops.dlq.views import row_document
-from claim_check_ops.inbox import find
-from claim_check_ops.status import Component, Finding, Region, alarms, components, unread_queues
+from claim_check_ops.inbox.lookup import find
+from claim_check_ops.inbox.views import row_document
+from claim_check_ops.status.collect import Region, alarms, components, unread_queues
+from claim_check_ops.status.model import Component, Finding
 from tests.fakes.aws_clients import FakeCloudWatch, FakeLambda, FakeSqs
 from tests.fakes.inbox_reader import FakeInboxReader
 from tests.fakes.outbox_table import FakeOutboxTable
@@ -112,7 +113,7 @@ class Services:
 
 @pytest.fixture(autouse=True)
 def _now(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("claim_check_ops.status.time.time", lambda: START)
+    monkeypatch.setattr("claim_check_ops.status.command.time.time", lambda: START)
 
 
 def seen(
@@ -510,7 +511,7 @@ def test_a_status_is_refreshed_until_it_is_interrupted(command: Command, monkeyp
         if len(seconds) == 2:
             raise KeyboardInterrupt
 
-    monkeypatch.setattr("claim_check_ops.status.time.sleep", sleep)
+    monkeypatch.setattr("claim_check_ops.status.command.time.sleep", sleep)
     code, out, _ = command.run("status", "--watch")
     assert (code, re.findall(r"^(\w+): ", out, re.MULTILINE)) == (1, ["healthy", "unhealthy"])
 

@@ -19,18 +19,30 @@ from rich.progress import BarColumn, MofNCompleteColumn, Progress, TextColumn, T
 from claim_check_ops import terminal
 from claim_check_ops.dlq import views
 from claim_check_ops.dlq.announcement import Announcement, stop_all
-from claim_check_ops.dlq.messages import DeadLetteredMessage, Selection
+from claim_check_ops.dlq.deletion import Deletion
+from claim_check_ops.dlq.messages import DeadLetteredMessage
 from claim_check_ops.dlq.pace import Limit
 from claim_check_ops.dlq.planner import Planned, RedrivePlanner
-from claim_check_ops.dlq.queue import DeadLetterQueue, Deletion, Sample, Visit, find_dlq
+from claim_check_ops.dlq.queue import DeadLetterQueue, Sample, Visit, find_dlq
 from claim_check_ops.dlq.redrive import OnProgress, Redrive, RedriveOptions
 from claim_check_ops.dlq.report import Report
 from claim_check_ops.dlq.role import ConsumerRole
+from claim_check_ops.options import (
+    BytesPerSecond,
+    Consumer,
+    Function,
+    Go,
+    Note,
+    Rate,
+    Tenants,
+    Types,
+    selecting,
+)
+from claim_check_ops.selection import Selection
 from claim_check_ops.terminal import AsJson
 
 DEFAULT_SAMPLE: Final = 1000
 DEFAULT_RATE: Final = 10.0
-MIN_RATE: Final = 0.001
 
 app = typer.Typer(
     help="Inspect dead-lettered messages, and send them back to their queues. Use `list` to see why they failed, fix "
@@ -38,33 +50,20 @@ app = typer.Typer(
     short_help="Inspect dead-lettered messages, and send them back to their queues.",
     no_args_is_help=True,
 )
-
-
-def _selecting(values: list[str] | None) -> list[str] | None:
-    """Refuse an empty value, such as that of an unset variable, which would select everything."""
-    if any(not one.strip() for one in values or ()):
-        raise typer.BadParameter("must not be empty. To select everything, leave the option out")
-    return values
-
-
-Function = Annotated[str | None, typer.Option(help="Lambda function of the consumer.")]
-Consumer = Annotated[str | None, typer.Option(help="Name of the consumer, if you have more than one.")]
 DlqUrl = Annotated[str | None, typer.Option(help="URL of another dead-letter queue than the consumer's.")]
 Archive = Annotated[
     bool, typer.Option("--archive/--no-archive", help="Include the archive of the queue, if it has one.")
 ]
 ArchiveBucket = Annotated[str | None, typer.Option(help="Bucket of the archive. Default: found automatically.")]
 Reasons = Annotated[
-    list[str] | None, typer.Option("--reason", callback=_selecting, help="Reason, as printed by `list`. Repeatable.")
+    list[str] | None, typer.Option("--reason", callback=selecting, help="Reason, as printed by `list`. Repeatable.")
 ]
 Errors = Annotated[
     list[str] | None,
-    typer.Option("--error", callback=_selecting, help="Part of the error: `orders.py:42`. Repeatable."),
+    typer.Option("--error", callback=selecting, help="Part of the error: `orders.py:42`. Repeatable."),
 ]
-Tenants = Annotated[list[str] | None, typer.Option("--tenant", callback=_selecting, help="Tenant. Repeatable.")]
-Types = Annotated[list[str] | None, typer.Option("--type", callback=_selecting, help="Event type. Repeatable.")]
 Ids = Annotated[
-    list[str] | None, typer.Option("--id", callback=_selecting, help="Event id or SQS message id. Repeatable.")
+    list[str] | None, typer.Option("--id", callback=selecting, help="Event id or SQS message id. Repeatable.")
 ]
 Older = Annotated[
     float | None,
@@ -72,13 +71,6 @@ Older = Annotated[
 ]
 Newer = Annotated[
     float | None, typer.Option(parser=terminal.age, metavar="AGE", help="Dead-lettered no longer ago than this.")
-]
-Go = Annotated[bool, typer.Option("--dry-run/--go", help="Print what would be done, or do it.")]
-Note = Annotated[str, typer.Option(help="Why you do this. It is stored with your name.")]
-Rate = Annotated[float, typer.Option(min=MIN_RATE, help="Messages per second.")]
-BytesPerSecond = Annotated[
-    float | None,
-    typer.Option(parser=terminal.size, metavar="SIZE", help="Payload bytes per second: 20MiB. Default: no limit."),
 ]
 Count = Annotated[int, typer.Option("--limit", min=1, help="Maximum number of messages to read.")]
 Everything = Annotated[bool, typer.Option("--all", help="Read all messages.")]

@@ -3,8 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections import Counter
-from collections.abc import Collection, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Final, Literal
 
@@ -14,7 +13,7 @@ from claim_check.consume.inbox import last_reason
 from claim_check.dead_letters.archive import UnreadableDelivery
 from claim_check.dead_letters.messages import DeadLetterReason, dead_letter_reason
 from claim_check.envelope import Claim, Envelope, Inline, UnverifiedClaim
-from claim_check.errors import AccessDenied, ErrorCode, InvalidSetting, PermanentError, Unavailable, UntrustedReference
+from claim_check.errors import AccessDenied, ErrorCode, PermanentError, Unavailable, UntrustedReference
 from claim_check.parallel import ParallelCalls
 from claim_check.wire_format import ATTRIBUTE_EVENT_TYPE, ATTRIBUTE_TENANT_ID
 
@@ -174,43 +173,6 @@ class DeadLetteredMessage:
         attribute = self.delivery.attributes.get(name)
         value = attribute.value if attribute is not None else None
         return value if isinstance(value, str) and object_keys.is_name(value) else "-"
-
-
-@dataclass(frozen=True, slots=True)
-class Selection:
-    """Criteria for messages; empty ones match all. Ages are in seconds since the message was dead-lettered.
-
-    ``errors`` are parts of the error's text that do not end within a number: line 4 is not line 42.
-    """
-
-    reasons: Collection[str] | None = None
-    errors: Collection[str] | None = None
-    tenants: Collection[str] | None = None
-    types: Collection[str] | None = None
-    ids: Collection[str] | None = None
-    older_than: float | None = None
-    newer_than: float | None = None
-
-    def matches(self, message: DeadLetteredMessage, *, now: float) -> bool:
-        """Whether a message meets all criteria."""
-        age = now - message.dead_lettered_at
-        return (
-            (not self.reasons or message.reason in self.reasons)
-            and (
-                not self.errors
-                or any(re.search(rf"{re.escape(part)}(?!(?<=\d)\d)", message.error) for part in self.errors)
-            )
-            and (not self.tenants or message.tenant_id in self.tenants)
-            and (not self.types or message.event_type in self.types)
-            and (not self.ids or not message.ids.isdisjoint(self.ids))
-            and (self.older_than is None or age > self.older_than)
-            and (self.newer_than is None or age <= self.newer_than)
-        )
-
-    def without_match(self, others: Counter[tuple[str, str, str]]) -> InvalidSetting:
-        """The error if it matches no message, with the kinds that there are."""
-        kinds = "; ".join(", ".join(kind) for kind, _ in others.most_common(10))
-        return InvalidSetting(f"None of {others.total()} messages is selected. Reasons, tenants and types are: {kinds}")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -2,44 +2,35 @@
 
 from __future__ import annotations
 
-import json
 import os
-import secrets
 import sys
 from collections.abc import Callable, Collection, Generator, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack, closing, contextmanager, suppress
+from contextlib import ExitStack, closing, contextmanager
 from dataclasses import dataclass, field, replace
 from functools import cached_property
 from itertools import islice
-from pathlib import Path
-from typing import TYPE_CHECKING, Final, Protocol, Self, TypeAlias, TypeVar, cast
+from typing import TYPE_CHECKING, Final, Protocol, Self, TypeAlias, TypeVar
 
 from claim_check.aws.archive import S3DeadLetterArchive
 from claim_check.aws.s3 import S3ObjectStore
 from claim_check.aws.session import Clients, shared
 from claim_check.aws.wiring import inbox_table, polled_queue
-from claim_check.consume.inbox import Guard
-from claim_check.dead_letters.archive import ArchivedMessage, UnreadableDelivery, encode_archived
-from claim_check.dead_letters.messages import original_message_id
+from claim_check.dead_letters.archive import ArchivedMessage
 from claim_check.dead_letters.reader import DeadLetterReader
 from claim_check.delivery import MessageQueue, is_fifo
-from claim_check.errors import ClaimCheckError, InvalidSetting
-from claim_check.limits import DAY_SECONDS
-from claim_check.parallel import ParallelCalls
+from claim_check.errors import InvalidSetting
 from claim_check.runtime import Runtime
 from claim_check.settings import ConsumerSettings
-from claim_check.tables import dead_letter_key
 from claim_check_ops import deployments
 from claim_check_ops.aws import Queue, get_queue
-from claim_check_ops.dlq.messages import PARALLEL, DeadLetteredMessage, MessageInspector, Selection
+from claim_check_ops.dlq.messages import PARALLEL, DeadLetteredMessage, MessageInspector
 from claim_check_ops.dlq.role import ConsumerRole
-from claim_check_ops.terminal import operator, printable
 
 if TYPE_CHECKING:
     from mypy_boto3_sqs import SQSClient
 
-    from claim_check.consume.inbox import InboxReader, InboxRow, InboxStore
+    from claim_check.consume.inbox import InboxReader
     from claim_check.dead_letters.archive import DeadLetterArchive
     from claim_check.delivery import Delivery
     from claim_check.payloads.objects import ObjectStore
@@ -282,49 +273,3 @@ def find_dlq(
     dlq = DeadLetterQueue.of(settings, url=url, archive_bucket=archive_bucket if archive else None)
     reads = settings.payload_access != "none"
     return replace(dlq, role=ConsumerRole(settings.payload_role or found.role)) if reads else dlq
-
-
-class Deletion:
-    """Deletes the selected messages of a sample, after their copies are in a file on disk.
-
-    Attributes:
-        copies: The file, which also records who deleted each message, and why.
-        refused: Ids of messages that were not deleted.
-    """
-
-    def __init__(self, dlq: DeadLetterQueue, selection: Selection, note: str) -> None:
-        """Create no file yet."""
-        self._selection, self._record = selection, {"deletedBy": operator(), "note": note}
-        self._inbox = cast("InboxStore", dlq.inbox)
-        self.now = dlq.runtime.now()
-        self.copies = Path(f"deleted-{dlq.url.rpartition('/')[2]}-{secrets.token_hex(4)}.jsonl")
-        self.refused: set[str] = set()
-
-    def visit(self, source: Source, messages: Sequence[DeadLetteredMessage]) -> None:
-        """Delete the selected ones of these messages."""
-        messages = [one for one in messages if self._selection.matches(one, now=self.now)]
-        selected = [one.delivery for one in messages]
-        ours = [one for one in selected if not isinstance(one, UnreadableDelivery)]  # its content is not known
-        if ours:
-            copies = (json.loads(encode_archived(ArchivedMessage.of(one, now=self.now))) for one in ours)
-            self.copies.touch(mode=0o600)
-            with self.copies.open("a", encoding="utf-8") as file:
-                file.writelines(json.dumps(one | self._record) + "\n" for one in copies)
-                file.flush()
-                os.fsync(file.fileno())
-        self.refused |= {one.sqs_message_id for one in selected if one not in ours} | set(source.remove(ours))
-        with suppress(ClaimCheckError):  # the operator need not be allowed to write to the inbox
-            self._close_rows([one for one in messages if one.id not in self.refused])
-
-    def _close_rows(self, messages: Sequence[DeadLetteredMessage]) -> None:
-        """Let their rows expire. They are not completed, so that an event that is published again is processed."""
-        ids = {original_message_id(one.delivery) for one in messages}
-        rows = [*(one.row for one in messages if one.row), *self._inbox.rows([*map(dead_letter_key, ids)]).values()]
-        text = printable("deleted by {deletedBy}: {note}".format_map(self._record))
-
-        def close(row: InboxRow) -> None:
-            closed = replace(row, last_code="Deleted", last_message=text, ttl=int(self.now) + DAY_SECONDS)
-            self._inbox.replace(closed, guard=Guard(owner=row.owner, state="DEAD_LETTERED"))
-
-        with ParallelCalls(PARALLEL) as pool:
-            pool.start(close, [row for row in rows if row.sqs_message_id in ids], wait=True)()

@@ -18,9 +18,10 @@ from claim_check.errors import ClaimCheckError
 from claim_check.publish.batching import Item
 from claim_check.retry import Retry
 from claim_check.wire_format import ATTRIBUTE_REDRIVE
-from claim_check_ops.dlq.messages import DeadLetteredMessage, Selection
+from claim_check_ops.dlq.messages import DeadLetteredMessage
 from claim_check_ops.dlq.pace import Limit, Pace, calls
 from claim_check_ops.dlq.report import Moved, Report, Stayed
+from claim_check_ops.selection import Selection
 
 if TYPE_CHECKING:
     from claim_check.delivery import OutgoingMessage

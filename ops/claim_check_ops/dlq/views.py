@@ -5,7 +5,7 @@ from __future__ import annotations
 import math
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from dataclasses import asdict, dataclass, field
+from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, Final
 
 from rich.filesize import decimal
@@ -14,16 +14,14 @@ from rich.text import Text
 from claim_check.envelope import header
 from claim_check.limits import DAY_SECONDS
 from claim_check.object_keys import key_hash
-from claim_check.retry import DEFAULT_BACKOFF
 from claim_check_ops import terminal
-from claim_check_ops.dlq.messages import redacted
 from claim_check_ops.dlq.planner import RedrivePlanner
+from claim_check_ops.inbox.views import row_document
 from claim_check_ops.terminal import iso, span, wrapped
 
 if TYPE_CHECKING:
     from rich.table import Table
 
-    from claim_check.consume.inbox import InboxRow
     from claim_check_ops.dlq.messages import DeadLetteredMessage
     from claim_check_ops.dlq.pace import Limit
     from claim_check_ops.dlq.planner import Planned
@@ -40,13 +38,7 @@ WHY_UNSEEN: Final = (
 _NAMES: Final = 3
 _EXAMPLES: Final = 10
 
-_TIMES: Final = ("first_seen_at", "updated_at", "lease_until")
-_NEVER_SHOWN: Final = frozenset({"payload_key", "message", "fingerprint", "owner", "last_message", "ttl", *_TIMES})
-
 _ACTIONS: Final = {"send": "send", "stay": "leave", "done": "delete"}
-
-
-# --- list -----------------------------------------------------------------------------------------------------------
 
 
 @dataclass
@@ -189,9 +181,6 @@ def _cell(key: str, value: Any) -> object:  # noqa: ANN401 - JSON
     return value
 
 
-# --- show -----------------------------------------------------------------------------------------------------------
-
-
 def details(one: DeadLetteredMessage, *, now: float, retention_seconds: float, reveal: bool) -> Document:
     """Everything about a message; its body, which has a small payload or an object key, only if it is revealed."""
     delivery = one.delivery
@@ -234,30 +223,6 @@ def _envelope(one: DeadLetteredMessage) -> Document | None:
     if claim is not None:
         shown |= {"bucket": claim.bucket, "keyHash": key_hash(claim.key), "versionId": claim.version_id}
     return {**header(one.envelope), "payload": {"delivery": "claim" if claim else "inline", **shown}}
-
-
-def row_document(row: InboxRow, *, now: float) -> dict[str, Any]:
-    """A row without object keys, content hashes and lease tokens."""
-    values = asdict(row)
-    times = {name: iso(values[name]) if values[name] else None for name in _TIMES}
-    return {
-        **terminal.camel_case({name: value for name, value in values.items() if name not in _NEVER_SHOWN}),
-        "attempts": row.attempts or row.attempts_spent,
-        "overdue": is_overdue(row, now),
-        "nextAttemptBy": iso(row.updated_at + DEFAULT_BACKOFF.cap) if row.state == "FAILED" else None,
-        "lastMessage": redacted(row),
-        "payloadKeyHash": key_hash(row.payload_key) if row.payload_key else None,
-        **terminal.camel_case(times),
-        "expiresAt": iso(row.ttl) if row.ttl else None,
-    }
-
-
-def is_overdue(row: InboxRow, now: float) -> bool:
-    """Whether a lease has expired before its work was done."""
-    return row.state in {"IN_PROGRESS", "DEAD_LETTERING"} and row.lease_until <= now
-
-
-# --- redrive --------------------------------------------------------------------------------------------------------
 
 
 def plan(planned: Sequence[Planned], limit: Limit) -> Document:

@@ -20,16 +20,24 @@ from claim_check.aws import wiring
 from claim_check.errors import ClaimCheckError, InvalidSetting
 from claim_check.limits import DEFAULT_STUCK_SECONDS
 from claim_check.settings import ConsumerSettings
-from claim_check_ops import inbox, status, terminal
+from claim_check_ops import terminal
 from claim_check_ops.deployments import consumer_function, consumer_settings
 from claim_check_ops.dlq import views
 from claim_check_ops.dlq.announcement import stop_all
-from claim_check_ops.dlq.commands import DEFAULT_RATE, DEFAULT_SAMPLE, MIN_RATE
-from claim_check_ops.dlq.messages import DeadLetteredMessage, Selection
+from claim_check_ops.dlq.commands import DEFAULT_RATE, DEFAULT_SAMPLE
+from claim_check_ops.dlq.deletion import Deletion
+from claim_check_ops.dlq.messages import DeadLetteredMessage
 from claim_check_ops.dlq.pace import Limit
 from claim_check_ops.dlq.planner import RedrivePlanner
-from claim_check_ops.dlq.queue import DeadLetterQueue, Deletion, Sample, Source, find_dlq
+from claim_check_ops.dlq.queue import DeadLetterQueue, Sample, Source, find_dlq
 from claim_check_ops.dlq.redrive import RedriveOptions
+from claim_check_ops.inbox.lookup import find
+from claim_check_ops.inbox.skip import can_be_skipped, skip_event
+from claim_check_ops.inbox.views import row_document
+from claim_check_ops.options import MIN_RATE
+from claim_check_ops.selection import Selection
+from claim_check_ops.status.collect import UNFINISHED, look, redrives
+from claim_check_ops.status.command import headline
 from claim_check_ops.ui.logs import log_lines
 from claim_check_ops.ui.redrives import RedriveThread
 
@@ -71,18 +79,18 @@ class Pages:
 
     def overview(self) -> str:
         """``claim-check status``."""
-        place, found = status.look(consumer=None, function=None, stuck_after=DEFAULT_STUCK_SECONDS, local=self._local)
-        return render_template("overview.html", place=place, components=found, headline=status.headline(found))
+        place, found = look(consumer=None, function=None, stuck_after=DEFAULT_STUCK_SECONDS, local=self._local)
+        return render_template("overview.html", place=place, components=found, headline=headline(found))
 
     def consumer(self) -> str:
         """``claim-check dlq list`` and ``claim-check inbox list``."""
         settings, now = consumer_settings(os.environ, function=_function()), time.time()
         open_rows = partial(wiring.inbox_table(settings.inbox_table).open_rows, settings.consumer)
-        rows = [row for state in status.UNFINISHED for row in islice(open_rows(state=state), _ROWS)]
-        values: dict[str, Any] = {"rows": [views.row_document(row, now=now) for row in rows], "most": _ROWS}
+        rows = [row for state in UNFINISHED for row in islice(open_rows(state=state), _ROWS)]
+        values: dict[str, Any] = {"rows": [row_document(row, now=now) for row in rows], "most": _ROWS}
         if settings.dlq_url:
             dlq = find_dlq(_function())
-            values |= {"own": self._own_redrive(dlq), "redrives": status.redrives(dlq.sqs, dlq.url, "")}
+            values |= {"own": self._own_redrive(dlq), "redrives": redrives(dlq.sqs, dlq.url, "")}
             if not (values["own"] or values["redrives"]):  # it would miss the messages that this page receives
                 groups = views.Groups(dlq)
                 values["sample"] = self._sample(dlq, DEFAULT_SAMPLE, keep=groups.add)
@@ -94,7 +102,7 @@ class Pages:
         function, identity, now = consumer_function(os.environ, _function()), _required("id"), time.time()
         settings, tenant = ConsumerSettings.from_environment(function.variables), request.args.get("tenant") or None
         store = wiring.inbox_table(settings.inbox_table)
-        rows = {row.key: row for row in inbox.find(store, identity, consumer=settings.consumer, tenant=tenant)}
+        rows = {row.key: row for row in find(store, identity, consumer=settings.consumer, tenant=tenant)}
 
         def matches(one: DeadLetteredMessage) -> bool:
             return one.inbox_key in rows or (identity in one.ids and tenant in {None, one.tenant_id})
@@ -110,7 +118,7 @@ class Pages:
             "message.html",
             identity=dead[0].event_id or identity if dead else identity,
             rows=[
-                (views.row_document(row, now=now), list(log_lines(function, row)), inbox.can_be_skipped(row, now))
+                (row_document(row, now=now), list(log_lines(function, row)), can_be_skipped(row, now))
                 for row in rows.values()
             ],
             dead=[
@@ -155,7 +163,7 @@ class Pages:
 
     def skip(self) -> str:
         """``claim-check inbox skip --go``."""
-        inbox.skip_event(consumer_settings(os.environ, function=_function()), _required("id"), note=_required("note"))
+        skip_event(consumer_settings(os.environ, function=_function()), _required("id"), note=_required("note"))
         return _result("Skipped", "The message is deleted at its next attempt. Your reason is in its inbox row.")
 
     def delete(self) -> str:
@@ -176,7 +184,7 @@ class Pages:
 
     def _sample(self, dlq: DeadLetterQueue, limit: int | None, **options: Any) -> Sample:  # noqa: ANN401 - of `sample`
         with self._receiving:
-            if self._own_redrive(dlq) or status.redrives(dlq.sqs, dlq.url, ""):
+            if self._own_redrive(dlq) or redrives(dlq.sqs, dlq.url, ""):
                 raise InvalidSetting(_BUSY)
             return dlq.sample(limit, **options)
 

@@ -6,33 +6,31 @@ import heapq
 import os
 import secrets
 import time
-from collections.abc import Iterator
 from dataclasses import replace
 from itertools import islice
-from typing import TYPE_CHECKING, Annotated, Final, Literal, cast
+from typing import TYPE_CHECKING, Annotated, Literal, cast
 
 import typer
 
-from claim_check import tables
 from claim_check.aws import wiring
-from claim_check.consume.inbox import Inbox, last_reason, message_of
+from claim_check.consume.inbox import message_of
 from claim_check.errors import InvalidSetting
 from claim_check.tables import InboxState
-from claim_check.uploads.grants import IDENTITY_PREFIX
 from claim_check_ops import terminal
 from claim_check_ops.deployments import consumer_settings
 from claim_check_ops.dlq import commands, views
-from claim_check_ops.dlq.commands import Consumer, Function
-from claim_check_ops.dlq.messages import Selection
 from claim_check_ops.dlq.pace import Limit
 from claim_check_ops.dlq.redrive import RedriveOptions
-from claim_check_ops.dlq.rerun import CompletedEvents, KeptMessages, Rerun, RerunPlanner
-from claim_check_ops.dlq.views import is_overdue, row_document
+from claim_check_ops.inbox.lookup import MAX_ROWS, find
+from claim_check_ops.inbox.rerun import CompletedEvents, KeptMessages, Rerun, RerunPlanner
+from claim_check_ops.inbox.skip import skip_event
+from claim_check_ops.inbox.views import is_overdue, row_document
+from claim_check_ops.options import BytesPerSecond, Consumer, Function, Go, Note, Rate, Tenants, Types
+from claim_check_ops.selection import Selection
 from claim_check_ops.terminal import AsJson, span
 
 if TYPE_CHECKING:
-    from claim_check.consume.inbox import InboxReader, InboxRow
-    from claim_check.settings import ConsumerSettings
+    from claim_check.consume.inbox import InboxRow
 
 OpenState = Literal["IN_PROGRESS", "FAILED", "DEAD_LETTERING", "DEAD_LETTERED"]
 
@@ -47,8 +45,6 @@ Identity = Annotated[
     ),
 ]
 Tenant = Annotated[str | None, typer.Option(help="Tenant of the event.")]
-
-MAX_ROWS: Final = 10_000
 
 app = typer.Typer(no_args_is_help=True, help="Find out what became of an event, and list work that is not completed.")
 
@@ -129,8 +125,8 @@ def skip(
     identity: Identity,
     *,
     tenant: Tenant = None,
-    dry_run: commands.Go = True,
-    note: commands.Note = "",
+    dry_run: Go = True,
+    note: Note = "",
     consumer: Consumer = None,
     function: Function = None,
     as_json: AsJson = False,
@@ -163,14 +159,14 @@ def rerun(
     after: Annotated[
         float, typer.Option(parser=terminal.moment, metavar="TIME", help="Only events completed since this time.")
     ] = cast("float", "1970-01-01"),  # `moment` parses the default, too
-    tenant: commands.Tenants = None,
-    event_type: commands.Types = None,
+    tenant: Tenants = None,
+    event_type: Types = None,
     identity: Annotated[
         list[str] | None, typer.Option("--id", help="Id or idempotency key of an event. Repeatable.")
     ] = None,
-    dry_run: commands.Go = True,
-    rate: commands.Rate = 10.0,
-    max_bytes_per_second: commands.BytesPerSecond = None,
+    dry_run: Go = True,
+    rate: Rate = 10.0,
+    max_bytes_per_second: BytesPerSecond = None,
     consumer: Consumer = None,
     function: Function = None,
     as_json: AsJson = False,
@@ -223,48 +219,6 @@ def rerun(
             failed = False
         if lost or failed:
             raise typer.Exit(terminal.FAILED)
-
-
-def skip_event(
-    settings: ConsumerSettings, identity: str, *, tenant: str | None = None, note: str, dry_run: bool = False
-) -> InboxRow:
-    """Complete a failed event without its handler; returns its row as it was."""
-    store, now = wiring.inbox_table(settings.inbox_table), time.time()
-    found = find(store, identity, consumer=settings.consumer, tenant=tenant)
-    rows = [row for row in found if can_be_skipped(row, now)]
-    if len(rows) != 1:
-        raise InvalidSetting(f"{identity}: {len(rows)} failed events. Fix: see `claim-check inbox list`")
-    if not dry_run:
-        text = f"{last_reason(rows[0])[0]}, skipped by {terminal.operator()}: {terminal.printable(note) or 'no note'}"
-        Inbox(store, consumer=settings.consumer, ttl_seconds=settings.inbox_ttl_seconds).skip(rows[0], note=text)
-    return rows[0]
-
-
-def can_be_skipped(row: InboxRow, now: float) -> bool:
-    """Whether an event waits for its next attempt."""
-    return row.state == "FAILED" or is_overdue(row, now)
-
-
-def idempotency_keys(event_id: str) -> tuple[str, str]:
-    """What an event with this id has by default: if it was published, and if it was uploaded directly."""
-    return event_id, f"{IDENTITY_PREFIX}{event_id}"
-
-
-def find(
-    reader: InboxReader, identity: str, *, consumer: str, tenant: str | None, max_rows: int = MAX_ROWS
-) -> list[InboxRow]:
-    """Find rows by their keys, or else by the event's id or SQS's among rows that are not completed."""
-    keys = [identity] if "#" in identity else []
-    if tenant is not None:
-        own = idempotency_keys(identity)
-        keys += [tables.inbox_key(consumer=consumer, tenant_id=tenant, idempotency_key=one) for one in own]
-    found = reader.rows([*keys, tables.dead_letter_key(identity)])
-    if found:
-        return [row for row in found.values() if tenant is None or row.tenant_id in {None, tenant}]
-    open_rows: Iterator[InboxRow] = islice(reader.open_rows(consumer), max_rows)
-    return [
-        row for row in open_rows if identity in {row.message_id, row.sqs_message_id} and tenant in {None, row.tenant_id}
-    ]
 
 
 def _cells(row: InboxRow, now: float) -> tuple[object, ...]:

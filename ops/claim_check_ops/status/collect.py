@@ -1,4 +1,4 @@
-"""``claim-check status``: a line for each deployed component, worst first, and what to run next for each problem."""
+"""Reads the state of all deployed components, and finds what needs attention."""
 
 from __future__ import annotations
 
@@ -9,29 +9,28 @@ import time
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
-from dataclasses import asdict, dataclass, field, replace
-from datetime import UTC, datetime, timedelta
+from dataclasses import dataclass
 from functools import partial
 from itertools import chain, islice
 from operator import attrgetter
-from typing import TYPE_CHECKING, Annotated, Any, Final, Literal, TypeVar
+from typing import TYPE_CHECKING, Any, Final, TypeVar
 
-import typer
 from botocore.exceptions import BotoCoreError, ClientError
 
 from claim_check.aws import wiring
 from claim_check.aws.webhooks import DynamoDbEndpoints, deliver
 from claim_check.dead_letters.archive_job import idle_since
 from claim_check.errors import ClaimCheckError, ErrorCode
-from claim_check.limits import DEFAULT_STUCK_SECONDS
-from claim_check.metrics import METRIC_DIMENSION, METRIC_NAMESPACE, Metric
+from claim_check.metrics import Metric
 from claim_check.settings import ConsumerSettings, DeadLetterSettings, IngestSettings, RelaySettings, WebhookSettings
 from claim_check.webhooks.endpoints import FAILURES
-from claim_check_ops import aws, terminal
+from claim_check_ops import aws
 from claim_check_ops.deployments import SHOWN, Function, Shown, deployed, settings_of
 from claim_check_ops.dlq.announcement import running
-from claim_check_ops.dlq.views import is_overdue
-from claim_check_ops.terminal import AsJson, iso, span, wrapped
+from claim_check_ops.inbox.views import is_overdue
+from claim_check_ops.status.metrics import AGE, DEAD, DELETED, LOOPS, SENT, VISIBLE, WINDOW, metrics
+from claim_check_ops.status.model import Component, Finding
+from claim_check_ops.terminal import iso, span
 
 if TYPE_CHECKING:
     from mypy_boto3_cloudwatch import CloudWatchClient
@@ -44,9 +43,6 @@ _Row = TypeVar("_Row")
 
 POLLING: Final = frozenset({"Creating", "Enabled", "Enabling", "Updating"})
 """States of an event source mapping in which Lambda polls the queue, or soon will."""
-
-WINDOW: Final = timedelta(minutes=10)
-"""How far back metrics are read. AWS reports them every minute, but not for unused queues and functions."""
 
 MAX_LAG_SECONDS: Final = 60
 """Age from which an outbox row should have been sent: normally it takes a second, and then the sweep looks for it."""
@@ -66,17 +62,14 @@ _PARALLEL: Final = 16
 _QUIET_MINUTES: Final = 3
 """If no message has left a queue in so many reported minutes, its consumer is not working."""
 
-_LOOP_MESSAGES, _LOOP_SHARE = 16, 0.75
+_LOOP_MESSAGES: Final = 16
+_LOOP_SHARE: Final = 0.75
 """A handler triggers itself if it publishes to its own queue for so many messages, and this share of all."""
-
-_WATCH_SECONDS: Final = 5
 _ALARM_SECTION: Final = "#alarm-"
 """In the description of each alarm of the constructs, which ends with the address of its section of the runbook."""
 
 UNFINISHED: Final[tuple[InboxState, ...]] = ("IN_PROGRESS", "FAILED", "DEAD_LETTERING")
 _UNSENT: Final[tuple[OutboxState, ...]] = ("FAILED", "PENDING")
-_SENT, _DELETED, _AGE = "NumberOfMessagesSent", "NumberOfMessagesDeleted", "ApproximateAgeOfOldestMessage"
-_VISIBLE, _DEAD, _LOOPS = "ApproximateNumberOfMessagesVisible", "dead", "RecursiveInvocationsDropped"
 _UNENDED: Final = frozenset({ErrorCode.HANDLER_CRASHED, ErrorCode.DEADLINE_EXCEEDED})
 _SETTING: Final = '"$(aws lambda get-function-configuration --function-name {} --query {} --output text)"'
 """Reads a value of a function: commands with whole URLs and names of log groups are too long for a terminal."""
@@ -94,144 +87,6 @@ _LOCKS: Final = b"""
     GROUP BY 1, 2, 3 ORDER BY 4 DESC, 1
 """
 """Sessions that hold locks, and how many of ours wait for each."""
-
-_MARKS: Final = {"unhealthy": "!", "unknown": "?", "healthy": " "}
-_NAMED: Final = 5
-"""Components that the headline names."""
-
-
-def status(
-    context: typer.Context,
-    *,
-    consumer: Annotated[str | None, typer.Option(help="Name of a consumer. Default: everything.")] = None,
-    function: Annotated[str | None, typer.Option(help="Lambda function of the consumer.")] = None,
-    stuck_after: Annotated[
-        float, typer.Option(help="Seconds after which a message is too old, and unfinished work is stuck.", min=1)
-    ] = DEFAULT_STUCK_SECONDS,
-    watch: Annotated[bool, typer.Option("--watch", help="Refresh every 5 seconds until you press Ctrl-C.")] = False,
-    as_json: AsJson = False,
-) -> None:
-    """Show whether everything is healthy: one line for each component, worst first, and what to run next.
-
-    Exits with 0 if everything is healthy. Exits with 1 if something needs attention: messages wait and none is
-    completed, the oldest one is too old, invocations fail, a dead-letter queue has messages, work is stuck, a handler
-    hangs, crashes or triggers itself, a message group is blocked, nothing polls a queue, the queue of a removed
-    pipeline has messages, an outbox does not send, an endpoint of webhooks fails, a session of PostgreSQL blocks
-    handlers, or an alarm is in ALARM. Exits with 2 if nothing is known to be wrong, but something could not be read, or
-    if the command is used wrongly.
-    """
-    local = bool(context.find_root().params.get("local"))
-    while True:
-        with terminal.exit_codes(failed=terminal.WRONG_USE):
-            place, found = look(consumer=consumer, function=function, stuck_after=stuck_after, local=local)
-        document = {
-            "healthy": found[0].state == "healthy",
-            **place,
-            "findings": [{"about": one.name, **asdict(each)} for one in found for each in one.findings],
-            "components": [one.document() for one in found],
-        }
-        terminal.show(document, *lines(place, found), as_json=as_json, in_place=watch)
-        if not watch:
-            break
-        try:
-            time.sleep(_WATCH_SECONDS)
-        except KeyboardInterrupt:
-            break
-    if found[0].state != "healthy":
-        raise typer.Exit(terminal.FAILED if found[0].state == "unhealthy" else terminal.WRONG_USE)
-
-
-@dataclass(frozen=True, slots=True)
-class Finding:
-    """What is wrong, could not be found out, or is worth knowing; and the command to run next."""
-
-    what: str
-    command: str | None = None
-    severity: Literal["problem", "unknown", "note"] = "problem"
-
-    def locally(self) -> Finding:
-        """The same with a command for the embedded AWS."""
-        return replace(self, command=self.command and self.command.replace("claim-check ", "claim-check --local "))
-
-
-@dataclass(slots=True, kw_only=True)
-class Component:
-    """A deployed component. Numbers are None if they are not known, or if it has none.
-
-    Attributes:
-        kind: What it is.
-        name: Its name; that of a construct begins with the stack.
-        function: Its Lambda function.
-        waiting: Messages in its queue, or rows that are not sent.
-        oldest_seconds: Age of the oldest one.
-        in_per_minute: Messages that were sent to its queue.
-        out_per_minute: Messages that left its queue: completed, duplicate or dead-lettered.
-        dead: Messages in its dead-letter queue, or rows that cannot be sent.
-        findings: What needs attention.
-        curves: Messages that came in, waited, were done, and were dead-lettered, for each minute of the `WINDOW`.
-    """
-
-    kind: str
-    name: str
-    function: str | None = None
-    waiting: int | None = None
-    oldest_seconds: float | None = None
-    in_per_minute: float | None = None
-    out_per_minute: float | None = None
-    dead: int | None = None
-    findings: list[Finding] = field(default_factory=list)
-    curves: dict[str, list[float]] = field(default_factory=dict)
-
-    @property
-    def state(self) -> Literal["unhealthy", "unknown", "healthy"]:
-        """Whether something is wrong with it, as far as that is known."""
-        severities = {one.severity for one in self.findings}
-        return "unhealthy" if "problem" in severities else "unknown" if "unknown" in severities else "healthy"
-
-    @property
-    def rank(self) -> tuple[object, ...]:
-        """Sorts the worst first: what has the most problems, then what has the most messages."""
-        problems = sum(one.severity == "problem" for one in self.findings)
-        messages = (self.dead or 0) + (self.waiting or 0)
-        return -problems, self.state == "healthy", -len(self.findings), -messages, self.name
-
-    def document(self) -> dict[str, Any]:
-        """The component as JSON."""
-        values = {name: value for name, value in asdict(self).items() if name != "findings"}
-        return {"state": self.state, **terminal.camel_case(values)}
-
-    def __str__(self) -> str:
-        """Its line: only what is known, and not zero."""
-        rates = (("in", self.in_per_minute), ("out", self.out_per_minute))
-        facts = [f"{self.waiting} waiting"] if self.waiting else []
-        facts += [f"oldest {span(self.oldest_seconds)}"] if self.oldest_seconds else []
-        facts += [f"{round(rate, 1):g}/min {way}" for way, rate in rates if rate]
-        return f"{_MARKS[self.state]} {self.kind:10} {self.name}  {', '.join(facts)}".rstrip()
-
-
-def headline(found: Sequence[Component]) -> str:
-    """What needs attention."""
-    state = found[0].state
-    worst = [f"{one.kind} {one.name}" for one in found if one.state == state]
-    count = f"{len(worst)} of {len(found)} components"
-    more = [f"{len(worst) - _NAMED} more"] if len(worst) > _NAMED else []
-    names = ", ".join(worst[:_NAMED] + more)
-    return f"{state}: {count}" if state == "healthy" else f"{state}: {names} ({count})"
-
-
-def lines(place: Mapping[str, str], found: Sequence[Component]) -> Iterator[str]:
-    """The result as text: the headline, where everything is, and each component with its findings."""
-    yield from wrapped(headline(found))
-    yield from wrapped("account {account}, {region}, {at}".format_map(place))
-    yield ""
-    for one in found:
-        yield from wrapped(str(one))
-        for finding in one.findings:
-            yield from wrapped(finding.what, indent=4)
-            yield from wrapped(finding.command or "", indent=6, end=" \\")
-
-
-# --- What is deployed -----------------------------------------------------------------------------------------------
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -307,9 +162,6 @@ def components(kind: type[Shown], functions: Sequence[Function], region: Region)
     return [made]
 
 
-# --- Checks ---------------------------------------------------------------------------------------------------------
-
-
 def check_queue(
     made: Component, settings: ConsumerSettings | IngestSettings, functions: Sequence[Function], region: Region
 ) -> Iterator[Finding]:
@@ -337,15 +189,15 @@ def check_queue(
     now, queue, dlq = time.time(), answers.get("queue"), answers.get("dead-letter queue")
     rows, seen = answers.get("inbox", []), answers.get("metrics", {})
     ages = [now - row.first_seen_at for row in rows]
-    made.oldest_seconds = max([*ages, *seen.get(_AGE, [])[-1:]], default=None)
-    made.in_per_minute, made.out_per_minute = _rate(seen.get(_SENT)), _rate(seen.get(_DELETED))
+    made.oldest_seconds = max([*ages, *seen.get(AGE, [])[-1:]], default=None)
+    made.in_per_minute, made.out_per_minute = _rate(seen.get(SENT)), _rate(seen.get(DELETED))
     made.waiting, made.dead = queue and queue.total, dlq and dlq.total
-    curves = {"in": _SENT, "waiting": _VISIBLE, "done": _DELETED, "dead": _DEAD}
+    curves = {"in": SENT, "waiting": VISIBLE, "done": DELETED, "dead": DEAD}
     made.curves = {title: seen[metric] for title, metric in curves.items() if seen.get(metric)}
     received = queue.visible + queue.in_flight if queue else 0
     works = any(row.state != "FAILED" and row.lease_until > now for row in rows)
     retries = received <= len(rows) and max(ages, default=0) < WINDOW.total_seconds()
-    stands = bool(seen) and not (any(seen[_DELETED][-_QUIET_MINUTES:]) or works or retries)
+    stands = bool(seen) and not (any(seen[DELETED][-_QUIET_MINUTES:]) or works or retries)
     stuck = sum(now - idle_since(row) > region.stuck_after for row in rows)
     used_up = [row for row in rows if row.state == "FAILED" and row.attempts >= settings.max_attempts]
     blocked = 0 if settings.dlq_url else len(used_up)
@@ -353,7 +205,7 @@ def check_queue(
     late = (made.oldest_seconds or 0) > region.stuck_after
     dispatches = isinstance(settings, ConsumerSettings) and str(settings.handler).startswith(deliver.__module__)
     again = sum(seen.get(Metric.SELF_TRIGGERED, []))
-    loops = not dispatches and again >= max(_LOOP_MESSAGES, _LOOP_SHARE * sum(seen.get(_DELETED, [])))
+    loops = not dispatches and again >= max(_LOOP_MESSAGES, _LOOP_SHARE * sum(seen.get(DELETED, [])))
     yield from _problems(
         (
             loops and made.waiting and again,
@@ -454,7 +306,7 @@ def unread_queues(sqs: SQSClient, cloudwatch: CloudWatchClient, used: Collection
         if name in used or not OWN_QUEUE.search(name):
             continue
         waiting = aws.get_queue(sqs, url).total
-        if waiting and not any(metrics(cloudwatch, [], name)[_DELETED]):
+        if waiting and not any(metrics(cloudwatch, [], name)[DELETED]):
             finding = Finding("messages wait, and no deployed consumer reads this queue", _RECEIVE.format(url))
             found.append(Component(kind="queue", name=name, waiting=waiting, findings=[finding]))
     return found
@@ -473,9 +325,6 @@ def former_consumers(table: str, consumers: Sequence[ConsumerSettings]) -> list[
     return []
 
 
-# --- What the checks share ------------------------------------------------------------------------------------------
-
-
 def ask(
     calls: Mapping[str, Callable[[], Any]], functions: Sequence[Function], region: Region, *, source: str = ""
 ) -> tuple[dict[str, Any], list[Finding]]:
@@ -491,7 +340,7 @@ def ask(
         enable = f"aws lambda update-event-source-mapping --uuid {mappings[0]['UUID']} --enabled" if mappings else None
         found.append(Finding("polling is off: no event source mapping is enabled", enable))
     for one in functions:
-        errors, loops = (sum(answers.get("metrics", {}).get(f"{name} {one.name}", [])) for name in ("Errors", _LOOPS))
+        errors, loops = (sum(answers.get("metrics", {}).get(f"{name} {one.name}", [])) for name in ("Errors", LOOPS))
         found += _problems(
             (errors, f"invocations failed within {span(WINDOW.total_seconds())}", _log(one)),
             (loops, "the handler triggers itself; invocations that Lambda stopped", _log(one)),
@@ -516,48 +365,6 @@ def rows_in(states: Sequence[_State], read: Callable[[_State], Iterable[_Row]]) 
     """Up to `MAX_ROWS` rows in each of these states."""
     with ThreadPoolExecutor(len(states)) as pool:
         return list(chain.from_iterable(pool.map(lambda state: list(islice(read(state), MAX_ROWS)), states)))
-
-
-def metrics(
-    cloudwatch: CloudWatchClient, functions: Iterable[Function], queue: str = "", dlq: str = "", service: str = ""
-) -> dict[str, list[float]]:
-    """Metrics of functions and queues, for each minute from the start of the `WINDOW` to the last one with data."""
-    wanted = {
-        f"{name} {one.name}": ("AWS/Lambda", name, "Sum", "FunctionName", one.name)
-        for one in functions
-        for name in ("Errors", _LOOPS)
-        if one.name
-    }
-    if queue:
-        wanted |= {name: ("AWS/SQS", name, "Sum", "QueueName", queue) for name in (_SENT, _DELETED)}
-        wanted |= {name: ("AWS/SQS", name, "Maximum", "QueueName", queue) for name in (_AGE, _VISIBLE)}
-    if service:
-        wanted[Metric.SELF_TRIGGERED] = (METRIC_NAMESPACE, Metric.SELF_TRIGGERED, "Sum", METRIC_DIMENSION, service)
-    if dlq:
-        wanted[_DEAD] = ("AWS/SQS", _VISIBLE, "Maximum", "QueueName", dlq)
-    queries: Any = [
-        {
-            "Id": f"m{number}",
-            "MetricStat": {
-                "Metric": {"Namespace": namespace, "MetricName": name, "Dimensions": [{"Name": key, "Value": value}]},
-                "Period": 60,
-                "Stat": statistic,
-            },
-        }
-        for number, (namespace, name, statistic, key, value) in enumerate(wanted.values())
-    ]
-    now = datetime.now(UTC)
-    start = (now - WINDOW).replace(second=0, microsecond=0)
-    answer = cloudwatch.get_metric_data(
-        MetricDataQueries=queries, StartTime=start, EndTime=now, ScanBy="TimestampAscending"
-    )
-    found = {}
-    for one in answer["MetricDataResults"]:
-        minutes = dict(
-            zip(((at - start) // timedelta(minutes=1) for at in one["Timestamps"]), one["Values"], strict=True)
-        )
-        found[one["Id"]] = [minutes.get(minute, 0.0) for minute in range(max(minutes, default=-1) + 1)]
-    return {name: found.get(f"m{number}", []) for number, name in enumerate(wanted)}
 
 
 def _problems(*checks: tuple[float | None, str, str]) -> Iterator[Finding]:

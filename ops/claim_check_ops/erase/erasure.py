@@ -1,41 +1,33 @@
-"""``claim-check erase``: deletes what deployments have stored of a tenant, or of single events."""
+"""Deletes the selected data from each store."""
 
 from __future__ import annotations
 
-import os
 import time
 import uuid
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import partial
 from importlib.metadata import version
 from itertools import islice, product
-from typing import Annotated, Any, Final
+from typing import Any, Final
 from urllib.parse import urlsplit
-
-import typer
-from botocore.exceptions import BotoCoreError, ClientError
-from rich.console import Console
 
 from claim_check.aws.session import shared
 from claim_check.aws.webhooks import DynamoDbEndpoints
 from claim_check.aws.wiring import inbox_table, outbox_table
 from claim_check.consume.inbox import Guard, InboxRow, InboxStore
-from claim_check.errors import ClaimCheckError, InvalidSetting
-from claim_check.object_keys import id_hash, is_name, key_hash, tenant_prefix
+from claim_check.object_keys import id_hash, key_hash, tenant_prefix
 from claim_check.parallel import ParallelCalls
 from claim_check.settings import ConsumerSettings, DeadLetterSettings, ProducerSettings, RelaySettings, WebhookSettings
 from claim_check.tables import inbox_key_of_hash
 from claim_check.webhooks import delivery_id
 from claim_check_ops import terminal
-from claim_check_ops.deployments import Function, NoDeployment, every_function, settings_of
-from claim_check_ops.dlq.commands import Go
+from claim_check_ops.deployments import Function, NoDeployment, settings_of
 from claim_check_ops.dlq.messages import DeadLetteredMessage
 from claim_check_ops.dlq.queue import WINDOW, DeadLetterQueue
 from claim_check_ops.dlq.views import WHY_UNSEEN
-from claim_check_ops.inbox import idempotency_keys
+from claim_check_ops.inbox.lookup import idempotency_keys
 
 ERASED: Final = "Erased"
 """Code of an inbox row that has no data of its event any more."""
@@ -43,59 +35,6 @@ ERASED: Final = "Erased"
 _NOT_REACHED: Final = ("messages in flight or in queues", "logs and traces", "backups", "your own tables and buckets")
 _BATCH: Final = 100
 _READ_UNIT_BYTES: Final = 8192
-
-
-def erase(
-    *,
-    tenant: Annotated[str, typer.Option(help="Tenant whose data is deleted.")],
-    identity: Annotated[
-        list[str] | None,
-        typer.Option("--id", help="Only this event: its idempotency key, by default its id. Repeatable."),
-    ] = None,
-    dry_run: Go = True,
-    stack: Annotated[str | None, typer.Option(help="Only data of this stack. Default: of all in the account.")] = None,
-    as_json: terminal.AsJson = False,
-) -> None:
-    """Delete the data of a tenant, or of single events. Without --go, print what would be deleted.
-
-    Deletes payloads with all versions, derived data, unfinished uploads, outbox rows, dead-lettered messages, also from
-    the archive, and webhook endpoints. Inbox rows lose their data, but remain, so that no event is processed again. To
-    continue an interrupted run, run the same command again.
-
-    Exits with 0, with 1 if something was not deleted, with 2 if the command is used wrongly, with 130 if it was
-    interrupted.
-    """
-    with terminal.exit_codes(failed=terminal.WRONG_USE):
-        if not is_name(tenant):
-            raise InvalidSetting(f"--tenant {tenant!r}: 1 to 128 letters, digits and . _ -")
-        erasure = Erasure(tenant_id=tenant, dry_run=dry_run)
-        places = list(erasure.places(every_function(os.environ, stack=stack), identity or []))
-    with (
-        terminal.exit_on_sigterm(),
-        terminal.progress(Console(stderr=True), "") as show,
-        suppress(KeyboardInterrupt),  # what was done so far is reported
-    ):
-        for place, numbers in places:
-            erasure.deleted[place] += 0
-            try:
-                for number in numbers:
-                    erasure.deleted[place] += number
-                    show(f"{place}: {erasure.deleted[place]}")
-            except (ClaimCheckError, ClientError, BotoCoreError) as error:
-                erasure.not_deleted.append(f"{place}: {type(error).__name__}: {error}")
-        erasure.ended_at = terminal.iso(time.time())
-    if identity and not erasure.deleted.total():
-        terminal.echo("Nothing was found. If the event has an idempotency key of its own, pass that as --id.", err=True)
-    terminal.show(
-        terminal.camel_case(vars(erasure)),
-        terminal.table(None, ("place", ">to delete" if dry_run else ">deleted"), erasure.deleted.items()),
-        *(f"Not deleted: {one}" for one in erasure.not_deleted),
-        *(f"Not reached: {one}" for one in erasure.not_reached),
-        *(["Nothing was deleted. Use --go to delete it."] if dry_run else []),
-        as_json=as_json,
-    )
-    if erasure.ended_at is None or erasure.not_deleted:
-        raise typer.Exit(terminal.FAILED if erasure.ended_at else terminal.INTERRUPTED)
 
 
 @dataclass(kw_only=True)

@@ -1,289 +1,38 @@
-"""The inbox: which worker may handle a message, and the record of the result.
+"""All changes of inbox rows, as conditional writes.
 
-`may_take` and `judge` are the gate's rule, pure. `Inbox` applies it through conditional writes of an `InboxTable`.
 Every write after the gate is guarded by the owner's token (fencing): a worker that lost its lease changes nothing.
 """
 
 from __future__ import annotations
 
 import dataclasses
-import json
 import threading
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable
 from contextlib import AbstractContextManager
 from dataclasses import dataclass
-from enum import Enum, auto
-from typing import TYPE_CHECKING, Any, Final, Protocol
+from typing import TYPE_CHECKING, Any
 
 from claim_check import tables
-from claim_check.envelope import Inline, dump, encode, from_document, to_document
+from claim_check.consume.inbox.gate import Verdict, judge
+from claim_check.consume.inbox.kept_messages import kept_message
+from claim_check.consume.inbox.rows import RERUN, InboxRow
+from claim_check.consume.inbox.store import (
+    Guard,
+    HandlerTransaction,
+    InboxTable,
+    Refused,
+    Taken,
+    WriteRefused,
+)
+from claim_check.envelope import Inline
 from claim_check.errors import ConsumeError, ErrorCode, LostLease, Unavailable
-from claim_check.limits import DEFAULT_MAX_ATTEMPTS, KIB
+from claim_check.limits import DEFAULT_MAX_ATTEMPTS
 from claim_check.runtime import Runtime
-from claim_check.tables import InboxState
 
 if TYPE_CHECKING:
     from claim_check.delivery import Delivery
     from claim_check.envelope import Envelope
     from claim_check.runtime import Deadline
-
-
-RERUN: Final = "Rerun"
-"""Code of a row that was reopened, until its message is received."""
-
-KEPT_MESSAGE_BYTES: Final = 2 * KIB
-"""Longest message that a completed row keeps: each KiB costs two write units."""
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class InboxRow:
-    """The inbox's record of one identity (or of one dead-lettered message without one).
-
-    Times are epoch seconds.
-    """
-
-    key: str
-    state: InboxState
-    consumer: str
-    sqs_message_id: str
-    fingerprint: str = ""
-    owner: str = ""
-    lease_until: float = 0.0
-    attempts: int = 0
-    attempts_spent: int = 0
-    redriven: int = 0
-    last_code: str | None = None
-    last_message: str | None = None
-    tenant_id: str | None = None
-    event_type: str | None = None
-    message_id: str | None = None
-    correlation_id: str | None = None
-    payload_bucket: str | None = None
-    payload_key: str | None = None
-    payload_version: str | None = None
-    payload_bytes: int | None = None
-    message: str | None = None
-    group_id: str | None = None
-    first_seen_at: float = 0.0
-    updated_at: float = 0.0
-    ttl: int = 0
-
-
-@dataclass(frozen=True, slots=True)
-class Taken:
-    """The gate took the row.
-
-    Attributes:
-        interrupted: Whether it was in progress before: an earlier attempt was never closed.
-    """
-
-    row: InboxRow
-    interrupted: bool
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Guard:
-    """The row must still be as it was seen: who owns it, in which state, with which lease."""
-
-    owner: str
-    state: InboxState
-    lease_until: float | None = None
-
-
-@dataclass(frozen=True, slots=True)
-class Refused:
-    """A conditional write was refused; `row` is the present row, or None if there is none."""
-
-    row: InboxRow | None
-
-
-@dataclass(frozen=True, slots=True)
-class WriteRefused:
-    """The transaction was refused by a condition of the handler's own write number `index` (from 0)."""
-
-    index: int
-
-
-class HandlerTransaction(Protocol):
-    """What a handler writes with. Its other members are those of its store."""
-
-    def end(self) -> Any:  # noqa: ANN401 - what `InboxTable.complete` of the same store takes
-        """The writes, once the handler has returned; later ones raise, since they would be lost."""
-
-    def refusal(self, index: int) -> ConsumeError:
-        """What the refusal of write number ``index`` means."""
-
-
-class InboxTable(Protocol):
-    """Conditional writes of inbox rows. Every one is a single request; none is applied in part.
-
-    All raise `Unavailable` for throttles, conflicts, 5xx and lost answers: it is then unknown whether the write took
-    effect, and repeating it is safe.
-    """
-
-    def transaction(
-        self, deadline: Deadline, end_reading: Callable[[], None]
-    ) -> AbstractContextManager[HandlerTransaction]:
-        """The transaction of one handler; what `complete` did not commit is undone when the block ends.
-
-        Args:
-            deadline: Writes after it are refused.
-            end_reading: Verifies the payload. Called before anything is locked, so that no lock lasts for a download.
-        """
-
-    def take(self, wanted: InboxRow, *, now: float, max_attempts: int) -> Taken | Refused:
-        """The gate's one conditional update: write ``wanted`` if `claim_check.consume.inbox.may_take` allows it.
-
-        Attempts and the time of first sight carry over from the present row; one attempt is added.
-
-        Raises:
-            InvalidEnvelope: The table does not take such a row.
-        """
-
-    def replace(self, row: InboxRow, *, guard: Guard | None) -> Refused | None:
-        """Write ``row`` if the present one matches the guard (None: if there is no row). None on success."""
-
-    def complete(
-        self,
-        row: InboxRow,
-        *,
-        guard: Guard,
-        writes: Any,  # noqa: ANN401 - what the `HandlerTransaction` of the same store has returned
-        token: str,
-    ) -> Refused | WriteRefused | None:
-        """Write ``row`` under the guard and apply the handler's writes in one transaction. None on success.
-
-        Args:
-            row: The completed row.
-            guard: What the present row must match.
-            writes: What the handler's transaction has returned at its end.
-            token: Makes a repeated request the same request, up to 36 characters.
-
-        Raises:
-            CommitFailed: Refused for a reason that repeating cannot fix (validation, access).
-        """
-
-
-class InboxReader(Protocol):
-    """Reads inbox rows for operators and for reconciliations. Only `completed_rows` scans the table.
-
-    All raise `ReadRefused` where the table refuses, and `Unavailable` for throttles, 5xx and lost answers.
-    """
-
-    def rows(self, keys: Sequence[str]) -> Mapping[str, InboxRow]:
-        """Rows by their keys, in any number; missing rows are left out."""
-
-    def open_rows(self, consumer: str, *, state: InboxState | None = None) -> Iterator[InboxRow]:
-        """Rows of a consumer that are not completed, oldest change first within each shard; lazily, page by page.
-
-        The first attempts of a busy process can be missing until they fail, or their leases are extended.
-        """
-
-    def completed_rows(self, consumer: str, *, after: float, before: float) -> Iterator[InboxRow]:
-        """Rows of a consumer that were completed between two times, in no order; lazily. Reads the whole table."""
-
-
-class InboxStore(InboxTable, InboxReader, Protocol):
-    """Inbox rows in one database, for consumers and operators."""
-
-    def delete(self, key: str) -> None:
-        """Delete a row, such as that of a test event."""
-
-    def tenant_rows(self, tenant_id: str) -> Iterator[InboxRow]:
-        """All rows of a tenant, in no order; lazily. DynamoDB reads the whole table."""
-
-    def consumers(self, *, rows: int) -> set[str]:
-        """Names of the consumers in a sample of so many rows."""
-
-
-UNLIMITED_ATTEMPTS: Final = 1_000_000_000
-
-
-class Verdict(Enum):
-    """What to do about a row that the gate did not take."""
-
-    DONE = auto()
-    """This attempt has completed it, but the response to the commit was lost."""
-
-    DUPLICATE = auto()
-    """It is completed: acknowledge."""
-
-    CONFLICT = auto()
-    """The same identity with other content."""
-
-    WAIT = auto()
-    """Another worker has the lease: return the message to the queue."""
-
-    DEAD_LETTERED = auto()
-    """This message was dead-lettered: acknowledge."""
-
-    FINISH_DEAD_LETTERING = auto()
-    """The dead-lettering of this message was started, but not finished."""
-
-    EXHAUSTED = auto()
-    """Its attempts are used up: dead-letter it with the last reason."""
-
-
-def may_take(  # noqa: PLR0911 - one arrow of the protocol each
-    row: InboxRow | None, wanted: InboxRow, *, now: float, max_attempts: int
-) -> bool:
-    """Whether the gate takes a row: absent, failed, lease ended, or dead-lettered before a redrive.
-
-    `claim_check.aws.inbox_table` has the same rule as a condition expression. Contract tests compare the two.
-    """
-    if row is None:
-        return True
-    if row.fingerprint != wanted.fingerprint or row.attempts >= max_attempts:
-        return False
-    another_message = row.sqs_message_id != wanted.sqs_message_id
-    lease_ended = row.lease_until <= now
-    match row.state:
-        case "FAILED":
-            return True
-        case "IN_PROGRESS":
-            return lease_ended
-        case "DEAD_LETTERED":
-            return another_message
-        case "DEAD_LETTERING":  # SQS's own moves and redrives may come before an unfinished dead-lettering ends
-            return another_message and lease_ended
-        case "COMPLETED":
-            return False
-
-
-def taken(wanted: InboxRow, before: InboxRow | None) -> Taken:
-    """What the gate makes of a row: one attempt more, the history of the present row kept.
-
-    A row that was redriven once stays marked, whatever takes it later.
-    """
-    if before is None:
-        return Taken(dataclasses.replace(wanted, attempts=1), interrupted=False)
-    row = dataclasses.replace(
-        wanted,
-        attempts=before.attempts + 1,
-        attempts_spent=before.attempts_spent,
-        redriven=wanted.redriven or before.redriven,
-        last_code=before.last_code,
-        last_message=before.last_message,
-        first_seen_at=before.first_seen_at,
-    )
-    return Taken(row, interrupted=before.state == "IN_PROGRESS")
-
-
-def judge(row: InboxRow, wanted: InboxRow, *, now: float, max_attempts: int) -> Verdict:
-    """What a row that refused the gate means for this delivery."""
-    if row.fingerprint != wanted.fingerprint:
-        return Verdict.CONFLICT
-    if row.state == "COMPLETED":
-        return Verdict.DONE if row.owner == wanted.owner else Verdict.DUPLICATE
-    same_message = row.sqs_message_id == wanted.sqs_message_id
-    if row.state == "DEAD_LETTERED" and same_message:
-        return Verdict.DEAD_LETTERED
-    if row.state == "DEAD_LETTERING" and same_message:
-        return Verdict.FINISH_DEAD_LETTERING
-    alive = row.state == "IN_PROGRESS" and row.lease_until > now
-    if row.attempts >= max_attempts and not alive:
-        return Verdict.EXHAUSTED
-    return Verdict.WAIT
 
 
 @dataclass(frozen=True, slots=True)
@@ -554,67 +303,6 @@ class Inbox:
 
     def _expiry(self, now: float) -> int:
         return int(now) + self.ttl_seconds
-
-
-def kept_message(envelope: Envelope, row: InboxRow) -> str | None:
-    """What `message_of` needs beside the other fields of a row; None if it is too long, or cannot be verified.
-
-    Nothing is stored twice, so that the row of a claim fits into one write unit.
-    """
-    payload = envelope.payload
-    if not payload.verified or (isinstance(payload, Inline) and payload.content_length > KEPT_MESSAGE_BYTES):
-        return None
-    fields, reference = _known(row)
-    rest = _without(to_document(envelope), fields)
-    if "payloadRef" in rest:
-        rest["payloadRef"] = _without(rest["payloadRef"], reference)
-    message = dump(rest)
-    return message if len(message.encode()) <= KEPT_MESSAGE_BYTES else None
-
-
-def message_of(row: InboxRow) -> str:
-    """The body of the message that a row has kept; empty if it has none that this version can read."""
-    fields, reference = _known(row)
-    try:
-        document = fields | json.loads(row.message or "")
-        if "payloadRef" in document:
-            document["payloadRef"] = reference | document["payloadRef"]
-        return encode(from_document(document))
-    except (ConsumeError, TypeError, ValueError):
-        return ""
-
-
-def _known(row: InboxRow) -> tuple[dict[str, Any], dict[str, Any]]:
-    """The fields of an envelope and of its claim that a row has, too."""
-    return {
-        "messageId": row.message_id,
-        "idempotencyKey": row.message_id,
-        "eventType": row.event_type,
-        "tenantId": row.tenant_id,
-        "correlationId": row.correlation_id,
-    }, {
-        "bucket": row.payload_bucket,
-        "key": row.payload_key,
-        "versionId": row.payload_version,
-        "contentLength": row.payload_bytes,
-        "sha256": row.fingerprint.partition(":")[0],
-    }
-
-
-def _without(document: Mapping[str, Any], known: Mapping[str, Any]) -> dict[str, Any]:
-    return {name: value for name, value in document.items() if value != known.get(name)}
-
-
-def can_be_rerun(row: InboxRow) -> bool:
-    """Whether a row is completed, or was reopened and its message not received yet."""
-    return row.state == "COMPLETED" or (row.state == "FAILED" and row.last_code == RERUN)
-
-
-def last_reason(row: InboxRow) -> tuple[str, str]:
-    """Code and text of the error for which a row is dead-lettered."""
-    if row.state == "IN_PROGRESS" or row.last_code is None:
-        return ErrorCode.HANDLER_CRASHED, "an attempt was never closed: the process died or ran out of time"
-    return row.last_code, row.last_message or ""
 
 
 def _is(row: InboxRow | None, owner: str, state: str) -> bool:

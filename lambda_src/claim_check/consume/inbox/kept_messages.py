@@ -1,0 +1,67 @@
+"""The message that a completed row keeps, so that its event can be processed again."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Mapping
+from typing import TYPE_CHECKING, Any, Final
+
+from claim_check.consume.inbox.rows import InboxRow
+from claim_check.envelope import Inline, dump, encode, from_document, to_document
+from claim_check.errors import ConsumeError
+from claim_check.limits import KIB
+
+if TYPE_CHECKING:
+    from claim_check.envelope import Envelope
+
+KEPT_MESSAGE_BYTES: Final = 2 * KIB
+"""Longest message that a completed row keeps: each KiB costs two write units."""
+
+
+def kept_message(envelope: Envelope, row: InboxRow) -> str | None:
+    """What `message_of` needs beside the other fields of a row; None if it is too long, or cannot be verified.
+
+    Nothing is stored twice, so that the row of a claim fits into one write unit.
+    """
+    payload = envelope.payload
+    if not payload.verified or (isinstance(payload, Inline) and payload.content_length > KEPT_MESSAGE_BYTES):
+        return None
+    fields, reference = _known(row)
+    rest = _without(to_document(envelope), fields)
+    if "payloadRef" in rest:
+        rest["payloadRef"] = _without(rest["payloadRef"], reference)
+    message = dump(rest)
+    return message if len(message.encode()) <= KEPT_MESSAGE_BYTES else None
+
+
+def message_of(row: InboxRow) -> str:
+    """The body of the message that a row has kept; empty if it has none that this version can read."""
+    fields, reference = _known(row)
+    try:
+        document = fields | json.loads(row.message or "")
+        if "payloadRef" in document:
+            document["payloadRef"] = reference | document["payloadRef"]
+        return encode(from_document(document))
+    except (ConsumeError, TypeError, ValueError):
+        return ""
+
+
+def _known(row: InboxRow) -> tuple[dict[str, Any], dict[str, Any]]:
+    """The fields of an envelope and of its claim that a row has, too."""
+    return {
+        "messageId": row.message_id,
+        "idempotencyKey": row.message_id,
+        "eventType": row.event_type,
+        "tenantId": row.tenant_id,
+        "correlationId": row.correlation_id,
+    }, {
+        "bucket": row.payload_bucket,
+        "key": row.payload_key,
+        "versionId": row.payload_version,
+        "contentLength": row.payload_bytes,
+        "sha256": row.fingerprint.partition(":")[0],
+    }
+
+
+def _without(document: Mapping[str, Any], known: Mapping[str, Any]) -> dict[str, Any]:
+    return {name: value for name, value in document.items() if value != known.get(name)}

@@ -1,0 +1,58 @@
+"""The inbox's record of an event, and what it says about the event."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import Final
+
+from claim_check.errors import ErrorCode
+from claim_check.tables import InboxState
+
+RERUN: Final = "Rerun"
+"""Code of a row that was reopened, until its message is received."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class InboxRow:
+    """The inbox's record of one identity (or of one dead-lettered message without one).
+
+    Times are epoch seconds.
+    """
+
+    key: str
+    state: InboxState
+    consumer: str
+    sqs_message_id: str
+    fingerprint: str = ""
+    owner: str = ""
+    lease_until: float = 0.0
+    attempts: int = 0
+    attempts_spent: int = 0
+    redriven: int = 0
+    last_code: str | None = None
+    last_message: str | None = None
+    tenant_id: str | None = None
+    event_type: str | None = None
+    message_id: str | None = None
+    correlation_id: str | None = None
+    payload_bucket: str | None = None
+    payload_key: str | None = None
+    payload_version: str | None = None
+    payload_bytes: int | None = None
+    message: str | None = None
+    group_id: str | None = None
+    first_seen_at: float = 0.0
+    updated_at: float = 0.0
+    ttl: int = 0
+
+
+def can_be_rerun(row: InboxRow) -> bool:
+    """Whether a row is completed, or was reopened and its message not received yet."""
+    return row.state == "COMPLETED" or (row.state == "FAILED" and row.last_code == RERUN)
+
+
+def last_reason(row: InboxRow) -> tuple[str, str]:
+    """Code and text of the error for which a row is dead-lettered."""
+    if row.state == "IN_PROGRESS" or row.last_code is None:
+        return ErrorCode.HANDLER_CRASHED, "an attempt was never closed: the process died or ran out of time"
+    return row.last_code, row.last_message or ""

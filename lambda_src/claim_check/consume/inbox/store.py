@@ -1,0 +1,142 @@
+"""What each store does with inbox rows."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import AbstractContextManager
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Any, Protocol
+
+from claim_check.consume.inbox.rows import InboxRow
+from claim_check.errors import ConsumeError
+from claim_check.tables import InboxState
+
+if TYPE_CHECKING:
+    from claim_check.runtime import Deadline
+
+
+@dataclass(frozen=True, slots=True)
+class Taken:
+    """The gate took the row.
+
+    Attributes:
+        interrupted: Whether it was in progress before: an earlier attempt was never closed.
+    """
+
+    row: InboxRow
+    interrupted: bool
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Guard:
+    """The row must still be as it was seen: who owns it, in which state, with which lease."""
+
+    owner: str
+    state: InboxState
+    lease_until: float | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class Refused:
+    """A conditional write was refused; `row` is the present row, or None if there is none."""
+
+    row: InboxRow | None
+
+
+@dataclass(frozen=True, slots=True)
+class WriteRefused:
+    """The transaction was refused by a condition of the handler's own write number `index` (from 0)."""
+
+    index: int
+
+
+class HandlerTransaction(Protocol):
+    """What a handler writes with. Its other members are those of its store."""
+
+    def end(self) -> Any:  # noqa: ANN401 - what `InboxTable.complete` of the same store takes
+        """The writes, once the handler has returned; later ones raise, since they would be lost."""
+
+    def refusal(self, index: int) -> ConsumeError:
+        """What the refusal of write number ``index`` means."""
+
+
+class InboxTable(Protocol):
+    """Conditional writes of inbox rows. Every one is a single request; none is applied in part.
+
+    All raise `Unavailable` for throttles, conflicts, 5xx and lost answers: it is then unknown whether the write took
+    effect, and repeating it is safe.
+    """
+
+    def transaction(
+        self, deadline: Deadline, end_reading: Callable[[], None]
+    ) -> AbstractContextManager[HandlerTransaction]:
+        """The transaction of one handler; what `complete` did not commit is undone when the block ends.
+
+        Args:
+            deadline: Writes after it are refused.
+            end_reading: Verifies the payload. Called before anything is locked, so that no lock lasts for a download.
+        """
+
+    def take(self, wanted: InboxRow, *, now: float, max_attempts: int) -> Taken | Refused:
+        """The gate's one conditional update: write ``wanted`` if `claim_check.consume.inbox.may_take` allows it.
+
+        Attempts and the time of first sight carry over from the present row; one attempt is added.
+
+        Raises:
+            InvalidEnvelope: The table does not take such a row.
+        """
+
+    def replace(self, row: InboxRow, *, guard: Guard | None) -> Refused | None:
+        """Write ``row`` if the present one matches the guard (None: if there is no row). None on success."""
+
+    def complete(
+        self,
+        row: InboxRow,
+        *,
+        guard: Guard,
+        writes: Any,  # noqa: ANN401 - what the `HandlerTransaction` of the same store has returned
+        token: str,
+    ) -> Refused | WriteRefused | None:
+        """Write ``row`` under the guard and apply the handler's writes in one transaction. None on success.
+
+        Args:
+            row: The completed row.
+            guard: What the present row must match.
+            writes: What the handler's transaction has returned at its end.
+            token: Makes a repeated request the same request, up to 36 characters.
+
+        Raises:
+            CommitFailed: Refused for a reason that repeating cannot fix (validation, access).
+        """
+
+
+class InboxReader(Protocol):
+    """Reads inbox rows for operators and for reconciliations. Only `completed_rows` scans the table.
+
+    All raise `ReadRefused` where the table refuses, and `Unavailable` for throttles, 5xx and lost answers.
+    """
+
+    def rows(self, keys: Sequence[str]) -> Mapping[str, InboxRow]:
+        """Rows by their keys, in any number; missing rows are left out."""
+
+    def open_rows(self, consumer: str, *, state: InboxState | None = None) -> Iterator[InboxRow]:
+        """Rows of a consumer that are not completed, oldest change first within each shard; lazily, page by page.
+
+        The first attempts of a busy process can be missing until they fail, or their leases are extended.
+        """
+
+    def completed_rows(self, consumer: str, *, after: float, before: float) -> Iterator[InboxRow]:
+        """Rows of a consumer that were completed between two times, in no order; lazily. Reads the whole table."""
+
+
+class InboxStore(InboxTable, InboxReader, Protocol):
+    """Inbox rows in one database, for consumers and operators."""
+
+    def delete(self, key: str) -> None:
+        """Delete a row, such as that of a test event."""
+
+    def tenant_rows(self, tenant_id: str) -> Iterator[InboxRow]:
+        """All rows of a tenant, in no order; lazily. DynamoDB reads the whole table."""
+
+    def consumers(self, *, rows: int) -> set[str]:
+        """Names of the consumers in a sample of so many rows."""

@@ -1,0 +1,1 @@
+"""Deletes what deployments have stored of a tenant, or of single events."""

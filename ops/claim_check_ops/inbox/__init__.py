@@ -1,0 +1,1 @@
+"""Shows inbox rows, skips failed events, and has completed events processed again."""

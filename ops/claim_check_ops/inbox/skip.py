@@ -1,0 +1,37 @@
+"""Completes a failed event without its handler."""
+
+from __future__ import annotations
+
+import time
+from typing import TYPE_CHECKING
+
+from claim_check.aws import wiring
+from claim_check.consume.inbox import Inbox, last_reason
+from claim_check.errors import InvalidSetting
+from claim_check_ops import terminal
+from claim_check_ops.inbox.lookup import find
+from claim_check_ops.inbox.views import is_overdue
+
+if TYPE_CHECKING:
+    from claim_check.consume.inbox import InboxRow
+    from claim_check.settings import ConsumerSettings
+
+
+def skip_event(
+    settings: ConsumerSettings, identity: str, *, tenant: str | None = None, note: str, dry_run: bool = False
+) -> InboxRow:
+    """Complete a failed event without its handler; returns its row as it was."""
+    store, now = wiring.inbox_table(settings.inbox_table), time.time()
+    found = find(store, identity, consumer=settings.consumer, tenant=tenant)
+    rows = [row for row in found if can_be_skipped(row, now)]
+    if len(rows) != 1:
+        raise InvalidSetting(f"{identity}: {len(rows)} failed events. Fix: see `claim-check inbox list`")
+    if not dry_run:
+        text = f"{last_reason(rows[0])[0]}, skipped by {terminal.operator()}: {terminal.printable(note) or 'no note'}"
+        Inbox(store, consumer=settings.consumer, ttl_seconds=settings.inbox_ttl_seconds).skip(rows[0], note=text)
+    return rows[0]
+
+
+def can_be_skipped(row: InboxRow, now: float) -> bool:
+    """Whether an event waits for its next attempt."""
+    return row.state == "FAILED" or is_overdue(row, now)

@@ -1,0 +1,1 @@
+"""Shows whether the deployed components are healthy."""
