@@ -19,12 +19,12 @@ from claim_check.delivery import VisibilityChange
 from claim_check.limits import DAY_SECONDS, MIB, SQS_MAX_BATCH_ENTRIES
 from claim_check.settings import ConsumerSettings
 from claim_check_ops.dlq import views
-from claim_check_ops.dlq.messages import Selection
 from claim_check_ops.dlq.pace import Limit
 from claim_check_ops.dlq.planner import RedrivePlanner
 from claim_check_ops.dlq.queue import DeadLetterQueue
 from claim_check_ops.dlq.redrive import Redrive, RedriveOptions
 from claim_check_ops.dlq.report import Report
+from claim_check_ops.selection import Selection
 
 if TYPE_CHECKING:
     from benchmarks.stand import Stand
