@@ -9,6 +9,7 @@ from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Final
 
 from claim_check.consume.dead_lettering import copied_attributes
+from claim_check.consume.rerun import REDRIVE_RERUN, is_rerun
 from claim_check.delivery import OutgoingMessage, is_sqs_id
 from claim_check.envelope import format_time
 from claim_check.wire_format import (
@@ -58,7 +59,9 @@ def original_message_id(delivery: Delivery) -> str:
     return noted if is_sqs_id(noted) else delivery.sqs_message_id
 
 
-def redriven_copy(delivery: Delivery, *, reason: str, run: str, now: float, fifo: bool) -> OutgoingMessage:
+def redriven_copy(
+    delivery: Delivery, *, reason: str, run: str, now: float, fifo: bool, rerun: bool = False
+) -> OutgoingMessage:
     """The copy of a dead-lettered message that a redrive sends.
 
     Body, attributes, trace header and group are the original's; the attribute `redrive` takes the place of
@@ -73,6 +76,8 @@ def redriven_copy(delivery: Delivery, *, reason: str, run: str, now: float, fifo
         ORIGINAL_MESSAGE_ID: original_message_id(delivery),
         FIRST_MESSAGE_ID: delivery.first_message_id,
     }
+    if rerun or is_rerun(delivery):
+        redrive[REDRIVE_RERUN] = True
     return OutgoingMessage(
         body=delivery.body,
         attributes=copied_attributes(delivery, ATTRIBUTE_REDRIVE, redrive),
