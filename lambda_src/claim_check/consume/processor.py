@@ -21,6 +21,7 @@ from claim_check.consume.message import Message
 from claim_check.consume.outcomes import Outcome, Reading
 from claim_check.consume.payload_reader import PayloadReader, reading_twice
 from claim_check.consume.permits import Permits
+from claim_check.consume.rerun import handling
 from claim_check.errors import ConsumeError, ErrorCode, LostLease, PermanentError, PublishError, RetryLater, Unavailable
 from claim_check.limits import MIB, SQS_MAX_VISIBILITY_SECONDS, START_SECONDS
 from claim_check.metrics import Metric
@@ -226,7 +227,7 @@ class Processor:
             derive=partial(self._payloads.derive, envelope),
         )
         with self._inbox.transaction(deadline, message.end_reading) as transaction:
-            with verified(stream), span("handler"):
+            with verified(stream), span("handler"), handling(task.delivery, transaction):
                 handler(message, transaction)
             self._log_step(task, "handled")
             writes, at = transaction.end(), self._runtime.now()

@@ -9,6 +9,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from claim_check import object_keys, tables
+from claim_check.consume.rerun import repeats_completed_work
 from claim_check.envelope import Claim, Inline
 from claim_check.errors import InvalidEvent
 from claim_check.event import Event
@@ -84,6 +85,7 @@ class Outbox:
 
         Raises:
             AlreadyStaged: The same event was committed before, and with it the writes it belonged to: all is done.
+                Not in a handler that `claim-check inbox rerun` runs again: there the event is just not sent twice.
             Conflict: The same identity was committed with other content.
             InvalidEvent: Refused before anything was written.
             PublishError: The payload was not written, or unknown; staging it again is safe.
@@ -93,16 +95,21 @@ class Outbox:
         name = self._destination(destination)
         producer = self._producers[name]
         identity = event.idempotency_key or event.message_id
+        present = None
         if identity is not None:
             key = self._key(name, event.tenant_id, identity)
-            if (present := self._store.rows([key], tx).get(key)) is not None:
-                raise staged_before(present, producer.fingerprint(event))
+            present = self._store.rows([key], tx).get(key)
+        if present is not None and not repeats_completed_work(tx):
+            raise staged_before(present, producer.fingerprint(event))
         prepared = producer.prepare(event, trace_header=trace_header)
         row = self._row(name, event, prepared)
-        self._store.stage(row, tx)
-        self._runtime.telemetry.log("info", "staged", **row.log_fields)
+        if present is None:
+            self._store.stage(row, tx)
+            self._runtime.telemetry.log("info", "staged", **row.log_fields)
+        elif present.fingerprint != row.fingerprint:
+            raise staged_before(present, row.fingerprint)
         return Staged(
-            message_id=prepared.envelope.message_id,
+            message_id=(present or row).message_id,
             idempotency_key=prepared.envelope.idempotency_key,
             destination=name,
             payload=prepared.payload,
