@@ -15,6 +15,7 @@ from claim_check_ops.ingest import app as ingest_app
 from claim_check_ops.init import init
 from claim_check_ops.local.commands import app as local_app
 from claim_check_ops.local.running import NotRunning, adopt
+from claim_check_ops.options import CheckedNames
 from claim_check_ops.outbox import app as outbox_app
 from claim_check_ops.plan import plan
 from claim_check_ops.reconcile import reconcile
@@ -27,6 +28,7 @@ from claim_check_ops.worker import worker
 
 app = typer.Typer(
     name="claim-check",
+    cls=CheckedNames,
     no_args_is_help=True,
     pretty_exceptions_show_locals=False,
     rich_markup_mode="markdown",

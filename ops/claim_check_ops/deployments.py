@@ -176,12 +176,17 @@ def every_function(environment: Mapping[str, str], *, stack: str | None = None) 
     """The functions of a stack, or of this account; only this process if it has the settings of a consumer."""
     if stack is None:
         return [Function(None, environment)] if environment.keys() >= set(_CONSUMER.variables) else functions()
+    names = stack_resources(stack)
+    return [function for function in functions() if function.name in names]
+
+
+def stack_resources(stack: str) -> set[str]:
+    """Physical ids of the resources of a stack."""
     try:
         pages = aws.client("cloudformation").get_paginator("list_stack_resources").paginate(StackName=stack)
-        names = {one.get("PhysicalResourceId") for page in pages for one in page["StackResourceSummaries"]}
+        return {one.get("PhysicalResourceId", "") for page in pages for one in page["StackResourceSummaries"]}
     except (ClientError, BotoCoreError) as error:
         raise DeploymentNotFound(f"{str(error).rstrip('.')}. Fix: check its name and the Region") from error
-    return [one for one in functions() if one.name in names]
 
 
 def settings_of(kind: type[_Settings], found: Iterable[Function]) -> list[_Settings]:

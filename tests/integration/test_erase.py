@@ -254,7 +254,8 @@ def test_messages_that_may_have_data_of_the_tenant_are_reported(embedded_aws: Em
     shop, sqs = Shop(embedded_aws), embedded_aws.sqs
     sqs.send_message(QueueUrl=shop.queues[1], MessageBody="held by another operator")
     sqs.receive_message(QueueUrl=shop.queues[1], VisibilityTimeout=600)
-    ours, _ = (sqs.send_message(QueueUrl=shop.queues[1], MessageBody=secret(one)) for one in ("acme", "other"))
+    bodies = (f'{{"tenantId": "{tenant}", ' for tenant in ("acme", "acme-eu", "not.acme"))
+    ours, *_ = [sqs.send_message(QueueUrl=shop.queues[1], MessageBody=body) for body in bodies]
     invalid, unseen = shop.erase("--tenant", "acme", "--go", code=1)["notDeleted"]
     assert ours["MessageId"] in invalid
     assert unseen.startswith("about 1 dead-lettered messages of orders were not searched")

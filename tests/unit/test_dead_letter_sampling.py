@@ -277,7 +277,7 @@ def test_two_errors_of_many_tenants_are_two_groups_and_each_can_be_selected(worl
     assert len(lines) == 4
     assert "tenants: 8 (t-0, t-1, t-2, …)" in lines[1]
     option = groups[1]["next"].split()[-1]
-    assert world.redrive_with(selection=Selection(errors=[option])).not_selected.total() == 8
+    assert world.redrive_with(selection=Selection(causes=[option])).not_selected.total() == 8
 
 
 # --- Showing and checking -------------------------------------------------------------------------------------------

@@ -184,6 +184,10 @@ KEPT: Final[dict[str, Setup]] = {
     "not received by one, or its row has expired": lambda w: w.completed("e", "documents"),
     "dead-lettered by one": lambda w: (w.completed("e", "search"), w.received("e", "DEAD_LETTERED")),
     "to be processed again": lambda w: (w.completed("e", "search"), w.received("e", "FAILED")),
+    "skipped by an operator": lambda w: (
+        w.completed("e", "search"),
+        w.completed("e", "documents", last_code="Skipped"),
+    ),
     "staged again": lambda w: (w.completed("e"), w.staged("e", "PENDING")),
     "written again after its event was completed": lambda w: w.completed("e", days=31),
     "derived data": lambda w: w.completed("e", key=key_of("e", content="the original")),

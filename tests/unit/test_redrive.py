@@ -324,7 +324,9 @@ def test_a_forged_source_queue_is_not_believed(world: DlqWorld) -> None:
     }
     world.put_dead(encode(world.envelope()), deadLettered=json.dumps(noted))
     report = world.redriver(canary_seconds=None, settle_seconds=0.0).run()
-    assert [one.code for one in report.stayed] == ["NoDestination"]
+    assert (report.moved, report.other_queues) == ([], {"payroll": 1})
+    named = replace(world.dlq(), source_queue="payroll")
+    assert [one.code for one in RedrivePlanner(named).plan(named.sample().messages)] == ["NoDestination"]
     assert world.queue.messages(payroll) == []
 
 

@@ -10,13 +10,16 @@ from typing import Any
 import pytest
 from typer.testing import CliRunner
 
+from claim_check import Event
 from claim_check.aws import wiring
 from claim_check.consume.inbox import RERUN, Guard, InboxRow, Refused, message_of
 from claim_check.consume.message import Message
 from claim_check.consume.transaction import Transaction
 from claim_check.envelope import Claim, decode, encode
 from claim_check.errors import Unavailable
+from claim_check.testing import InMemoryOutbox
 from claim_check.testing.clock import START
+from claim_check.testing.results import OUTBOX_TABLE
 from claim_check_ops.cli import app
 from claim_check_ops.inbox.rerun import CompletedEvents, KeptMessages
 from claim_check_ops.terminal import iso
@@ -242,7 +245,7 @@ def test_two_calls_at_once_do_not_process_an_event_twice(command: Command, monke
     world.work_with(lambda message, _: handled.append(message.message_id))
     select = CompletedEvents.find
 
-    def find(self: CompletedEvents, *arguments: Any) -> list[InboxRow]:
+    def find(self: CompletedEvents, *arguments: Any):
         rows = select(self, *arguments)
         monkeypatch.setattr(CompletedEvents, "find", select)
         command.run("--go")
@@ -304,3 +307,75 @@ def test_a_group_continues_when_the_event_that_blocks_it_is_skipped(monkeypatch:
     world.settle(lambda: world.consumer(handler, dead_letter=False))
     assert [world.effects(one) for one in (blocking, behind)] == [0, 1]
     assert "0 failed events" in command.run(identity, "--go", name="skip", code=2)
+
+
+def test_a_skipped_event_is_rerun_if_it_is_named(command: Command) -> None:
+    world = command.world
+    sent = world.send()
+    world.deliver(world.consumer(broken))
+    row = world.row(sent)
+    world.inbox().skip(row, note="why")
+    world.settle(lambda: world.consumer(broken))
+    world.work_with(documents)
+    world.clock.advance(1)
+    before = ("--before", iso(world.clock.now()))
+    assert command.run(*before, "--go", "--json")["moved"] == [], "an operator has decided against it"
+    command.run(*before, "--id", sent.envelope.message_id, "--go")
+    assert world.effects(sent) == 1
+
+
+def test_a_direct_upload_is_rerun_by_its_id_and_tenant(command: Command) -> None:
+    world = command.world
+    sent = world.send(replace(world.envelope(identity="upload:u-1"), message_id="u-1"))
+    command.complete(sent)
+    command.run("--id", "u-1", "--tenant", TENANT, "--go")
+    assert world.effects(sent) == 1
+
+
+def test_an_event_with_a_key_of_its_own_is_rerun_by_its_id_and_tenant(command: Command) -> None:
+    world = command.world
+    sent = world.send(replace(world.envelope(identity="doc:1:v2"), message_id="m-7"))
+    command.complete(sent)
+    assert command.run("--id", "m-7", "--tenant", TENANT, "--json")["messages"] == 1
+
+
+def test_an_id_that_selects_nothing_is_reported(command: Command) -> None:
+    sent = command.world.send()
+    command.complete(sent)
+    printed = command.run("--id", sent.envelope.message_id, "--id", "unknown", "--tenant", TENANT, "--go", code=1)
+    assert "unknown: no such event" in printed
+    assert command.world.effects(sent) == 1
+
+
+def test_an_id_that_several_tenants_have_needs_its_tenant(command: Command) -> None:
+    envelope = command.world.envelope(b"{}", identity="1001", inline=True)
+    command.world.send(replace(envelope, tenant_id="t-2"))
+    command.complete(command.world.send(envelope))
+    assert "t-1, t-2" in command.run("--id", "1001", "--go", code=2)
+
+
+@pytest.mark.parametrize("failures", [0, 1, 2], ids=["at once", "after a retry", "after a redrive"])
+def test_a_handler_that_stages_a_message_is_rerun_without_a_second_message(command: Command, failures: int) -> None:
+    world, outbox = command.world, InMemoryOutbox()
+    event = Event.json({}, event_type="Indexed", tenant_id=TENANT, message_id="indexed-1")
+    with outbox.transaction() as first_run:
+        outbox.stage(event, first_run)
+    sent = world.send()
+    command.complete(sent)
+    attempts = []
+
+    def corrected(message: Message, tx: Transaction) -> None:
+        attempts.append(outbox.stage(event, tx).message_id)
+        if len(attempts) <= failures:
+            raise TimeoutError
+        documents(message, tx)
+
+    world.work_with(corrected, max_attempts=2)
+    command.run("--go", code=min(failures, 1))
+    world.settle(lambda: world.consumer(corrected, max_attempts=2))
+    world.redrive_with(corrected)
+    assert (world.effects(sent), attempts) == (1, ["indexed-1"] * (failures + 1))
+    assert world.table.items(OUTBOX_TABLE) == []
+    other = world.send()
+    world.settle(lambda: world.consumer(corrected))
+    assert world.row(other).last_code == "AlreadyStaged", "only a rerun may stage it again"

@@ -22,7 +22,7 @@ from itertools import chain
 from typing import Final, Literal, get_args
 
 from claim_check import tables
-from claim_check.consume.inbox import InboxReader, InboxRow
+from claim_check.consume.inbox import SKIPPED, InboxReader, InboxRow
 from claim_check.metrics import Metric
 from claim_check.object_keys import KeyParts, key_hash, parse_object_key
 from claim_check.outbox.rows import OutboxRow, OutboxStore
@@ -164,11 +164,14 @@ class PayloadReconciliation(Reconciliation):
         """The version of a completed payload that no message can need any more; None if one might.
 
         Whatever message still refers to it finds a completed row, and is deleted before its payload is read. A row that
-        was completed before the object was written could expire before such a message.
+        was completed before the object was written could expire before such a message. A skipped event is yet to be
+        processed, by a rerun.
         """
         if (keep := self._settings.keep_completed_seconds) is None:
             return None
         done = [row for row in rows if isinstance(row, InboxRow)]
+        if any(row.last_code == SKIPPED for row in done):
+            return None
         written, latest = one.last_modified.timestamp(), self._runtime.now() - keep
         received = {
             name

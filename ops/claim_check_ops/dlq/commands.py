@@ -23,7 +23,7 @@ from claim_check_ops.dlq.deletion import Deletion
 from claim_check_ops.dlq.messages import DeadLetteredMessage
 from claim_check_ops.dlq.pace import Limit
 from claim_check_ops.dlq.planner import Planned, RedrivePlanner
-from claim_check_ops.dlq.queue import DeadLetterQueue, Sample, Visit, find_dlq
+from claim_check_ops.dlq.queue import DeadLetterQueue, Sample, find_dlq, selected_messages
 from claim_check_ops.dlq.redrive import OnProgress, Redrive, RedriveOptions
 from claim_check_ops.dlq.report import Report
 from claim_check_ops.dlq.role import ConsumerRole
@@ -36,7 +36,6 @@ from claim_check_ops.options import (
     Rate,
     Tenants,
     Types,
-    selecting,
 )
 from claim_check_ops.selection import Selection
 from claim_check_ops.terminal import AsJson
@@ -51,19 +50,23 @@ app = typer.Typer(
     no_args_is_help=True,
 )
 DlqUrl = Annotated[str | None, typer.Option(help="URL of another dead-letter queue than the consumer's.")]
+SourceQueue = Annotated[
+    str | None,
+    typer.Option(help="Name of the queue that the messages came from, such as a former one. Default: the consumer's."),
+]
+Causes = Annotated[list[str] | None, typer.Option("--cause", help="A group, as printed by `list`. Repeatable.")]
 Archive = Annotated[
     bool, typer.Option("--archive/--no-archive", help="Include the archive of the queue, if it has one.")
 ]
 ArchiveBucket = Annotated[str | None, typer.Option(help="Bucket of the archive. Default: found automatically.")]
-Reasons = Annotated[
-    list[str] | None, typer.Option("--reason", callback=selecting, help="Reason, as printed by `list`. Repeatable.")
-]
+Reasons = Annotated[list[str] | None, typer.Option("--reason", help="Reason, as printed by `list`. Repeatable.")]
 Errors = Annotated[
     list[str] | None,
-    typer.Option("--error", callback=selecting, help="Part of the error: `orders.py:42`. Repeatable."),
+    typer.Option("--error", help="Whole words of the error: `orders.py:42`. Repeatable."),
 ]
 Ids = Annotated[
-    list[str] | None, typer.Option("--id", callback=selecting, help="Event id or SQS message id. Repeatable.")
+    list[str] | None,
+    typer.Option("--id", help="Event id or SQS message id. Add --tenant if several tenants have it. Repeatable."),
 ]
 Older = Annotated[
     float | None,
@@ -86,6 +89,7 @@ def list_(
     function: Function = None,
     consumer: Consumer = None,
     dlq_url: DlqUrl = None,
+    source_queue: SourceQueue = None,
     archive: Archive = True,
     archive_bucket: ArchiveBucket = None,
     as_json: AsJson = False,
@@ -101,7 +105,7 @@ def list_(
 
     Exits with 0, with 1 if an AWS service refuses or does not answer, with 2 if the command is used wrongly.
     """
-    with _dlq(function, consumer, dlq_url, archive_bucket, archive=archive) as dlq:
+    with _dlq(function, consumer, dlq_url, archive_bucket, archive=archive, source_queue=source_queue) as dlq:
         counted, rows = views.Groups(dlq), []
 
         def count(one: DeadLetteredMessage) -> None:
@@ -116,6 +120,7 @@ def list_(
             "about": sample.totals,
             "complete": sample.complete,
             "hidden": sorted(sample.hidden),
+            "otherQueues": dict(sample.other_queues),
             "groups": groups,
             "messages": rows,
         }
@@ -133,6 +138,7 @@ def show(
     function: Function = None,
     consumer: Consumer = None,
     dlq_url: DlqUrl = None,
+    source_queue: SourceQueue = None,
     archive: Archive = True,
     archive_bucket: ArchiveBucket = None,
     as_json: AsJson = False,
@@ -141,7 +147,7 @@ def show(
 
     Exits with 0, with 1 if it was not found, with 2 if the command is used wrongly.
     """
-    with _dlq(function, consumer, dlq_url, archive_bucket, archive=archive) as dlq:
+    with _dlq(function, consumer, dlq_url, archive_bucket, archive=archive, source_queue=source_queue) as dlq:
         sample = _sample(dlq, None, visit=lambda _, messages: any(identity in one.ids for one in messages))
         found = [one for one in sample.messages if identity in one.ids]
         if not found:
@@ -162,6 +168,7 @@ def redrive(
     *,
     reason: Reasons = None,
     error: Errors = None,
+    cause: Causes = None,
     tenant: Tenants = None,
     event_type: Types = None,
     identity: Ids = None,
@@ -189,6 +196,7 @@ def redrive(
     function: Function = None,
     consumer: Consumer = None,
     dlq_url: DlqUrl = None,
+    source_queue: SourceQueue = None,
     archive: Archive = True,
     archive_bucket: ArchiveBucket = None,
     as_json: AsJson = False,
@@ -203,10 +211,19 @@ def redrive(
     `deadLettered`. A message is deleted when SQS has confirmed its copy. To continue an interrupted redrive, run the
     same command again.
 
-    Exits with 0 if all selected messages are done, with 1 if some stay or failed or the redrive stopped, with 2 if the
-    command is used wrongly and nothing was done, with 130 if it was interrupted.
+    Exits with 0 if all selected messages are done, with 1 if some stay, failed or could not be received, or the redrive
+    stopped, with 2 if the command is used wrongly and nothing was done, with 130 if it was interrupted.
     """
-    selection = Selection(reason, error, tenant, event_type, identity, older_than, newer_than)
+    selection = Selection(
+        reasons=reason or (),
+        errors=error or (),
+        causes=cause or (),
+        tenants=tenant or (),
+        types=event_type or (),
+        ids=identity or (),
+        older_than=older_than,
+        newer_than=newer_than,
+    )
     options = RedriveOptions(
         selection=selection,
         limit=Limit(rate=rate, bytes_per_second=max_bytes_per_second),
@@ -215,19 +232,20 @@ def redrive(
         max_failures=max_failures,
         settle_seconds=settle,
     )
-    with _dlq(function, consumer, dlq_url, archive_bucket, archive=archive) as found:
+    with _dlq(function, consumer, dlq_url, archive_bucket, archive=archive, source_queue=source_queue) as found:
         dlq = found if check_role else replace(found, role=ConsumerRole())
         planner, run = RedrivePlanner(dlq, to=to), secrets.token_hex(6)
         if dry_run:
             _plan(dlq, planner, options, as_json=as_json)
         else:
+            options = replace(options, selection=_unambiguous(dlq, selection))
             with (
                 progress_bar(min(planner.queue.total, limit or planner.queue.total)) as on_progress,
                 closing(Announcement(dlq, run)) as tag,
             ):
                 report = Redrive(dlq, planner, options, run=run, on_progress=on_progress, heartbeat=tag.beat).run()
             if report.not_selected and report.did_nothing:
-                raise selection.without_match(report.not_selected)
+                raise selection.without_match(report.not_selected, unseen=report.unseen)
             show_report(report, as_json=as_json)
 
 
@@ -252,6 +270,7 @@ def delete(
     *,
     reason: Reasons = None,
     error: Errors = None,
+    cause: Causes = None,
     tenant: Tenants = None,
     event_type: Types = None,
     identity: Ids = None,
@@ -262,6 +281,7 @@ def delete(
     function: Function = None,
     consumer: Consumer = None,
     dlq_url: DlqUrl = None,
+    source_queue: SourceQueue = None,
     archive: Archive = True,
     archive_bucket: ArchiveBucket = None,
     as_json: AsJson = False,
@@ -275,18 +295,29 @@ def delete(
     Exits with 0, with 1 if some were not deleted or could not be received, or an AWS service refuses or does not
     answer, with 2 if the command is used wrongly and nothing was deleted, with 130 if it was interrupted.
     """
-    selection = Selection(reason, error, tenant, event_type, identity, older_than, newer_than)
+    selection = Selection(
+        reasons=reason or (),
+        errors=error or (),
+        causes=cause or (),
+        tenants=tenant or (),
+        types=event_type or (),
+        ids=identity or (),
+        older_than=older_than,
+        newer_than=newer_than,
+    )
     if selection == Selection():
         raise typer.BadParameter("select messages, such as with --reason or --id")
-    with _dlq(function, consumer, dlq_url, archive_bucket, archive=archive) as dlq:
-        deletion = Deletion(dlq, selection, note)
+    with _dlq(function, consumer, dlq_url, archive_bucket, archive=archive, source_queue=source_queue) as dlq:
+        exact = selection if dry_run else _unambiguous(dlq, selection)
+        deletion = Deletion(dlq, exact, note)
         copies, refused = deletion.copies, deletion.refused
         try:
-            sample, selected = _selected(dlq, selection, deletion.now, *([] if dry_run else [deletion.visit]))
+            sample = _sample(dlq, None) if dry_run else _sample(dlq, None, visit=deletion.visit)
         except KeyboardInterrupt:
             if copies.exists():
                 terminal.echo(f"Copies of the deleted messages are in {copies}.", err=True)
             raise
+        selected = selected_messages(sample, exact, deletion.now)
         rows = [(*kind, count) for kind, count in Counter(one.kind for one in selected).most_common()]
         table = terminal.table(None, ("reason", "tenant", "type", ">messages"), rows)
         document = {
@@ -305,7 +336,8 @@ def delete(
 
 
 def _plan(dlq: DeadLetterQueue, planner: RedrivePlanner, options: RedriveOptions, *, as_json: bool) -> None:
-    sample, selected = _selected(dlq, options.selection, dlq.runtime.now())
+    sample = _sample(dlq, None)
+    selected = selected_messages(sample, options.selection, dlq.runtime.now())
     planned = planner.plan(selected)
     document = views.plan(_first(planned, options.max_messages), options.limit)
     role = [str(dlq.role)] if any(one.claim for one in selected) else []
@@ -354,13 +386,19 @@ def progress_bar(messages: int) -> Iterator[OnProgress]:
 
 @contextmanager
 def _dlq(
-    function: str | None, consumer: str | None, url: str | None, archive_bucket: str | None, *, archive: bool
+    function: str | None,
+    consumer: str | None,
+    url: str | None,
+    archive_bucket: str | None,
+    *,
+    archive: bool,
+    source_queue: str | None = None,
 ) -> Iterator[DeadLetterQueue]:
     """The dead-letter queue that the options name; errors become exit codes."""
     with terminal.exit_codes(), terminal.exit_on_sigterm():
         dlq = find_dlq(function, consumer, url, archive_bucket, archive=archive)
         try:
-            yield dlq
+            yield replace(dlq, source_queue=source_queue)
         except KeyboardInterrupt:
             terminal.echo("Interrupted; messages that were received and not deleted are visible again.", err=True)
             raise typer.Exit(terminal.INTERRUPTED) from None
@@ -368,21 +406,21 @@ def _dlq(
 
 def _command(context: typer.Context, name: str, *arguments: str) -> str:
     """A command for the same queue as the present one."""
-    given = ((one, context.params[one]) for one in ("consumer", "function", "dlq_url", "archive_bucket"))
+    given = (
+        (one, context.params[one]) for one in ("consumer", "function", "dlq_url", "source_queue", "archive_bucket")
+    )
     options = [text for one, value in given if value for text in (f"--{one.replace('_', '-')}", value)]
+    options += [] if context.params["archive"] else ["--no-archive"]
     local = ["--local"] if context.find_root().params.get("local") else []
     return shlex.join(["claim-check", *local, "dlq", name, *arguments, *options])
 
 
-def _selected(
-    dlq: DeadLetterQueue, selection: Selection, now: float, visit: Visit = lambda *_: None
-) -> tuple[Sample, list[DeadLetteredMessage]]:
-    """All messages, and those that were selected at a time."""
-    sample = _sample(dlq, None, visit=visit)
-    selected = [one for one in sample.messages if selection.matches(one, now=now)]
-    if sample.messages and not selected:
-        raise selection.without_match(Counter(one.kind for one in sample.messages))
-    return sample, selected
+def _unambiguous(dlq: DeadLetterQueue, selection: Selection) -> Selection:
+    """Look up ids without a tenant before anything is changed; returns a selection of the messages that have them."""
+    if not selection.can_be_ambiguous:
+        return selection
+    selected = selected_messages(_sample(dlq, None), selection, dlq.runtime.now())
+    return replace(selection, sqs_ids={message.id for message in selected} or selection.ids)
 
 
 def _sample(dlq: DeadLetterQueue, limit: int | None, **options: Any) -> Sample:  # noqa: ANN401 - of `sample`

@@ -7,15 +7,12 @@ import os
 import secrets
 from collections.abc import Sequence
 from contextlib import suppress
-from dataclasses import replace
 from pathlib import Path
-from typing import TYPE_CHECKING, cast
 
-from claim_check.consume.inbox import Guard
+from claim_check.consume.inbox import Inbox
 from claim_check.dead_letters.archive import ArchivedMessage, UnreadableDelivery, encode_archived
 from claim_check.dead_letters.messages import original_message_id
 from claim_check.errors import ClaimCheckError
-from claim_check.limits import DAY_SECONDS
 from claim_check.parallel import ParallelCalls
 from claim_check.tables import dead_letter_key
 from claim_check_ops.dlq.messages import PARALLEL, DeadLetteredMessage
@@ -25,9 +22,6 @@ from claim_check_ops.dlq.queue import (
 )
 from claim_check_ops.selection import Selection
 from claim_check_ops.terminal import operator, printable
-
-if TYPE_CHECKING:
-    from claim_check.consume.inbox import InboxRow, InboxStore
 
 
 class Deletion:
@@ -41,7 +35,7 @@ class Deletion:
     def __init__(self, dlq: DeadLetterQueue, selection: Selection, note: str) -> None:
         """Create no file yet."""
         self._selection, self._record = selection, {"deletedBy": operator(), "note": note}
-        self._inbox = cast("InboxStore", dlq.inbox)
+        self._dlq = dlq
         self.now = dlq.runtime.now()
         self.copies = Path(f"deleted-{dlq.url.rpartition('/')[2]}-{secrets.token_hex(4)}.jsonl")
         self.refused: set[str] = set()
@@ -63,14 +57,16 @@ class Deletion:
             self._close_rows([one for one in messages if one.id not in self.refused])
 
     def _close_rows(self, messages: Sequence[DeadLetteredMessage]) -> None:
-        """Let their rows expire. They are not completed, so that an event that is published again is processed."""
-        ids = {original_message_id(one.delivery) for one in messages}
-        rows = [*(one.row for one in messages if one.row), *self._inbox.rows([*map(dead_letter_key, ids)]).values()]
-        text = printable("deleted by {deletedBy}: {note}".format_map(self._record))
-
-        def close(row: InboxRow) -> None:
-            closed = replace(row, last_code="Deleted", last_message=text, ttl=int(self.now) + DAY_SECONDS)
-            self._inbox.replace(closed, guard=Guard(owner=row.owner, state="DEAD_LETTERED"))
-
+        """Let the rows of exactly these messages expire."""
+        store = self._dlq.inbox
+        settings = self._dlq.settings
+        ids = {original_message_id(message.delivery) for message in messages}
+        rows = [message.row for message in messages if message.row]
+        rows += store.rows([*map(dead_letter_key, ids)]).values()
+        own = [row for row in rows if row.sqs_message_id in ids and row.consumer == settings.consumer]
+        inbox = Inbox(
+            store, consumer=settings.consumer, ttl_seconds=settings.inbox_ttl_seconds, runtime=self._dlq.runtime
+        )
+        note = printable("deleted by {deletedBy}: {note}".format_map(self._record))
         with ParallelCalls(PARALLEL) as pool:
-            pool.start(close, [row for row in rows if row.sqs_message_id in ids], wait=True)()
+            pool.start(lambda row: inbox.mark_deleted(row, note=note), own, wait=True)()

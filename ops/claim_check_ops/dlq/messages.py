@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import hashlib
 import re
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
@@ -16,6 +17,7 @@ from claim_check.envelope import Claim, Envelope, Inline, UnverifiedClaim
 from claim_check.errors import AccessDenied, ErrorCode, PermanentError, Unavailable, UntrustedReference
 from claim_check.parallel import ParallelCalls
 from claim_check.wire_format import ATTRIBUTE_EVENT_TYPE, ATTRIBUTE_TENANT_ID
+from claim_check_ops.dlq.origin import Origin, Origins, source_queue_of
 
 if TYPE_CHECKING:
     from claim_check.consume.inbox import InboxReader, InboxRow
@@ -37,6 +39,9 @@ _TRIES: Final = 2
 
 _PLACE: Final = re.compile(r"\S+ at .+:\d+(, .+)?")
 """What the consumer records of a handler's own error: its type, and its place in the code."""
+
+_VALUE: Final = re.compile(r"'[^']*'|\"[^\"]*\"|\S*\d\S*")
+"""What differs from message to message in the texts of other errors: quoted values, and words with digits."""
 
 _URL: Final = re.compile(r"[a-z][a-z0-9+.-]*://\S+", re.IGNORECASE)
 _PAYLOAD_KEY: Final = re.compile(re.escape(object_keys.PAYLOAD_PREFIX) + r"\S+")
@@ -80,11 +85,17 @@ class DeadLetteredMessage:
     dead_lettered: DeadLetterReason | None
     inbox_key: str | None = None
     row: InboxRow | None = None
+    origin: Origin = "unsure"
 
     @property
     def id(self) -> str:
         """SQS's id of the message in the dead-letter queue."""
         return self.delivery.sqs_message_id
+
+    @property
+    def source_queue(self) -> str | None:
+        """Name of the queue that it came from, if known."""
+        return source_queue_of(self.delivery)
 
     @property
     def event_id(self) -> str | None:
@@ -120,9 +131,12 @@ class DeadLetteredMessage:
         return "" if self.refusal is None else str(self.refusal)
 
     @property
-    def cause(self) -> tuple[str, str]:
-        """Reason, and place in the handler's code. Other texts of errors differ from message to message."""
-        return self.reason, self.error if _PLACE.fullmatch(self.error) else ""
+    def cause(self) -> str:
+        """Digest of reason and error: the same for messages that failed in the same way."""
+        text = self.error
+        if not _PLACE.fullmatch(text):
+            text = _VALUE.sub("*", re.sub(r"^message .*?: ", "", text))
+        return hashlib.sha256(f"{self.reason} {text}".encode(errors="replace")).hexdigest()[:8]
 
     @property
     def kind(self) -> tuple[str, str, str]:
@@ -137,14 +151,24 @@ class DeadLetteredMessage:
         return None if self.row is None else self.row.attempts or self.row.attempts_spent
 
     @property
-    def tenant_id(self) -> str:
+    def known_tenant(self) -> str | None:
         """Tenant, from the envelope or the message attribute."""
         return self.envelope.tenant_id if self.envelope else self._attribute(ATTRIBUTE_TENANT_ID)
 
     @property
-    def event_type(self) -> str:
+    def known_type(self) -> str | None:
         """Event type, from the envelope or the message attribute."""
         return self.envelope.event_type if self.envelope else self._attribute(ATTRIBUTE_EVENT_TYPE)
+
+    @property
+    def tenant_id(self) -> str:
+        """Tenant, as it is printed."""
+        return self.known_tenant or "-"
+
+    @property
+    def event_type(self) -> str:
+        """Event type, as it is printed."""
+        return self.known_type or "-"
 
     @property
     def claim(self) -> Claim | UnverifiedClaim | None:
@@ -169,10 +193,10 @@ class DeadLetteredMessage:
         published = self.envelope.published_at
         return (self.delivery.sent_at if published is None else published.timestamp()) + retention_seconds
 
-    def _attribute(self, name: str) -> str:
+    def _attribute(self, name: str) -> str | None:
         attribute = self.delivery.attributes.get(name)
         value = attribute.value if attribute is not None else None
-        return value if isinstance(value, str) and object_keys.is_name(value) else "-"
+        return value if isinstance(value, str) and object_keys.is_name(value) else None
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -200,11 +224,13 @@ class MessageInspector:
         inbox: InboxReader,
         objects: ObjectStore,
         *,
+        origins: Origins,
         runtime: Runtime,
         parallel: int = PARALLEL,
     ) -> None:
         """With ``parallel=1`` no threads are used."""
         self._settings = settings
+        self._origins = origins
         self._runtime = runtime
         self._inbox = inbox
         self._objects = objects
@@ -214,12 +240,15 @@ class MessageInspector:
         """Decode messages and look up their inbox rows."""
         messages = [self._decode(delivery, source) for delivery in deliveries]
         rows = self._inbox.rows([message.inbox_key for message in messages if message.inbox_key is not None])
-        return [replace(message, row=rows.get(message.inbox_key or "")) for message in messages]
+        return [self._with_row(message, rows.get(message.inbox_key or "")) for message in messages]
 
     def check_payloads(self, messages: Sequence[DeadLetteredMessage]) -> list[PayloadCheck]:
         """Send a HEAD request for the payload of each message."""
         with ParallelCalls(self._parallel) as pool:
             return pool.start(self._check, messages, wait=True)()
+
+    def _with_row(self, message: DeadLetteredMessage, row: InboxRow | None) -> DeadLetteredMessage:
+        return replace(message, row=row, origin=self._origins.of(message.delivery, row))
 
     def _decode(self, delivery: Delivery, source: str) -> DeadLetteredMessage:
         reading = read(delivery, self._settings, self._runtime)

@@ -84,7 +84,8 @@ class RedrivePlanner:
 
     def _decide(self, message: DeadLetteredMessage, payload: PayloadCheck) -> Planned:
         destination = self._destination(message)
-        if message.row is not None and message.row.state == "COMPLETED" and not _is_conflict(message):
+        completed = message.origin == "own" and message.row is not None and message.row.state == "COMPLETED"
+        if completed and not _is_conflict(message):
             text = "the inbox has it as completed"
             return Planned(message, "done", destination, "AlreadyCompleted", text)
         problem = self._problem(message, payload, destination)
@@ -135,12 +136,10 @@ class RedrivePlanner:
 
         It must use this dead-letter queue: anyone who may send to it can write any name into a message.
         """
-        if message.dead_lettered is not None:
-            name = message.dead_lettered.source_queue
-        else:
-            account, _, name = (message.delivery.dead_letter_source or "").rpartition(":")
-            if account != self.queue.arn.rpartition(":")[0]:
-                return None
+        name = message.source_queue
+        account = (message.delivery.dead_letter_source or "").rpartition(":")[0]
+        if name is None or (message.dead_lettered is None and account != self.queue.arn.rpartition(":")[0]):
+            return None
         if name not in self._found:
             queue = find_queue(self._dlq.sqs, name)
             self._found[name] = queue if queue is not None and queue.dlq_arn == self.queue.arn else None

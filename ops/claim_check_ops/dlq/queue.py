@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import sys
+from collections import Counter
 from collections.abc import Callable, Collection, Generator, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing, contextmanager
@@ -25,12 +26,14 @@ from claim_check.settings import ConsumerSettings
 from claim_check_ops import deployments
 from claim_check_ops.aws import Queue, get_queue
 from claim_check_ops.dlq.messages import PARALLEL, DeadLetteredMessage, MessageInspector
+from claim_check_ops.dlq.origin import Origins
 from claim_check_ops.dlq.role import ConsumerRole
+from claim_check_ops.selection import Selection
 
 if TYPE_CHECKING:
     from mypy_boto3_sqs import SQSClient
 
-    from claim_check.consume.inbox import InboxReader
+    from claim_check.consume.inbox import InboxStore
     from claim_check.dead_letters.archive import DeadLetterArchive
     from claim_check.delivery import Delivery
     from claim_check.payloads.objects import ObjectStore
@@ -107,6 +110,7 @@ class Sample:
         received: The same, but a message that is in both queue and archive counts twice.
         totals: Approximate number of all messages, by source.
         hidden: Ids of messages that stay hidden until their visibility timeout is over.
+        other_queues: Number of messages that were left out, by the queue that they came from.
     """
 
     messages: list[DeadLetteredMessage] = field(default_factory=list)
@@ -115,6 +119,7 @@ class Sample:
     totals: dict[str, int] = field(default_factory=dict)
     complete: bool = True
     hidden: set[str] = field(default_factory=set)
+    other_queues: Counter[str] = field(default_factory=Counter)
 
     @property
     def unseen(self) -> int:
@@ -124,18 +129,24 @@ class Sample:
 
 @dataclass(frozen=True, kw_only=True)
 class DeadLetterQueue:
-    """A dead-letter queue, and what is needed to work on its messages."""
+    """A dead-letter queue, and what is needed to work on its messages.
+
+    Attributes:
+        source_queue: Name of the queue whose messages are meant. By default the consumer's; in a dead-letter queue that
+            is not the consumer's, all.
+    """
 
     settings: ConsumerSettings
     url: str
     sqs: SQSClient
     queue: MessageQueue
-    inbox: InboxReader
+    inbox: InboxStore
     objects: ObjectStore
     archive: DeadLetterArchive | None = None
     runtime: Runtime = field(default_factory=Runtime)
     parallel: int = PARALLEL
     role: ConsumerRole = field(default_factory=ConsumerRole)
+    source_queue: str | None = None
 
     @classmethod
     def of(
@@ -172,7 +183,11 @@ class DeadLetterQueue:
     @cached_property
     def inspector(self) -> MessageInspector:
         """Reads the messages as the consumer does."""
-        return MessageInspector(self.settings, self.inbox, self.objects, runtime=self.runtime, parallel=self.parallel)
+        own = self.settings.queue_url.rpartition("/")[2]
+        origins = Origins(own=own, named=self.source_queue, all_named=self.url != self.settings.dlq_url)
+        return MessageInspector(
+            self.settings, self.inbox, self.objects, origins=origins, runtime=self.runtime, parallel=self.parallel
+        )
 
     def describe(self) -> Queue:
         """Its ARN, retention and approximate number of messages."""
@@ -214,7 +229,7 @@ class DeadLetterQueue:
         keep: Callable[[DeadLetteredMessage], object] = lambda _: True,
         on_progress: Callable[[int, int], object] = lambda *_: None,
     ) -> Sample:
-        """Read messages and release them.
+        """Read messages and release them; those of other queues are only counted.
 
         ``visit`` may delete those of a window; if it returns true, no more are read. ``on_progress`` is called with the
         number so far, and the approximate number of all. ``keep`` gets each message once, and says whether the sample
@@ -227,17 +242,35 @@ class DeadLetterQueue:
                 windows = self.ahead(source, _windows(source, (limit or sys.maxsize) - found.received))
                 for window in reading.enter_context(closing(windows)):
                     messages = self.inspector.read(window, source=source.name)
-                    new = [one for one in messages if one.id not in archived]  # it can be in both
-                    archived |= {one.id for one in new if source.name == ArchiveSource.name}
+                    new = [message for message in messages if message.id not in archived]  # it can be in both
+                    archived |= {message.id for message in new if source.name == ArchiveSource.name}
+                    found.other_queues.update(
+                        message.source_queue or "-" for message in new if message.origin == "other"
+                    )
+                    new = [message for message in new if message.origin != "other"]
                     found.messages += filter(keep, new)
-                    found.seen, found.received = found.seen + len(new), found.received + len(messages)
+                    found.seen += len(new)
+                    found.received += len(messages)
                     on_progress(found.seen, sum(found.totals.values()))
                     source.keep()
-                    if visit(source, messages):
+                    if visit(source, [message for message in messages if message.origin != "other"]):
                         found.complete = False
                         return found
         found.complete = limit is None or found.received < limit
         return found
+
+
+def selected_messages(sample: Sample, selection: Selection, now: float) -> list[DeadLetteredMessage]:
+    """The messages of a sample that were selected at a time.
+
+    Raises:
+        InvalidSetting: There are messages and none is selected, or an id means events of several tenants.
+    """
+    selected = [message for message in sample.messages if selection.matches(message, now=now)]
+    if sample.messages and not selected:
+        raise selection.without_match(Counter(message.kind for message in sample.messages), unseen=sample.unseen)
+    selection.refuse_ambiguous((message.tenant_id, message.ids) for message in selected)
+    return selected
 
 
 def _windows(source: Source, most: int) -> Generator[Sequence[Delivery], None, None]:

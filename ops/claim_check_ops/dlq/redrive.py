@@ -70,6 +70,8 @@ class RedriveOptions:
 class Redrive:
     """One redrive of a dead-letter queue."""
 
+    _reruns = False
+
     def __init__(
         self,
         dlq: DeadLetterQueue,
@@ -99,6 +101,7 @@ class Redrive:
         self._checked_at = dlq.runtime.monotonic()
         self._first_sent_at: float | None = None
         self._refused = 0
+        self._not_received = 0
         self._source: Source
         self._waiting_groups: set[str] = set()  # of archive and queue: archived messages are older
 
@@ -124,19 +127,25 @@ class Redrive:
     # --- Reading ----------------------------------------------------------------------------------------------------
 
     def _drain(self, source: Source) -> None:
-        self._source, left_before = source, self._left()
+        self._source = source
+        left_before = self._left()
+        self._not_received = self._dlq.count(source)
         with closing(self._dlq.ahead(source, self._windows(source))) as coming:
             for window in coming:
                 self._keep()
                 self._process(window)
-        self._report.unseen += max(0, self._dlq.count(source) - (self._left() - left_before))
+        # SQS counts deleted messages for up to a minute, so only what was there before and after is surely missing.
+        unexplained = self._dlq.count(source) - (self._left() - left_before)
+        self._report.unseen += max(0, min(self._not_received, unexplained))
 
     def _left(self) -> int:
         """Number of messages that were read and stay."""
-        return len(self._report.stayed) + len(self._report.not_deleted) + self._report.not_selected.total()
+        report = self._report
+        return len(report.stayed) + len(report.not_deleted) + report.not_selected.total() + report.other_queues.total()
 
     def _windows(self, source: Source) -> Generator[list[Planned], None, None]:
         while deliveries := source.take(WINDOW):
+            self._not_received -= len(deliveries)
             messages = self._dlq.inspector.read(deliveries, source=source.name)
             yield self._planner.plan([message for message in messages if self._is_selected(message)])
 
@@ -149,6 +158,9 @@ class Redrive:
             return False
         if message.id in self._sent:  # it was in the archive, too, or could not be deleted
             return True
+        if message.origin == "other":
+            self._report.other_queues[message.source_queue or "-"] += 1
+            return False
         if not self._options.selection.matches(message, now=self._runtime.now()):
             self._report.not_selected[message.kind] += 1
             return False
@@ -243,7 +255,9 @@ class Redrive:
 
     def _copy_of(self, one: Planned) -> OutgoingMessage:
         message, run, now = one.message, self._report.run, self._runtime.now()
-        return redriven_copy(message.delivery, reason=message.reason, run=run, now=now, fifo=_queue(one).fifo)
+        return redriven_copy(
+            message.delivery, reason=message.reason, run=run, now=now, fifo=_queue(one).fifo, rerun=self._reruns
+        )
 
     def _send(self, ones: Sequence[Planned]) -> list[Moved]:
         """Send the copies of one call when the rate allows; delete the messages whose copies were confirmed."""

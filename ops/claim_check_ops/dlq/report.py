@@ -72,7 +72,8 @@ class Report:
         not_deleted: Ids of messages whose copies were sent, but that could not be deleted.
         came_back: Number of copies that were dead-lettered again.
         unseen: Approximate number of messages that could not be received: they are behind others of their FIFO groups,
-            held by another process, or new.
+            or held by another process.
+        other_queues: Number of messages that were left out, by the queue that they came from.
         seconds: Time from the first to the last copy.
     """
 
@@ -83,6 +84,7 @@ class Report:
     not_deleted: set[str] = field(default_factory=set)
     hidden: set[str] = field(default_factory=set)
     not_selected: Counter[tuple[str, str, str]] = field(default_factory=Counter)
+    other_queues: Counter[str] = field(default_factory=Counter)
     came_back: int = 0
     unseen: int = 0
     stopped: str | None = None
@@ -91,15 +93,8 @@ class Report:
 
     @property
     def succeeded(self) -> bool:
-        """Whether everything that was selected is done, and no copy is known to have failed."""
-        return not (
-            self.stopped or self.stayed or self.not_deleted or self.came_back or self.saw_nothing or self.failed
-        )
-
-    @property
-    def saw_nothing(self) -> bool:
-        """Whether there are messages, but none could be received: another process holds them, or did and died."""
-        return bool(self.unseen) and not self.not_selected and self.did_nothing
+        """Whether all messages were read, those that were selected are done, and no copy is known to have failed."""
+        return not (self.stopped or self.stayed or self.not_deleted or self.came_back or self.unseen or self.failed)
 
     @property
     def did_nothing(self) -> bool:
@@ -150,6 +145,7 @@ class Report:
             "notDeleted": sorted(self.not_deleted),
             "hidden": sorted(self.hidden),
             "notSelected": self.not_selected.total(),
+            "otherQueues": dict(self.other_queues),
             "cameBack": self.came_back,
             "unseen": self.unseen,
             "outcomes": self.outcomes(),

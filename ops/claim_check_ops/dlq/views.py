@@ -52,14 +52,17 @@ class _Group:
     last_at: float = 0.0
     expires_at: float | None = None
 
+    def rank(self) -> tuple[int, str, str]:
+        return -self.types.total(), self.examples[0].reason, self.examples[0].error
+
 
 class Groups:
-    """Counts messages by error and place in the handler's code, and keeps only the first ones of each group."""
+    """Counts messages by their cause, and keeps only the first ones of each group."""
 
     def __init__(self, dlq: DeadLetterQueue) -> None:
         """Start without messages."""
         self._dlq = dlq
-        self._groups = defaultdict[tuple[str, str], _Group](_Group)
+        self._groups = defaultdict[str, _Group](_Group)
 
     def add(self, one: DeadLetteredMessage) -> None:
         """Count a message."""
@@ -77,14 +80,14 @@ class Groups:
     def documents(self, command: Callable[..., str]) -> Iterator[Document]:
         """The groups, the largest first; each with its next command."""
         planner = RedrivePlanner(self._dlq)
-        for (reason, place), group in sorted(self._groups.items(), key=lambda one: (-one[1].types.total(), one[0])):
+        for group in sorted(self._groups.values(), key=_Group.rank):
             planned, first = planner.plan(group.examples), group.examples[0]
             stay = {one.code for one in planned if one.action == "stay"}
             some = any(one.action != "stay" for one in planned)
-            selection = {"reason": reason} | ({"error": place.partition(" at ")[2].partition(",")[0]} if place else {})
+            selection = {"reason": first.reason, "cause": first.cause}
             selected = (word for name, value in selection.items() for word in (f"--{name}", value))
             yield {
-                "reason": reason,
+                "reason": first.reason,
                 "error": first.error or None,
                 "messages": group.types.total(),
                 "movedBySqs": group.moved_by_sqs,
@@ -131,7 +134,14 @@ def summary(sample: Sample) -> str:
     if sample.unseen:
         why = f"could not be received: {WHY_UNSEEN}" if sample.complete else "were not read; use --all"
         text += f" About {sample.unseen} more {why}."
-    return text
+    return " ".join([text, *_other_queues(sample.other_queues)])
+
+
+def _other_queues(counts: Counter[str]) -> list[str]:
+    names = ", ".join(f"{name} ({count})" for name, count in counts.most_common())
+    return (
+        [f"Messages of other queues are left out, unless you name one with --source-queue: {names}."] if names else []
+    )
 
 
 def message(one: DeadLetteredMessage, *, now: float, retention_seconds: float) -> Document:
@@ -302,9 +312,10 @@ def report_lines(report: Report) -> list[str]:
         "sent, but not deleted; the same command deletes them once they are completed": len(report.not_deleted),
         "not selected": report.not_selected.total(),
         "hidden until their visibility timeout is over": len(report.hidden),
-        f"or so could not be received: {WHY_UNSEEN}, or new; run the command again": report.unseen,
+        f"or so could not be received: {WHY_UNSEEN}; run the command again": report.unseen,
     }
     lines += [f"{number} {text}." for text, number in facts.items() if number]
+    lines += _other_queues(report.other_queues)
     if report.stopped is not None:
         lines.append(f"Stopped: {report.stopped}.")
     return lines

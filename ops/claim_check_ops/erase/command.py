@@ -14,8 +14,9 @@ from rich.console import Console
 from claim_check.errors import ClaimCheckError, InvalidSetting
 from claim_check.object_keys import is_name
 from claim_check_ops import terminal
-from claim_check_ops.deployments import every_function
+from claim_check_ops.deployments import Function, every_function
 from claim_check_ops.erase.erasure import Erasure
+from claim_check_ops.erase.report import ErasureReport
 from claim_check_ops.options import Go
 
 
@@ -33,8 +34,9 @@ def erase(
     """Delete the data of a tenant, or of single events. Without --go, print what would be deleted.
 
     Deletes payloads with all versions, derived data, unfinished uploads, outbox rows, dead-lettered messages, also from
-    the archive, and webhook endpoints. Inbox rows lose their data, but remain, so that no event is processed again. To
-    continue an interrupted run, run the same command again.
+    the archive, and webhook endpoints. Inbox rows lose their data, but remain, so that no event is processed again.
+    What other consumers have in the same stores stays, and is reported. To continue an interrupted run, run the same
+    command again.
 
     Exits with 0, with 1 if something was not deleted, with 2 if the command is used wrongly, with 130 if it was
     interrupted.
@@ -42,31 +44,39 @@ def erase(
     with terminal.exit_codes(failed=terminal.WRONG_USE):
         if not is_name(tenant):
             raise InvalidSetting(f"--tenant {tenant!r}: 1 to 128 letters, digits and . _ -")
-        erasure = Erasure(tenant_id=tenant, dry_run=dry_run)
-        places = list(erasure.places(every_function(os.environ, stack=stack), identity or []))
+        report = ErasureReport(tenant_id=tenant, dry_run=dry_run)
+        own = every_function(os.environ, stack=stack)
+        places = list(Erasure(report, identity or [], own, other_functions=_left_out(own, stack)).places())
     with (
         terminal.exit_on_sigterm(),
         terminal.progress(Console(stderr=True), "") as show,
         suppress(KeyboardInterrupt),  # what was done so far is reported
     ):
         for place, numbers in places:
-            erasure.deleted[place] += 0
+            report.deleted[place] += 0
             try:
                 for number in numbers:
-                    erasure.deleted[place] += number
-                    show(f"{place}: {erasure.deleted[place]}")
+                    report.deleted[place] += number
+                    show(f"{place}: {report.deleted[place]}")
             except (ClaimCheckError, ClientError, BotoCoreError) as error:
-                erasure.not_deleted.append(f"{place}: {type(error).__name__}: {error}")
-        erasure.ended_at = terminal.iso(time.time())
-    if identity and not erasure.deleted.total():
+                report.not_deleted.append(f"{place}: {type(error).__name__}: {error}")
+        report.ended_at = terminal.iso(time.time())
+    if identity and not report.deleted.total():
         terminal.echo("Nothing was found. If the event has an idempotency key of its own, pass that as --id.", err=True)
     terminal.show(
-        terminal.camel_case(vars(erasure)),
-        terminal.table(None, ("place", ">to delete" if dry_run else ">deleted"), erasure.deleted.items()),
-        *(f"Not deleted: {one}" for one in erasure.not_deleted),
-        *(f"Not reached: {one}" for one in erasure.not_reached),
+        terminal.camel_case(vars(report)),
+        terminal.table(None, ("place", ">to delete" if dry_run else ">deleted"), report.deleted.items()),
+        *(f"Not deleted: {one}" for one in report.not_deleted),
+        *(f"Not reached: {one}" for one in report.not_reached),
         *(["Nothing was deleted. Use --go to delete it."] if dry_run else []),
         as_json=as_json,
     )
-    if erasure.ended_at is None or erasure.not_deleted:
-        raise typer.Exit(terminal.FAILED if erasure.ended_at else terminal.INTERRUPTED)
+    if report.ended_at is None or report.not_deleted:
+        raise typer.Exit(terminal.FAILED if report.ended_at else terminal.INTERRUPTED)
+
+
+def _left_out(own: list[Function], stack: str | None) -> list[Function] | None:
+    """The functions whose data is not erased, as far as they are known; None if all of the account are meant."""
+    if stack is not None:
+        return [function for function in every_function({}) if function not in own]
+    return [] if any(function.name is None for function in own) else None

@@ -2,171 +2,203 @@
 
 from __future__ import annotations
 
-import time
-import uuid
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from dataclasses import dataclass, field
+from dataclasses import replace
 from functools import partial
-from importlib.metadata import version
-from itertools import islice, product
-from typing import Any, Final
+from itertools import islice
+from typing import Any, Final, TypeAlias, TypeVar
 from urllib.parse import urlsplit
 
 from claim_check.aws.session import shared
 from claim_check.aws.webhooks import DynamoDbEndpoints
 from claim_check.aws.wiring import inbox_table, outbox_table
-from claim_check.consume.inbox import Guard, InboxRow, InboxStore
-from claim_check.object_keys import id_hash, key_hash, tenant_prefix
+from claim_check.consume.inbox import ERASED, Inbox, InboxRow
+from claim_check.object_keys import key_hash, tenant_prefix
+from claim_check.outbox.rows import OutboxRow
 from claim_check.parallel import ParallelCalls
-from claim_check.settings import ConsumerSettings, DeadLetterSettings, ProducerSettings, RelaySettings, WebhookSettings
-from claim_check.tables import inbox_key_of_hash
+from claim_check.settings import ConsumerSettings, DeadLetterSettings, ProducerSettings, WebhookSettings
 from claim_check.webhooks import delivery_id
 from claim_check_ops import terminal
 from claim_check_ops.deployments import Function, NoDeployment, settings_of
-from claim_check_ops.dlq.messages import DeadLetteredMessage
-from claim_check_ops.dlq.queue import WINDOW, DeadLetterQueue
-from claim_check_ops.dlq.views import WHY_UNSEEN
-from claim_check_ops.inbox.lookup import idempotency_keys
+from claim_check_ops.dlq.queue import DeadLetterQueue
+from claim_check_ops.erase.messages import erase_messages
+from claim_check_ops.erase.others import Owner, needed_payloads, owners_of
+from claim_check_ops.erase.report import ErasureReport
+from claim_check_ops.selection import Selection, idempotency_keys
 
-ERASED: Final = "Erased"
-"""Code of an inbox row that has no data of its event any more."""
-
-_NOT_REACHED: Final = ("messages in flight or in queues", "logs and traces", "backups", "your own tables and buckets")
 _BATCH: Final = 100
 _READ_UNIT_BYTES: Final = 8192
 
+_Item = TypeVar("_Item")
+_Row = TypeVar("_Row", InboxRow, OutboxRow)
 
-@dataclass(kw_only=True)
+Place: TypeAlias = tuple[str, Iterator[int]]
+"""A name, and numbers: reading one deletes so many items there."""
+
+
 class Erasure:
-    """Deletes data of a tenant, or of some of its events, and is the report of that. A dry run only counts."""
+    """Deletes what some functions have stored of a tenant, or of some of its events. A dry run only counts."""
 
-    command: str = f"claim-check erase {version('claim-check-sqs')}"
-    tenant_id: str
-    event_hashes: list[str] = field(default_factory=list)
-    dry_run: bool
-    started_at: str = field(default_factory=lambda: terminal.iso(time.time()))
-    ended_at: str | None = None
-    deleted: Counter[str] = field(default_factory=Counter)
-    not_deleted: list[str] = field(default_factory=list)
-    not_reached: list[str] = field(default_factory=lambda: list(_NOT_REACHED))
+    def __init__(
+        self,
+        report: ErasureReport,
+        ids: Sequence[str],
+        functions: Sequence[Function],
+        *,
+        other_functions: Sequence[Function] | None,
+    ) -> None:
+        """``other_functions`` are those that the operator has left out, as far as they are known; None if none is.
 
-    def places(self, found: Sequence[Function], ids: Sequence[str]) -> Iterator[tuple[str, Iterator[int]]]:
-        """Where these functions store data. Reading the numbers of a place deletes so many items there."""
-        consumers, relays = settings_of(ConsumerSettings, found), settings_of(RelaySettings, found)
-        if not consumers:
+        Raises:
+            NoDeployment: None of the functions is a consumer.
+        """
+        self._report = report
+        self._functions = functions
+        self._selection = Selection(tenants=[report.tenant_id], ids=ids)
+        self._consumers = settings_of(ConsumerSettings, functions)
+        if not self._consumers:
             raise NoDeployment("No consumer is deployed in this account and Region. Fix: check Region and credentials")
-        ids = [key for one in ids for key in idempotency_keys(one)]
-        self.event_hashes += map(id_hash, ids)
-        for table in {one.table for one in settings_of(WebhookSettings, found)}:
-            endpoints = DynamoDbEndpoints(shared().dynamodb, table)
-            names = sorted(endpoints.ids(self.tenant_id))
-            self.event_hashes += [id_hash(delivery_id(one, name)) for one in ids for name in names]
-            if not ids:
-                yield f"endpoints in {table}", self._each(names, partial(endpoints.erase, self.tenant_id))
-        outboxes, inboxes = {one.table for one in relays}, {one.inbox_table for one in consumers}
-        if not ids:
-            tables = [shared().dynamodb.describe_table(TableName=one) for one in outboxes | inboxes if "://" not in one]
-            units = sum(one["Table"]["TableSizeBytes"] for one in tables) // _READ_UNIT_BYTES
-            terminal.echo(f"{len(tables)} DynamoDB tables are read completely: {units:,} read request units", err=True)
-        senders = [name for relay in relays for name in relay.destinations]  # the keys of an outbox have the same form
-        keys = [
-            inbox_key_of_hash(consumer=name, tenant_id=self.tenant_id, id_hash=one)
-            for name, one in product([*senders, *(one.consumer for one in consumers)], self.event_hashes)
-        ]
-        for table in outboxes:
-            outbox = outbox_table(table)
-            staged = outbox.rows(keys).values() if ids else outbox.tenant_rows(self.tenant_id)
-            yield f"outbox {urlsplit(table).path}", self._each((row.key for row in staged), outbox.delete)
-        # A consumer adds a message to its row again if it could outlast the row. None outlasts twice the time.
-        kept_seconds = 2 * max(one.inbox_ttl_seconds for one in consumers)
-        for table in inboxes:
-            inbox = inbox_table(table)
-            rows = inbox.rows(keys).values() if ids else inbox.tenant_rows(self.tenant_id)
-            full = (row for row in rows if row.last_code != ERASED)
-            yield f"inbox {urlsplit(table).path}", self._each(full, partial(_forget, inbox, kept_seconds))
-        jobs = settings_of(DeadLetterSettings, found)
-        archives = {one.dlq_url: one.archive_bucket for one in jobs if one.archive_bucket}
-        for url, consumer in {one.dlq_url: one for one in consumers if one.dlq_url}.items():
-            dlq = DeadLetterQueue.of(consumer, archive_bucket=archives.get(url))
-            yield (
-                f"dead-lettered messages of {consumer.consumer}{', with archive' if dlq.archive else ''}",
-                self._dead_letters(dlq, ids),
-            )
-        buckets = {one.producer.bucket for relay in relays for one in relay.destinations.values()}
-        buckets |= {one.bucket for one in consumers} | {one.bucket for one in settings_of(ProducerSettings, found)}
-        for bucket in buckets:  # last: until now, messages could need them
+        self._owners = owners_of(functions)
+        self._others = owners_of(other_functions or ())
+        for owner in self._owners:
+            self._others.pop(owner, None)
+        self._left_to_others = report.not_deleted if other_functions is None else report.not_reached
+
+    def places(self) -> Iterator[Place]:
+        """Where the functions store data, in the order in which it must be deleted."""
+        yield from self._webhooks()
+        self._report.event_hashes = sorted(self._selection.id_hashes)
+        if not self._selection.ids:
+            self._announce_scans()
+        for table in self._tables("outbox"):
+            yield f"outbox {urlsplit(table).path}", self._outbox(table)
+        for table in self._tables("inbox"):
+            yield f"inbox {urlsplit(table).path}", self._inbox(table)
+        yield from self._dead_letters()
+        buckets = {producer.bucket for producer in settings_of(ProducerSettings, self._functions)}
+        for bucket in sorted(buckets.union(*self._owners.values())):  # last: until now, messages could need them
             yield f"payloads in {bucket}", self._payloads(bucket)
             yield f"unfinished uploads to {bucket}", self._uploads(bucket)
 
-    def _each(self, items: Iterable[Any], delete: Callable[[Any], object]) -> Iterator[int]:
+    def _webhooks(self) -> Iterator[Place]:
+        """The endpoints of a tenant. With events, their deliveries are selected instead."""
+        tenant = self._report.tenant_id
+        keys = [key for identity in self._selection.ids for key in idempotency_keys(identity)]
+        for table in {webhooks.table for webhooks in settings_of(WebhookSettings, self._functions)}:
+            endpoints = DynamoDbEndpoints(shared().dynamodb, table)
+            names = sorted(endpoints.ids(tenant))
+            if keys:
+                deliveries = [delivery_id(key, name) for key in keys for name in names]
+                self._selection = replace(self._selection, ids=[*self._selection.ids, *deliveries])
+            else:
+                yield f"endpoints in {table}", self._each(names, partial(endpoints.erase, tenant))
+
+    # --- Rows -------------------------------------------------------------------------------------------------------
+
+    def _tables(self, kind: str) -> list[str]:
+        return sorted({owner.table for owner in self._owners if owner.kind == kind})
+
+    def _announce_scans(self) -> None:
+        names = {owner.table for owner in self._owners if "://" not in owner.table}
+        tables = [shared().dynamodb.describe_table(TableName=name)["Table"] for name in names]
+        units = sum(table["TableSizeBytes"] for table in tables) // _READ_UNIT_BYTES
+        terminal.echo(f"{len(tables)} DynamoDB tables are read completely: {units:,} read request units", err=True)
+
+    def _selection_in(self, kind: str, table: str) -> Selection:
+        names = [owner.name for owner in self._owners if (owner.kind, owner.table) == (kind, table)]
+        return replace(self._selection, consumers=names)
+
+    def _outbox(self, table: str) -> Iterator[int]:
+        store = outbox_table(table)
+        selection = self._selection_in("outbox", table)
+        rows = store.rows(selection.row_keys()).values() if selection.ids else store.tenant_rows(self._report.tenant_id)
+        own = self._own_rows(rows, selection, table) if store.shared else rows
+        yield from self._each((row.key for row in own), store.delete)
+
+    def _inbox(self, table: str) -> Iterator[int]:
+        store = inbox_table(table)
+        selection = self._selection_in("inbox", table)
+        rows = store.rows(selection.row_keys()).values() if selection.ids else store.tenant_rows(self._report.tenant_id)
+        # A consumer adds a message to its row again if it could outlast the row. None outlasts twice the time.
+        seconds = 2 * max(consumer.inbox_ttl_seconds for consumer in self._consumers)
+        inboxes = {name: Inbox(store, consumer=name, ttl_seconds=seconds) for name in selection.consumers}
+        own = self._own_rows((row for row in rows if row.last_code != ERASED), selection, table)
+        yield from self._each(own, lambda row: inboxes[row.consumer].erase(row))
+
+    def _own_rows(self, rows: Iterable[_Row], selection: Selection, table: str) -> Iterator[_Row]:
+        """The selected rows. The others are reported, and their payloads are kept."""
+        left = Counter[Owner]()
+        for row in rows:
+            if selection.has_key(row.key):
+                yield row
+                continue
+            owner = Owner("inbox" if isinstance(row, InboxRow) else "outbox", table, row.key.partition("#")[0])
+            left[owner] += 1
+            if row.payload_bucket is not None:
+                self._others[owner].add(row.payload_bucket)
+        self._left_to_others += [
+            f"{count} {owner.kind} rows of {owner.name} in {urlsplit(table).path}. Fix: run the command for its stack, "
+            "or with its environment variables"
+            for owner, count in sorted(left.items())
+        ]
+
+    # --- Messages and objects ---------------------------------------------------------------------------------------
+
+    def _dead_letters(self) -> Iterator[Place]:
+        jobs = settings_of(DeadLetterSettings, self._functions)
+        archives = {job.dlq_url: job.archive_bucket for job in jobs if job.archive_bucket}
+        by_dlq = defaultdict[str, dict[str, ConsumerSettings]](dict)
+        for consumer in self._consumers:
+            if consumer.dlq_url:
+                by_dlq[consumer.dlq_url][consumer.queue_url] = consumer
+        for url, consumers in by_dlq.items():
+            dlqs = [DeadLetterQueue.of(consumer, archive_bucket=archives.get(url)) for consumer in consumers.values()]
+            names = " and ".join(consumer.consumer for consumer in consumers.values())
+            numbers = erase_messages(dlqs, self._selection, self._report, left_to_others=self._left_to_others)
+            yield f"dead-lettered messages of {names}{', with archive' if url in archives else ''}", numbers
+
+    def _payloads(self, bucket: str) -> Iterator[int]:
+        """Delete all versions, and the delete markers."""
+        s3 = shared().s3
+        prefix = tenant_prefix(self._report.tenant_id)
+        kept = Counter[str]()
+        for page in s3.get_paginator("list_object_versions").paginate(Bucket=bucket, Prefix=prefix):
+            listed = [*page.get("Versions", []), *page.get("DeleteMarkers", [])]
+            versions = [version for version in listed if self._selection.has_object(version["Key"])]
+            needed = needed_payloads(self._others, bucket, (version["Key"] for version in versions))
+            kept.update(needed.values())
+            objects: Any = [
+                {"Key": version["Key"], "VersionId": version["VersionId"]}
+                for version in versions
+                if version["Key"] not in needed
+            ]
+            errors = []
+            if objects and not self._report.dry_run:
+                errors = s3.delete_objects(Bucket=bucket, Delete={"Objects": objects, "Quiet": True}).get("Errors", [])
+            for error in errors:
+                what = f"object {key_hash(error['Key'])} in {bucket}, version {error.get('VersionId')}"
+                self._report.not_deleted.append(f"{what}: {error['Code']}")
+            yield len(objects) - len(errors)
+        self._report.not_deleted += [
+            f"{count} payloads in {bucket} belong to events of {name}. Fix: erase its data, too"
+            for name, count in sorted(kept.items())
+        ]
+
+    def _uploads(self, bucket: str) -> Iterator[int]:
+        s3 = shared().s3
+        prefix = tenant_prefix(self._report.tenant_id)
+        pages = s3.get_paginator("list_multipart_uploads").paginate(Bucket=bucket, Prefix=prefix)
+        uploads = (upload for page in pages for upload in page.get("Uploads", []))
+        selected = (upload for upload in uploads if self._selection.has_object(upload["Key"]))
+        abort = partial(s3.abort_multipart_upload, Bucket=bucket)
+        return self._each(selected, lambda upload: abort(Key=upload["Key"], UploadId=upload["UploadId"]))
+
+    def _each(self, items: Iterable[_Item], delete: Callable[[_Item], object]) -> Iterator[int]:
         """Delete items in parallel calls."""
         left = iter(items)
         with ParallelCalls(8) as pool:
             while batch := list(islice(left, _BATCH)):
-                if not self.dry_run:
+                if not self._report.dry_run:
                     pool.start(delete, batch, wait=True)()
                 yield len(batch)
-
-    def _dead_letters(self, dlq: DeadLetterQueue, ids: Sequence[str]) -> Iterator[int]:
-        """Delete the selected messages, and report those of which it is not known whether they are selected."""
-        consumer = dlq.settings.consumer
-        with dlq.sources(set()) as sources:
-            for source in sources:
-                unseen = dlq.count(source)
-                while messages := dlq.inspector.read(source.take(WINDOW), source=source.name):
-                    found = [one.delivery for one in messages if self._is_selected(one)]
-                    refused = () if self.dry_run else source.remove(found)
-                    self.not_deleted += [f"dead-lettered message {one}" for one in refused]
-                    self.not_deleted += [
-                        f"dead-lettered message {one.id} of {consumer} is not a valid event, but mentions what you "
-                        "erase. Fix: check it with `claim-check dlq show --reveal`, and use `claim-check dlq delete`"
-                        for one in messages
-                        if one.envelope is None and not self._is_selected(one)
-                        if any(name in one.delivery.body for name in ids or [self.tenant_id])
-                    ]
-                    unseen -= len(messages)
-                    yield len(found) - len(refused)
-                    source.keep()
-                if unseen > 0:
-                    text = f"about {unseen} dead-lettered messages of {consumer} were not searched: {WHY_UNSEEN}"
-                    self.not_deleted.append(text)
-
-    def _is_selected(self, message: DeadLetteredMessage) -> bool:
-        return message.tenant_id == self.tenant_id and self._has(message.inbox_key or "")
-
-    def _payloads(self, bucket: str) -> Iterator[int]:
-        """Delete all versions, and the delete markers."""
-        s3, prefix = shared().s3, tenant_prefix(self.tenant_id)
-        for page in s3.get_paginator("list_object_versions").paginate(Bucket=bucket, Prefix=prefix):
-            versions = [*page.get("Versions", []), *page.get("DeleteMarkers", [])]
-            found: Any = [{n: one[n] for n in ("Key", "VersionId")} for one in versions if self._has(one["Key"])]
-            errors = []
-            if found and not self.dry_run:
-                errors = s3.delete_objects(Bucket=bucket, Delete={"Objects": found, "Quiet": True}).get("Errors", [])
-            for one in errors:
-                what = f"object {key_hash(one['Key'])} in {bucket}, version {one.get('VersionId')}"
-                self.not_deleted.append(f"{what}: {one['Code']}")
-            yield len(found) - len(errors)
-
-    def _uploads(self, bucket: str) -> Iterator[int]:
-        s3, prefix = shared().s3, tenant_prefix(self.tenant_id)
-        pages = s3.get_paginator("list_multipart_uploads").paginate(Bucket=bucket, Prefix=prefix)
-        found = (one for page in pages for one in page.get("Uploads", []) if self._has(one["Key"]))
-        abort = partial(s3.abort_multipart_upload, Bucket=bucket)
-        return self._each(found, lambda one: abort(Key=one["Key"], UploadId=one["UploadId"]))
-
-    def _has(self, key: str) -> bool:
-        """Whether the key of an object or a row is that of a selected event."""
-        return not self.event_hashes or any(one in key for one in self.event_hashes)
-
-
-def _forget(store: InboxStore, kept_seconds: int, row: InboxRow) -> None:
-    """Keep only what a consumer needs to recognize the event of a row."""
-    present: InboxRow | None = row
-    while present is not None:
-        now, guard = time.time(), Guard(owner=present.owner, state=present.state)
-        same = {name: getattr(present, name) for name in ("key", "consumer", "sqs_message_id", "fingerprint")}
-        new: Any = {"owner": uuid.uuid4().hex, "last_code": ERASED, "updated_at": now, "ttl": int(now) + kept_seconds}
-        refused = store.replace(InboxRow(state="COMPLETED", **same, **new), guard=guard)
-        present = refused.row if refused else None

@@ -95,8 +95,9 @@ def list_rows(
     """
 
     def wanted(row: InboxRow) -> bool:
-        return code in {None, row.last_code} and tenant in {None, row.tenant_id} and (not stuck or is_overdue(row, now))
+        return selection.has_row(row) and (not stuck or is_overdue(row, now))
 
+    selection = Selection(tenants=[tenant] if tenant else [], reasons=[code] if code else [])
     now = time.time()
     with terminal.exit_codes(failed=terminal.WRONG_USE):
         settings = consumer_settings(os.environ, function=function, consumer=consumer)
@@ -177,8 +178,9 @@ def rerun(
     queue of the consumer again, first a single one. The effect token stays the same. On a FIFO queue, the messages come
     after all others of their groups.
 
-    Without both --id and --tenant, the whole table of the inbox is read. Events whose messages the inbox has not kept
-    are listed: these have more than 2 KiB, or their payloads were not verified.
+    Without both --id and --tenant, the whole table of the inbox is read. Skipped events are selected only by --id.
+    Events whose messages the inbox has not kept are listed:
+    these have more than 2 KiB, or their payloads were not verified.
 
     To continue, run the same command again: events that were completed again are not selected.
 
@@ -187,8 +189,8 @@ def rerun(
     """
     with terminal.exit_codes(), terminal.exit_on_sigterm():
         settings = consumer_settings(os.environ, function=function, consumer=consumer)
-        selected = CompletedEvents(
-            after=after, before=before, ids=identity or (), tenants=tenant or (), types=event_type or ()
+        selection = Selection(
+            consumers=[settings.consumer], tenants=tenant or (), types=event_type or (), ids=identity or ()
         )
         events = KeptMessages.of(settings, url=settings.dlq_url or settings.queue_url)
         if before > events.runtime.now():
@@ -196,7 +198,9 @@ def rerun(
                 "--before: is in the future, so the next call would select the same events again. "
                 "Fix: pass the time when the corrected handler was deployed; without an offset it is in UTC"
             )
-        rows = selected.find(events.inbox, settings.consumer)
+        rows, unknown = CompletedEvents(selection=selection, after=after, before=before).find(events.inbox)
+        for name in unknown:
+            terminal.echo(f"--id {name}: no such event is selected. Fix: check its id, tenant and type", err=True)
         events = replace(events, rows=[row for row in rows if message_of(row)])
         lost = [{"messageId": row.message_id, "tenantId": row.tenant_id} for row in rows if not message_of(row)]
         if lost:
@@ -217,7 +221,7 @@ def rerun(
                 report = Rerun(events, planner, options, run=secrets.token_hex(6), on_progress=on_progress).run()
             commands.show_report(report, as_json=as_json, notKept=lost)
             failed = False
-        if lost or failed:
+        if lost or unknown or failed:
             raise typer.Exit(terminal.FAILED)
 
 

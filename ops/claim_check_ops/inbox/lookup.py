@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
 from itertools import islice
 from typing import TYPE_CHECKING, Final
 
 from claim_check import tables
-from claim_check.uploads.grants import IDENTITY_PREFIX
+from claim_check_ops.selection import Selection
 
 if TYPE_CHECKING:
     from claim_check.consume.inbox import InboxReader, InboxRow
@@ -15,23 +14,18 @@ if TYPE_CHECKING:
 MAX_ROWS: Final = 10_000
 
 
-def idempotency_keys(event_id: str) -> tuple[str, str]:
-    """What an event with this id has by default: if it was published, and if it was uploaded directly."""
-    return event_id, f"{IDENTITY_PREFIX}{event_id}"
+def rows_by_key(reader: InboxReader, selection: Selection) -> list[InboxRow]:
+    """The selected rows whose keys follow from the ids: with a tenant from an idempotency key, or from a key itself."""
+    keys = [*selection.row_keys(), *(identity for identity in selection.ids if "#" in identity)]
+    keys += map(tables.dead_letter_key, selection.ids)
+    return list(filter(selection.has_row, reader.rows(keys).values()))
 
 
 def find(
     reader: InboxReader, identity: str, *, consumer: str, tenant: str | None, max_rows: int = MAX_ROWS
 ) -> list[InboxRow]:
-    """Find rows by their keys, or else by the event's id or SQS's among rows that are not completed."""
-    keys = [identity] if "#" in identity else []
-    if tenant is not None:
-        own = idempotency_keys(identity)
-        keys += [tables.inbox_key(consumer=consumer, tenant_id=tenant, idempotency_key=one) for one in own]
-    found = reader.rows([*keys, tables.dead_letter_key(identity)])
-    if found:
-        return [row for row in found.values() if tenant is None or row.tenant_id in {None, tenant}]
-    open_rows: Iterator[InboxRow] = islice(reader.open_rows(consumer), max_rows)
-    return [
-        row for row in open_rows if identity in {row.message_id, row.sqs_message_id} and tenant in {None, row.tenant_id}
-    ]
+    """Find rows of a consumer by their keys, or else by the event's id or SQS's among rows that are not completed."""
+    selection = Selection(consumers=[consumer], tenants=[] if tenant is None else [tenant], ids=[identity])
+    return rows_by_key(reader, selection) or list(
+        filter(selection.has_row, islice(reader.open_rows(consumer), max_rows))
+    )

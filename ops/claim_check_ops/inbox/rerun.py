@@ -6,25 +6,25 @@ the next call.
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
-from itertools import chain, islice
+from itertools import islice
 from typing import TYPE_CHECKING, Final, cast
 
-from claim_check import tables
-from claim_check.consume.inbox import Inbox, InboxRow, can_be_rerun, message_of
+from claim_check.consume.inbox import ERASED, SKIPPED, Inbox, InboxRow, can_be_rerun, message_of
 from claim_check.delivery import Delivery, MessageAttribute
 from claim_check.errors import LostLease
-from claim_check.object_keys import id_hash
 from claim_check.wire_format import ATTRIBUTE_EVENT_TYPE, ATTRIBUTE_TENANT_ID
 from claim_check_ops.aws import get_queue
 from claim_check_ops.dlq.planner import Planned, RedrivePlanner
 from claim_check_ops.dlq.queue import DeadLetterQueue
 from claim_check_ops.dlq.redrive import Redrive
+from claim_check_ops.inbox.lookup import rows_by_key
+from claim_check_ops.selection import Selection
 
 if TYPE_CHECKING:
-    from claim_check.consume.inbox import InboxReader, InboxTable
+    from claim_check.consume.inbox import InboxReader
     from claim_check_ops.dlq.messages import DeadLetteredMessage, PayloadCheck
     from claim_check_ops.dlq.queue import Source
     from claim_check_ops.dlq.report import Moved
@@ -33,42 +33,51 @@ if TYPE_CHECKING:
 _IN_PROGRESS: Final = ("InProgress", "it is being processed again")
 
 
+_END_OF_TIME: Final = 2.0**33
+
+
 @dataclass(frozen=True, slots=True, kw_only=True)
 class CompletedEvents:
-    """Selects events that were completed between two times, epoch seconds; empty criteria match all."""
+    """Selected events that were completed between two times, epoch seconds. A skipped one needs its id."""
 
+    selection: Selection
     after: float
     before: float
-    ids: Collection[str] = ()
-    tenants: Collection[str] = ()
-    types: Collection[str] = ()
 
-    def find(self, inbox: InboxReader, consumer: str) -> list[InboxRow]:
-        """Their rows, and matching ones that an earlier call reopened; in the order in which they were first received.
+    def find(self, inbox: InboxReader) -> tuple[list[InboxRow], list[str]]:
+        """Their rows in the order in which they were first received, and the ids that mean no row at all.
 
-        With ids and tenants, rows are read by their keys; otherwise the whole table is read.
+        Rows that an earlier call reopened are among them.
+
+        Raises:
+            InvalidSetting: An id means events of several tenants.
         """
-        if self.ids and self.tenants:
-            keys = [
-                tables.inbox_key(consumer=consumer, tenant_id=tenant, idempotency_key=identity)
-                for tenant in self.tenants
-                for identity in self.ids
-            ]
-            rows = iter(inbox.rows(keys).values())
-        else:
-            completed = inbox.completed_rows(consumer, after=self.after, before=self.before)
-            rows = chain(completed, inbox.open_rows(consumer, state="FAILED"))
-        found = {row.key: row for row in rows if self._matches(row)}
-        return sorted(found.values(), key=lambda row: row.first_seen_at)
+        selection = self.selection
+        named = rows_by_key(inbox, selection) if selection.ids else []
+        if not selection.ids or self._unknown_ids(named):
+            named += filter(selection.has_row, self._scan(inbox))
+        rows = {row.key: row for row in named if self._is_due(row)}.values()
+        selection.refuse_ambiguous((row.tenant_id or "", selection.ids_of(row)) for row in rows)
+        return sorted(rows, key=lambda row: row.first_seen_at), self._unknown_ids(named)
 
-    def _matches(self, row: InboxRow) -> bool:
-        return (
-            can_be_rerun(row)
-            and (row.state != "COMPLETED" or self.after <= row.updated_at < self.before)
-            and (not self.tenants or row.tenant_id in self.tenants)
-            and (not self.types or row.event_type in self.types)
-            and (not self.ids or row.message_id in self.ids or row.key[-32:] in map(id_hash, self.ids))
-        )
+    def _scan(self, inbox: InboxReader) -> Iterator[InboxRow]:
+        """With ids all rows, so that an event that was processed again is not taken for unknown."""
+        for consumer in self.selection.consumers:
+            if self.selection.ids:
+                yield from inbox.completed_rows(consumer, after=0, before=_END_OF_TIME)
+                yield from inbox.open_rows(consumer)
+            else:
+                yield from inbox.completed_rows(consumer, after=self.after, before=self.before)
+                yield from inbox.open_rows(consumer, state="FAILED")
+
+    def _unknown_ids(self, rows: Sequence[InboxRow]) -> list[str]:
+        known = {identity for row in rows for identity in self.selection.ids_of(row)}
+        return [identity for identity in self.selection.ids if identity not in known]
+
+    def _is_due(self, row: InboxRow) -> bool:
+        if not can_be_rerun(row) or row.last_code == ERASED or (row.last_code == SKIPPED and not self.selection.ids):
+            return False
+        return row.state != "COMPLETED" or self.after <= row.updated_at < self.before
 
 
 class InboxSource:
@@ -131,12 +140,14 @@ class RerunPlanner(RedrivePlanner):
 class Rerun(Redrive):
     """A redrive that reopens the rows of events before it sends their messages."""
 
+    _reruns = True
+
     def _send(self, ones: Sequence[Planned]) -> list[Moved]:
         reopened = [one for one in ones if self._reopen(one.message)]
         return super()._send(reopened) if reopened else []
 
     def _reopen(self, message: DeadLetteredMessage) -> bool:
-        table, settings = cast("InboxTable", self._dlq.inbox), self._dlq.settings
+        table, settings = self._dlq.inbox, self._dlq.settings
         ttl = settings.inbox_ttl_seconds
         try:
             Inbox(table, consumer=settings.consumer, ttl_seconds=ttl, runtime=self._runtime).rerun(

@@ -24,8 +24,13 @@ def skip_event(
     store, now = wiring.inbox_table(settings.inbox_table), time.time()
     found = find(store, identity, consumer=settings.consumer, tenant=tenant)
     rows = [row for row in found if can_be_skipped(row, now)]
-    if len(rows) != 1:
-        raise InvalidSetting(f"{identity}: {len(rows)} failed events. Fix: see `claim-check inbox list`")
+    if len(rows) > 1:
+        keys = ", ".join(sorted(row.key for row in rows))
+        raise InvalidSetting(
+            f"{identity}: {len(rows)} failed events. Fix: add --tenant, or name one by its key: {keys}"
+        )
+    if not rows:
+        raise InvalidSetting(f"{identity}: 0 failed events. Fix: see `claim-check inbox list`")
     if not dry_run:
         text = f"{last_reason(rows[0])[0]}, skipped by {terminal.operator()}: {terminal.printable(note) or 'no note'}"
         Inbox(store, consumer=settings.consumer, ttl_seconds=settings.inbox_ttl_seconds).skip(rows[0], note=text)

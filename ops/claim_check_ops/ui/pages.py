@@ -105,7 +105,7 @@ class Pages:
         rows = {row.key: row for row in find(store, identity, consumer=settings.consumer, tenant=tenant)}
 
         def matches(one: DeadLetteredMessage) -> bool:
-            return one.inbox_key in rows or (identity in one.ids and tenant in {None, one.tenant_id})
+            return one.inbox_key in rows or (identity in one.ids and tenant in {None, one.known_tenant})
 
         dead: list[DeadLetteredMessage] = []
         if settings.dlq_url and all(row.state == "DEAD_LETTERED" for row in rows.values()):
@@ -169,11 +169,12 @@ class Pages:
     def delete(self) -> str:
         """``claim-check dlq delete --go``."""
         dlq, wanted = find_dlq(_function()), _required("id")
-        deletion = Deletion(dlq, Selection(), _required("note"))
+        deletion = Deletion(dlq, Selection(sqs_ids=[wanted]), _required("note"))
 
         def visit(source: Source, messages: Sequence[DeadLetteredMessage]) -> bool:
-            deletion.visit(source, found := [one for one in messages if one.id == wanted])
-            return bool(found) and source.name == "queue"  # an archived one can be in the queue, too
+            deletion.visit(source, messages)
+            found = any(message.id == wanted for message in messages)
+            return found and source.name == "queue"  # an archived one can be in the queue, too
 
         self._sample(dlq, None, visit=visit, keep=lambda _: False)
         if deletion.refused or not deletion.copies.exists():
@@ -213,7 +214,7 @@ def _required(name: str) -> str:
 
 
 def _selection() -> dict[str, str]:
-    return {name: _required(name) for name in ("reason", "error", "id") if name in request.args}
+    return {name: _required(name) for name in ("reason", "error", "cause", "id") if name in request.args}
 
 
 def _options() -> RedriveOptions:
@@ -225,7 +226,12 @@ def _options() -> RedriveOptions:
             f"The rate must be {MIN_RATE} or more, and the limit 1 or more. Fix: go back, and change it"
         )
     return RedriveOptions(
-        selection=Selection(reasons=chosen.get("reason"), errors=chosen.get("error"), ids=chosen.get("id")),
+        selection=Selection(
+            reasons=chosen.get("reason", ()),
+            errors=chosen.get("error", ()),
+            causes=chosen.get("cause", ()),
+            sqs_ids=chosen.get("id", ()),
+        ),
         limit=Limit(rate=rate, bytes_per_second=terminal.size(size) if size else None),
         max_messages=most,
     )

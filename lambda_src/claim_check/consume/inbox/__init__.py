@@ -2,7 +2,7 @@
 
 from claim_check.consume.inbox.gate import UNLIMITED_ATTEMPTS, Verdict, judge, may_take, taken
 from claim_check.consume.inbox.kept_messages import KEPT_MESSAGE_BYTES, kept_message, message_of
-from claim_check.consume.inbox.rows import RERUN, InboxRow, can_be_rerun, last_reason
+from claim_check.consume.inbox.rows import ERASED, RERUN, SKIPPED, InboxRow, can_be_rerun, last_reason
 from claim_check.consume.inbox.store import (
     Guard,
     HandlerTransaction,
@@ -16,8 +16,10 @@ from claim_check.consume.inbox.store import (
 from claim_check.consume.inbox.transitions import HeldLease, Inbox, Lease, NotTaken
 
 __all__ = [
+    "ERASED",
     "KEPT_MESSAGE_BYTES",
     "RERUN",
+    "SKIPPED",
     "UNLIMITED_ATTEMPTS",
     "Guard",
     "HandlerTransaction",

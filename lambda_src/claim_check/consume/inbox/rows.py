@@ -11,6 +11,12 @@ from claim_check.tables import InboxState
 RERUN: Final = "Rerun"
 """Code of a row that was reopened, until its message is received."""
 
+SKIPPED: Final = "Skipped"
+"""Code of a row that an operator has completed without its handler."""
+
+ERASED: Final = "Erased"
+"""Code of a row that has no data of its event any more."""
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class InboxRow:

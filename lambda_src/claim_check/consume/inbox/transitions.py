@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Any
 from claim_check import tables
 from claim_check.consume.inbox.gate import Verdict, judge
 from claim_check.consume.inbox.kept_messages import kept_message
-from claim_check.consume.inbox.rows import RERUN, InboxRow
+from claim_check.consume.inbox.rows import ERASED, RERUN, SKIPPED, InboxRow
 from claim_check.consume.inbox.store import (
     Guard,
     HandlerTransaction,
@@ -26,7 +26,7 @@ from claim_check.consume.inbox.store import (
 )
 from claim_check.envelope import Inline
 from claim_check.errors import ConsumeError, ErrorCode, LostLease, Unavailable
-from claim_check.limits import DEFAULT_MAX_ATTEMPTS
+from claim_check.limits import DAY_SECONDS, DEFAULT_MAX_ATTEMPTS
 from claim_check.runtime import Runtime
 
 if TYPE_CHECKING:
@@ -126,7 +126,8 @@ class Inbox:
         if _is(reply.row, wanted.owner, "IN_PROGRESS"):  # the answer to our own gate was lost: the lease is ours
             return Lease(reply.row, possibly_crashing=reply.row.attempts > 1)  # what was there before is unknown
         verdict = judge(reply.row, wanted, now=now, max_attempts=self.max_attempts)
-        if verdict is Verdict.DUPLICATE and self._expiry(delivery.sent_at) > reply.row.ttl:
+        lacks_message = reply.row.last_code == SKIPPED and reply.row.message is None  # a rerun needs it
+        if verdict is Verdict.DUPLICATE and (lacks_message or self._expiry(delivery.sent_at) > reply.row.ttl):
             self._remember_longer(reply.row, wanted, envelope)
         return NotTaken(verdict, reply.row)
 
@@ -260,9 +261,34 @@ class Inbox:
     def skip(self, row: InboxRow, *, note: str) -> None:
         """Complete a failed row without its handler, so that its message is deleted as a duplicate."""
         skipped = self._changed(
-            row, state="COMPLETED", owner=self._runtime.new_id(), last_code="Skipped", last_message=note
+            row, state="COMPLETED", owner=self._runtime.new_id(), last_code=SKIPPED, last_message=note
         )
         self._replace(skipped, Guard(owner=row.owner, state=row.state))
+
+    def mark_deleted(self, row: InboxRow, *, note: str) -> None:
+        """Let the row of a dead-lettered message that was deleted expire in a day, unless it has changed.
+
+        It is not completed, so that an event that is published again is processed.
+        """
+        expires = int(self._runtime.now()) + DAY_SECONDS
+        deleted = dataclasses.replace(row, last_code="Deleted", last_message=note, ttl=expires)
+        self._table.replace(deleted, guard=Guard(owner=row.owner, state="DEAD_LETTERED"))
+
+    def erase(self, row: InboxRow) -> None:
+        """Complete a row, whatever becomes of it meanwhile, and keep only what recognizes its event."""
+        present: InboxRow | None = row
+        while present is not None:
+            erased = InboxRow(
+                key=present.key,
+                state="COMPLETED",
+                consumer=present.consumer,
+                sqs_message_id=present.sqs_message_id,
+                fingerprint=present.fingerprint,
+                owner=self._runtime.new_id(),
+                last_code=ERASED,
+            )
+            refused = self._table.replace(self._changed(erased), guard=Guard(owner=present.owner, state=present.state))
+            present = refused.row if refused else None
 
     def _replace(self, row: InboxRow, guard: Guard) -> None:
         reply = self._table.replace(row, guard=guard)

@@ -1,0 +1,80 @@
+"""Erases dead-lettered messages."""
+
+from __future__ import annotations
+
+import re
+from collections import Counter
+from collections.abc import Iterator, Sequence
+
+from claim_check.delivery import Delivery
+from claim_check_ops.dlq.messages import DeadLetteredMessage
+from claim_check_ops.dlq.queue import WINDOW, DeadLetterQueue
+from claim_check_ops.dlq.views import WHY_UNSEEN
+from claim_check_ops.erase.report import ErasureReport
+from claim_check_ops.selection import Selection
+
+
+def erase_messages(
+    dlqs: Sequence[DeadLetterQueue], selection: Selection, report: ErasureReport, *, left_to_others: list[str]
+) -> Iterator[int]:
+    """Delete the selected messages, and report those of which it is not known whether they are selected.
+
+    Args:
+        dlqs: One dead-letter queue, as each of its consumers reads it.
+        selection: Tenant and events.
+        report: Receives what is not deleted.
+        left_to_others: Receives a line about the messages of each queue of another consumer.
+    """
+    dlq = dlqs[0]
+    consumer = dlq.settings.consumer
+    of_others = Counter[str | None]()
+    with dlq.sources(set()) as sources:
+        for source in sources:
+            unseen = dlq.count(source)
+            while window := source.take(WINDOW):
+                messages = _read(dlqs, window, source.name)
+                named = [message for message in messages if _is_named(message, selection)]
+                of_others.update(message.source_queue for message in named if message.origin == "other")
+                selected = [message.delivery for message in named if message.origin != "other"]
+                refused = () if report.dry_run else source.remove(selected)
+                report.not_deleted += [f"dead-lettered message {identity}" for identity in refused]
+                report.not_deleted += [
+                    f"dead-lettered message {message.id} of {consumer} is not a valid event, but mentions what you "
+                    "erase. Fix: check it with `claim-check dlq show --reveal`, and use `claim-check dlq delete`"
+                    for message in messages
+                    if _may_be_selected(message, selection)
+                ]
+                unseen -= len(messages)
+                yield len(selected) - len(refused)
+                source.keep()
+            if unseen > 0:
+                text = f"about {unseen} dead-lettered messages of {consumer} were not searched: {WHY_UNSEEN}"
+                report.not_deleted.append(text)
+    left_to_others += [
+        f"{count} messages in the dead-letter queue of {consumer} came from the queue {queue}. Fix: erase the data of "
+        f"its consumer, or use `claim-check dlq delete --source-queue {queue}`"
+        for queue, count in of_others.items()
+    ]
+
+
+def _read(dlqs: Sequence[DeadLetterQueue], window: Sequence[Delivery], source: str) -> list[DeadLetteredMessage]:
+    """Each message as the consumer that it came from reads it."""
+    readings = zip(*(dlq.inspector.read(window, source=source) for dlq in dlqs), strict=True)
+    order = ("own", "unsure", "other")
+    return [min(reading, key=lambda message: order.index(message.origin)) for reading in readings]
+
+
+def _is_named(message: DeadLetteredMessage, selection: Selection) -> bool:
+    if message.inbox_key is not None:
+        return selection.has_key(message.inbox_key)
+    return not selection.ids and message.known_tenant in selection.tenants
+
+
+def _may_be_selected(message: DeadLetteredMessage, selection: Selection) -> bool:
+    """Whether a message that is no envelope has a selected name as a whole, and is not known to be someone else's."""
+    if message.envelope is not None or message.origin == "other" or _is_named(message, selection):
+        return False
+    if message.known_tenant not in {None, *selection.tenants}:
+        return False
+    names = "|".join(map(re.escape, selection.ids or selection.tenants))
+    return re.search(rf"(?<![\w.-])({names})(?!\.?[\w-])", message.delivery.body) is not None

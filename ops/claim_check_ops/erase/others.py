@@ -1,0 +1,61 @@
+"""Consumers and outboxes that share a store with those whose data is erased. What they have stays."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Collection, Iterable, Mapping
+from dataclasses import dataclass
+from typing import Literal
+
+from claim_check.aws.wiring import inbox_table, outbox_table
+from claim_check.consume.inbox import ERASED, InboxRow
+from claim_check.object_keys import parse_object_key
+from claim_check.outbox.rows import OutboxRow
+from claim_check.settings import ConsumerSettings, RelaySettings
+from claim_check.tables import inbox_key_of_hash
+from claim_check_ops.deployments import Function, settings_of
+
+
+@dataclass(frozen=True, slots=True, order=True)
+class Owner:
+    """A consumer in its inbox, or a destination in its outbox."""
+
+    kind: Literal["inbox", "outbox"]
+    table: str
+    name: str
+
+    def rows(self, keys: Collection[str]) -> Mapping[str, InboxRow | OutboxRow]:
+        """Rows of its table by their keys."""
+        store = inbox_table(self.table) if self.kind == "inbox" else outbox_table(self.table)
+        return store.rows(list(keys))
+
+
+def owners_of(functions: Iterable[Function]) -> defaultdict[Owner, set[str]]:
+    """The owners of the rows that these functions write, each with the buckets of its payloads."""
+    functions = list(functions)
+    owners = defaultdict[Owner, set[str]](set)
+    for consumer in settings_of(ConsumerSettings, functions):
+        owners[Owner("inbox", consumer.inbox_table, consumer.consumer)].add(consumer.bucket)
+    for relay in settings_of(RelaySettings, functions):
+        for name, destination in relay.destinations.items():
+            owners[Owner("outbox", relay.table, name)].add(destination.producer.bucket)
+    return owners
+
+
+def needed_payloads(others: Mapping[Owner, Collection[str]], bucket: str, keys: Iterable[str]) -> dict[str, str]:
+    """Those of the keys of objects whose events one of the others has, each with its name."""
+    parsed = {key: parts for key in keys if (parts := parse_object_key(key))}
+    needed = {}
+    for owner in sorted(owner for owner, buckets in others.items() if bucket in buckets):
+        row_keys = {
+            key: inbox_key_of_hash(consumer=owner.name, tenant_id=parts.tenant_id, id_hash=parts.id_hash)
+            for key, parts in parsed.items()
+        }
+        rows = owner.rows(row_keys.values())
+        needed |= {key: owner.name for key, row_key in row_keys.items() if _needs_payload(rows.get(row_key))}
+    return needed
+
+
+def _needs_payload(row: InboxRow | OutboxRow | None) -> bool:
+    """A completed event does, too: it can be rerun, and its handler can have derived data."""
+    return row is not None and row.last_code != ERASED and row.state != "DISCARDED"

@@ -1,0 +1,165 @@
+"""Commands select what was named: not what another consumer, tenant or error has."""
+
+from __future__ import annotations
+
+import json
+import shlex
+from dataclasses import replace
+
+import pytest
+from typer.testing import CliRunner
+
+from claim_check.delivery import MessageAttribute, OutgoingMessage
+from claim_check.envelope import encode
+from claim_check_ops import aws
+from claim_check_ops.cli import app
+from tests.dlq_world import DlqWorld
+from tests.harness import documents
+from tests.unit.test_dlq_command import FAST, Command
+
+GO = ("--go", "--json", *FAST)
+
+
+@pytest.fixture
+def command(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    return Command(DlqWorld(), tmp_path, monkeypatch)
+
+
+def completed_here_and_dead_lettered_by(world, source, *, by_sqs=False):
+    """The id of a message from another queue, whose event this consumer has completed."""
+    sent = world.send()
+    world.settle(lambda: world.consumer(documents))
+    reason = {"errorCode": "HandlerFailed", "sourceQueue": source, "originalMessageId": "theirs"}
+    noted = MessageAttribute(data_type="String", value=json.dumps(reason))
+    message = OutgoingMessage(body=encode(sent.envelope), attributes={} if by_sqs else {"deadLettered": noted})
+    dlq = world.queue._queue(world.dlq_url)
+    identity = world.queue._send(dlq, message).sqs_message_id
+    if by_sqs and source:
+        dlq.messages[-1].dead_letter_source = f"arn:aws:sqs:us-east-1:000000000000:{source}"
+    return identity
+
+
+@pytest.mark.parametrize("by_sqs", [False, True])
+def test_messages_of_another_consumer_of_the_dead_letter_queue_stay(command, by_sqs):
+    world = command.world
+    world.dead(2)
+    theirs = completed_here_and_dead_lettered_by(world, "search", by_sqs=by_sqs)
+    listed = command.run("list", "--json")
+    assert (listed["seen"], listed["otherQueues"]) == (2, {"search": 1})
+    assert "search (1)" in command.run("list")
+    world.work_with(documents)
+    assert len(command.run("redrive", *GO)["moved"]) == 2
+    command.run("delete", "--tenant", "t-1", "--go")
+    assert world.dead_ids() == [theirs]
+
+
+def test_messages_of_another_queue_can_be_named_but_never_count_as_completed(command):
+    theirs = completed_here_and_dead_lettered_by(command.world, "former")
+    command.world.dead()
+    (planned,) = command.run("redrive", "--source-queue", "former", "--to", "documents", "--json")["plan"]
+    assert (planned["sqsMessageId"], planned["action"]) == (theirs, "send")
+
+
+def test_a_message_of_unknown_origin_never_counts_as_completed(command):
+    identity = completed_here_and_dead_lettered_by(command.world, "", by_sqs=True)
+    assert [stayed["why"] for stayed in command.run("redrive", *GO, code=1)["stayed"]] == ["NoDestination"]
+    assert command.world.dead_ids() == [identity]
+
+
+@pytest.mark.parametrize("action", ["delete", "redrive"])
+def test_an_id_that_several_tenants_have_needs_its_tenant(command, action):
+    world = command.world
+    envelope = world.envelope(b"{}", identity="1001", inline=True)
+    world.die(*(world.send(replace(envelope, tenant_id=tenant)) for tenant in ("acme", "acme-eu")))
+    world.work_with(documents)
+    assert "acme, acme-eu" in command.run(action, "--id", "1001", "--go", code=2)
+    assert len(world.dead_ids()) == 2
+    command.run(action, "--id", "1001", "--tenant", "acme", "--go")
+    assert [message["tenantId"] for message in command.run("list", "--json")["messages"]] == ["acme-eu"]
+
+
+@pytest.mark.parametrize("option", ["--tenant", "--type"])
+def test_a_dash_does_not_select_what_has_no_such_value(command, option):
+    command.world.put_dead("{")
+    command.run("delete", f"{option}=-", "--go", code=2)
+    assert len(command.world.dead_ids()) == 1
+
+
+ERRORS = {
+    "builtins.KeyError at orders.py:42": 2,
+    "builtins.ValueError at orders.py:42": 1,
+    "builtins.KeyError at orders.py:42, constraint unique_id": 1,
+    "builtins.KeyError at old_orders.py:42": 1,
+    "builtins.KeyError at orders.py:421": 1,
+    "the payload is no JSON, at byte {}": 3,
+    "the table has no such key": 1,
+    "": 1,
+}
+
+
+@pytest.fixture
+def errors(command):
+    world = command.world
+    texts = [text.format(number) for text, count in ERRORS.items() for number in range(count)]
+    for sent, text in zip(world.dead(len(texts)), texts, strict=True):
+        row = world.row(sent)
+        world.table.rows[row.key] = replace(row, last_message=text)
+
+
+@pytest.mark.usefixtures("errors")
+def test_each_error_is_a_group_and_its_command_selects_no_other(command):
+    groups = command.run("list", "--json")["groups"]
+    assert sorted(group["messages"] for group in groups) == sorted(ERRORS.values())
+    for group in groups:
+        plan = command.run(*shlex.split(group["next"])[2:], "--json")["plan"]
+        assert {planned["sqsMessageId"] for planned in plan} == group["examples"].keys()
+
+
+@pytest.mark.usefixtures("errors")
+def test_a_part_of_an_error_consists_of_whole_words(command):
+    assert command.run("redrive", "--error", "orders.py:42", "--json")["messages"] == 4
+
+
+def test_a_redrive_fails_while_a_killed_one_still_hides_messages(command, monkeypatch):
+    world = command.world
+    world.dead(20)
+    world.reader().take(10)
+    world.work_with(documents)
+    monkeypatch.setattr(world, "all_visible", lambda: True)
+    report = command.run("redrive", *GO, code=1)
+    assert (len(report["moved"]), report["unseen"], report["succeeded"]) == (10, 10, False)
+
+
+def test_a_count_of_sqs_that_lags_behind_does_not_fail_a_redrive(command, monkeypatch):
+    world = command.world
+    world.dead(20)
+    world.work_with(documents)
+    describe = world.described.get_queue_attributes
+    first = describe(QueueUrl=world.dlq_url, AttributeNames=[])
+    monkeypatch.setattr(
+        world.described,
+        "get_queue_attributes",
+        lambda **request: first if request["QueueUrl"] == world.dlq_url else describe(**request),
+    )
+    assert command.run("redrive", *GO)["unseen"] == 0
+
+
+@pytest.mark.parametrize(
+    "arguments, words",
+    [
+        ("erase --tenant acme --tenant other --go", "more than once"),
+        ("erase --tenant acme --stack A --stack=B --go", "more than once"),
+        ("inbox skip 1 --tenant acme --tenant other --go", "more than once"),
+        ("dlq delete --id 1 --consumer a --consumer b --go", "more than once"),
+        ("outbox discard --all --outbox a --outbox b", "more than once"),
+        ("erase --tenant acme --id '' --go", "must not be empty"),
+        ("erase --tenant acme --stack '' --go", "must not be empty"),
+        ("dlq delete --id 1 --dlq-url= --go", "must not be empty"),
+        ("inbox rerun --before 2026-01-01 --id ' ' --go", "must not be empty"),
+    ],
+)
+def test_a_name_that_is_empty_or_would_be_ignored_is_refused(arguments, words, monkeypatch):
+    monkeypatch.setattr(aws, "client", lambda _: pytest.fail("it must be refused before AWS is called"))
+    result = CliRunner().invoke(app, shlex.split(arguments), env={"COLUMNS": "200"})
+    assert (result.exit_code, words in result.output) == (2, True), result.output
