@@ -149,7 +149,7 @@ class DrillRun:
             show(f"redriving: {step}", done, total)
 
         options = RedriveOptions(
-            selection=Selection(tenants={TENANT, "-"}),
+            selection=Selection(ids={one.message_id for one in put}),
             limit=self.limit,
             max_failures=self.mix.each,
             settle_seconds=SETTLE_SECONDS,

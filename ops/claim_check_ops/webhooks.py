@@ -18,7 +18,7 @@ from claim_check.webhooks import delivery_id, signing_secrets
 from claim_check.webhooks.endpoints import FAILURES, Endpoint
 from claim_check_ops import terminal
 from claim_check_ops.deployments import webhook_settings
-from claim_check_ops.inbox.lookup import idempotency_keys
+from claim_check_ops.selection import idempotency_keys
 from claim_check_ops.terminal import WRONG_USE, AsJson, exit_codes
 
 app = typer.Typer(no_args_is_help=True, help="List, add, and remove the HTTPS endpoints that receive events.")
