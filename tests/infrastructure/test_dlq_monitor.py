@@ -308,6 +308,12 @@ def test_a_message_that_is_not_archived_is_reported_half_a_margin_before_it_is_l
     ]
 
 
+def test_a_payload_that_expires_is_reported_while_a_redrive_still_takes_its_message(sample: Sample) -> None:
+    """A redrive needs the retention of queue and dead-letter queue."""
+    alarms = {one["MetricName"]: one for one in resources(sample.template, "AWS::CloudWatch::Alarm").values()}
+    assert alarms["DeadLetterRetentionLeftDays"]["Threshold"] == 4 + 14 + 3
+
+
 def test_an_archive_that_never_ran_is_reported_once_its_first_runs_were_due(sample: Sample) -> None:
     """Each run ends with an empty receive. A queue that was just made has no data for the periods before."""
     alarms = resources(sample.template, "AWS::CloudWatch::Alarm").values()

@@ -33,7 +33,7 @@ from claim_check_cdk.monitoring.alarm_set import (
     service_name,
 )
 from claim_check_cdk.pipeline.parts import PipelineInbox, PipelineQueue
-from claim_check_cdk.pipeline.retention_plan import ARCHIVE_ROUNDING_SECONDS, DAY, HOUR, format_seconds
+from claim_check_cdk.pipeline.retention_plan import ARCHIVE_ROUNDING_SECONDS, DAY, HOUR, RetentionPlan, format_seconds
 from claim_check_cdk.shared.buckets import grant_objects, make_bucket, refuse_unconditional_writes
 from claim_check_cdk.shared.event_rule import ScheduledFunction
 from claim_check_cdk.shared.exclusive import consume_alone
@@ -51,7 +51,7 @@ _PERIODS: Final = 2
 
 _MARGIN_SHARE: Final = 7
 _RUNS_IN_MARGIN: Final = 4
-_LEAST_RETENTION_DAYS: Final = 3
+_DAYS_TO_REDRIVE: Final = 3
 _ARCHIVED: Final = f"{ARCHIVE_PREFIX}*"
 _REASON: Final = "Keys contain message ids, so archived messages are named by their prefix."
 
@@ -217,7 +217,7 @@ class DlqMonitor(Construct):
         alarms.add(UNDELIVERED_ALARMS, queue_metrics(self.undelivered))
         period = max(HOUR, -(-interval // HOUR) * HOUR)
         if inbox is not None:
-            alarms.add(_inbox_alarms(period, has_dlq=dlq is not None))
+            alarms.add(_inbox_alarms(period, queue.retention_plan(), has_dlq=dlq is not None))
         if archive is not None and dlq is not None:
             alarms.add(_archive_alarms(period, retention, margin))
             alarms.add(_running_alarm(period, retention), queue_metrics(dlq))
@@ -290,7 +290,7 @@ def _grant(grantee: iam.IGrantable, dlq: sqs.IQueue | None, inbox: PipelineInbox
 # --- Alarms ---------------------------------------------------------------------------------------------------------
 
 
-def _inbox_alarms(period: int, *, has_dlq: bool) -> dict[str, Rule]:
+def _inbox_alarms(period: int, plan: RetentionPlan, *, has_dlq: bool) -> dict[str, Rule]:
     rules = {
         "StuckWork": Rule(
             metric=Metric.STUCK_WORK,
@@ -303,15 +303,16 @@ def _inbox_alarms(period: int, *, has_dlq: bool) -> dict[str, Rule]:
         )
     }
     if has_dlq:
+        needed = plan.source + plan.dlq  # a redrive refuses a message whose copy could outlast its payload
         rules["DeadLetterRetention"] = Rule(
             metric=Metric.DEAD_LETTER_RETENTION_LEFT,
             statistic="Minimum",
-            threshold=_LEAST_RETENTION_DAYS,
+            threshold=needed / DAY + _DAYS_TO_REDRIVE,
             below=True,
             periods=_PERIODS,
             period_seconds=period,
-            what_to_do=f"The payload of a dead-lettered message expires within {_LEAST_RETENTION_DAYS} days; after "
-            "that the message cannot be processed. It is too late for a redrive: publish the event again.",
+            what_to_do=f"Within {_DAYS_TO_REDRIVE} days, a redrive will refuse a dead-lettered message, because its "
+            f"payload must be kept for another {format_seconds(needed)}. Fix the cause, and redrive it now.",
         )
     return rules
 
