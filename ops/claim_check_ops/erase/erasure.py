@@ -23,7 +23,7 @@ from claim_check_ops import terminal
 from claim_check_ops.deployments import Function, NoDeployment, settings_of
 from claim_check_ops.dlq.queue import DeadLetterQueue
 from claim_check_ops.erase.messages import erase_messages
-from claim_check_ops.erase.others import Owner, needed_payloads, owners_of
+from claim_check_ops.erase.others import Kind, Owner, needed_payloads, owners_of
 from claim_check_ops.erase.report import ErasureReport
 from claim_check_ops.selection import Selection, idempotency_keys
 
@@ -96,7 +96,7 @@ class Erasure:
 
     # --- Rows -------------------------------------------------------------------------------------------------------
 
-    def _tables(self, kind: str) -> list[str]:
+    def _tables(self, kind: Kind) -> list[str]:
         return sorted({owner.table for owner in self._owners if owner.kind == kind})
 
     def _announce_scans(self) -> None:
@@ -105,7 +105,7 @@ class Erasure:
         units = sum(table["TableSizeBytes"] for table in tables) // _READ_UNIT_BYTES
         terminal.echo(f"{len(tables)} DynamoDB tables are read completely: {units:,} read request units", err=True)
 
-    def _selection_in(self, kind: str, table: str) -> Selection:
+    def _selection_in(self, kind: Kind, table: str) -> Selection:
         names = [owner.name for owner in self._owners if (owner.kind, owner.table) == (kind, table)]
         return replace(self._selection, consumers=names)
 
@@ -113,7 +113,7 @@ class Erasure:
         store = outbox_table(table)
         selection = self._selection_in("outbox", table)
         rows = store.rows(selection.row_keys()).values() if selection.ids else store.tenant_rows(self._report.tenant_id)
-        own = self._own_rows(rows, selection, table) if store.shared else rows
+        own = self._own_rows(rows, selection, "outbox", table) if store.shared else rows
         yield from self._each((row.key for row in own), store.delete)
 
     def _inbox(self, table: str) -> Iterator[int]:
@@ -123,17 +123,17 @@ class Erasure:
         # A consumer adds a message to its row again if it could outlast the row. None outlasts twice the time.
         seconds = 2 * max(consumer.inbox_ttl_seconds for consumer in self._consumers)
         inboxes = {name: Inbox(store, consumer=name, ttl_seconds=seconds) for name in selection.consumers}
-        own = self._own_rows((row for row in rows if row.last_code != ERASED), selection, table)
+        own = self._own_rows((row for row in rows if row.last_code != ERASED), selection, "inbox", table)
         yield from self._each(own, lambda row: inboxes[row.consumer].erase(row))
 
-    def _own_rows(self, rows: Iterable[_Row], selection: Selection, table: str) -> Iterator[_Row]:
+    def _own_rows(self, rows: Iterable[_Row], selection: Selection, kind: Kind, table: str) -> Iterator[_Row]:
         """The selected rows. The others are reported, and their payloads are kept."""
         left = Counter[Owner]()
         for row in rows:
             if selection.has_key(row.key):
                 yield row
                 continue
-            owner = Owner("inbox" if isinstance(row, InboxRow) else "outbox", table, row.key.partition("#")[0])
+            owner = Owner(kind, table, row.key.partition("#")[0])
             left[owner] += 1
             if row.payload_bucket is not None:
                 self._others[owner].add(row.payload_bucket)

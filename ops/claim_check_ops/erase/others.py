@@ -15,12 +15,14 @@ from claim_check.settings import ConsumerSettings, RelaySettings
 from claim_check.tables import inbox_key_of_hash
 from claim_check_ops.deployments import Function, settings_of
 
+Kind = Literal["inbox", "outbox"]
+
 
 @dataclass(frozen=True, slots=True, order=True)
 class Owner:
     """A consumer in its inbox, or a destination in its outbox."""
 
-    kind: Literal["inbox", "outbox"]
+    kind: Kind
     table: str
     name: str
 
@@ -45,7 +47,7 @@ def owners_of(functions: Iterable[Function]) -> defaultdict[Owner, set[str]]:
 def needed_payloads(others: Mapping[Owner, Collection[str]], bucket: str, keys: Iterable[str]) -> dict[str, str]:
     """Those of the keys of objects whose events one of the others has, each with its name."""
     parsed = {key: parts for key in keys if (parts := parse_object_key(key))}
-    needed = {}
+    needed: dict[str, str] = {}
     for owner in sorted(owner for owner, buckets in others.items() if bucket in buckets):
         row_keys = {
             key: inbox_key_of_hash(consumer=owner.name, tenant_id=parts.tenant_id, id_hash=parts.id_hash)
