@@ -45,6 +45,8 @@ _UNITS: Final = ((86_400, "d"), (3600, "h"), (60, "min"))
 _SECONDS: Final = {"s": 1, "m": 60, "h": 3600, "d": 86_400}
 _AGE: Final = re.compile(r"(?P<number>\d+(\.\d+)?)(?P<unit>[smhd])", re.ASCII)
 _SIZE: Final = re.compile(r"(?P<number>\d{1,18}(\.\d+)?) ?(?P<prefix>[kmg]?)(?P<binary>i?)b?", re.ASCII | re.IGNORECASE)
+_SHELL_WORD: Final = re.compile(r"""(?:"\$\(|\)"|'[^']*'|"[^"]*"|\S)+""")
+"""What stays in one line. A command that is substituted, ``"$(…)"``, can break between its own words."""
 
 
 def exit_on_sigterm() -> AbstractContextManager[None]:
@@ -125,23 +127,28 @@ def columns() -> int:
     return shutil.get_terminal_size().columns if sys.stdout.isatty() or "COLUMNS" in os.environ else _UNLIMITED
 
 
-def wrapped(text: str, *, indent: int = 0, end: str = "") -> list[str]:
-    """The lines of a text. A terminal gets several, which break between words, so that ids and commands can be copied.
-
-    Args:
-        text: The text.
-        indent: Number of spaces before it.
-        end: Ends each line but the last: a backslash continues a command.
-    """
-    made = textwrap.wrap(
+def wrapped(text: str, *, indent: int = 0) -> list[str]:
+    """The lines of a text. A terminal gets several, which break between words, so that ids can be copied."""
+    return textwrap.wrap(
         printable(text),
-        columns() - len(end),
+        columns(),
         initial_indent=" " * indent,
         subsequent_indent=" " * (indent + 4),
         break_long_words=False,
         break_on_hyphens=False,
     )
-    return [f"{line}{end}" for line in made[:-1]] + made[-1:]
+
+
+def wrapped_command(command: str, *, indent: int) -> list[str]:
+    """The lines of a command that a shell reads as one: they end with a backslash, and never within a quoted text."""
+    continued = " \\"
+    lines: list[str] = []
+    for word in _SHELL_WORD.findall(printable(command)):
+        if lines and len(f"{lines[-1]} {word}{continued}") <= columns():
+            lines[-1] += f" {word}"
+        else:
+            lines.append(" " * (indent + 4 if lines else indent) + word)
+    return [line + continued for line in lines[:-1]] + lines[-1:]
 
 
 def show(document: Mapping[str, Any], *tables: Table | str, as_json: bool, in_place: bool = False) -> None:

@@ -111,6 +111,8 @@ class FakeCloudWatch:
         return {"MetricDataResults": results[::-1]}
 
     def get_paginator(self, operation: str) -> Any:
-        """``describe_alarms``."""
+        """``describe_alarms`` or ``get_metric_data``."""
+        if operation == "get_metric_data":
+            return _Pages(lambda **request: [self.get_metric_data(**request)])
         assert operation == "describe_alarms"
         return _Pages(lambda **_: [{"MetricAlarms": self.alarms}])

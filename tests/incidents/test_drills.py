@@ -181,11 +181,10 @@ def test_a_handler_that_triggers_itself(shop: Shop) -> None:
 def test_a_handler_that_is_misspelt(shop: Shop) -> None:
     shop.deploy("hnadle")
     shop.publish(order("o-1"))
-    assert named(shop, "shop/orders", "messages wait, and none is completed").startswith("aws logs tail")
     heading = "Alarm FunctionErrors"
     wait_until(lambda: "'shop:hnadle' cannot be imported" in follow(shop, heading, "Check"), what="the error")
     QueueMetrics(shop.aws).emit()
-    named(shop, "shop/orders", "invocations failed")
+    assert named(shop, "shop/orders", "invocations failed").startswith("aws logs tail")
     with shop.between_attempts("orders"):
         follow(shop, heading, "Fix")
     shop.settle()

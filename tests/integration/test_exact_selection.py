@@ -12,8 +12,10 @@ import random
 import shlex
 import uuid
 from collections import Counter
+from datetime import UTC, datetime
 from itertools import product
 from typing import NamedTuple
+from unittest.mock import patch
 
 import pytest
 
@@ -29,7 +31,7 @@ from claim_check.settings import ConsumerSettings, ProducerSettings, RelaySettin
 from claim_check.sql.migrations import migrate
 from claim_check_ops import deployments
 from claim_check_ops.aws import get_queue
-from claim_check_ops.terminal import iso
+from claim_check_ops.dlq.redrive import Redrive
 from tests.contracts.conftest import create_table
 from tests.deployed import run_command
 from tests.effort import effort
@@ -122,6 +124,11 @@ class Account:
             with outbox.transaction(Runtime()) as tx:
                 outbox.stage(row, tx)
 
+        self.consume(pipeline)
+
+    def consume(self, pipeline):
+        """Process what is in its queue, once."""
+
         def handle(message, _tx):
             message.read()
             errors = {"refused": PermanentError(), "declined": Declined(), "retrying": RetryLater("", seconds=1)}
@@ -134,6 +141,10 @@ class Account:
         for message in self._receive(self.queues[pipeline]):
             consumer.handle([from_api(message, queue=queue)], remaining_seconds=60)
             self.aws.sqs.delete_message(QueueUrl=self.queues[pipeline], ReceiptHandle=message["ReceiptHandle"])
+
+    def consuming(self, pipeline):
+        """A block in which its consumer works whenever a redrive waits."""
+        return patch.object(Redrive, "_wait", lambda *_: self.consume(pipeline))
 
     def _receive(self, url, *, release=False):
         options = {"MaxNumberOfMessages": 10, "MessageAttributeNames": ["All"], "MessageSystemAttributeNames": ["All"]}
@@ -231,17 +242,11 @@ def redrive_a_group(account, pipeline):
 
 
 def rerun(account, pipeline):
-    """Only planned: with --go it waits for a consumer."""
-    options, selected, ambiguous = account.select(account.events("inbox", pipeline, "completed"))
-    command = ("inbox", "rerun", "--consumer", pipeline, "--before", iso(Runtime().now()), "--json", *options)
-    before = account.stored()
-    completed_at = {event: before[Item("inbox", pipeline, *event)].updated_at for event in selected}
-    selected = [event for event in selected if iso(completed_at[event]) < command[5]]
-    ambiguous = ambiguous and len(selected) > 1
-    done = account.check(set(), *command, code=2 if ambiguous else 0)
-    if not ambiguous:
-        planned = sorted(entry["sqsMessageId"] for entry in json.loads(done.stdout)["plan"])
-        assert planned == sorted(before[Item("inbox", pipeline, *event)].sqs_message_id for event in selected)
+    events = account.events("inbox", pipeline, "completed")
+    account.aws.sqs.purge_queue(QueueUrl=account.queues[pipeline])  # what a redrive has sent
+    command = ("inbox", "rerun", "--before", datetime.now(UTC).isoformat(), "--rate=100")
+    with account.consuming(pipeline):
+        change(account, pipeline, events, ["inbox"], *command)
 
 
 def skip(account, pipeline):
@@ -307,7 +312,7 @@ def deployed(embedded_aws, monkeypatch, url, seed):
 def test_each_command_changes_what_it_names_and_nothing_else(embedded_aws, monkeypatch, tmp_path, url, seed):
     monkeypatch.chdir(tmp_path)
     account = deployed(embedded_aws, monkeypatch, url, f"{seed} {url is None}")
-    for command in account.random.sample([delete, redrive, redrive_a_group, rerun, skip, decide], 6):
+    for command in [*account.random.sample([delete, redrive, redrive_a_group, rerun, decide], 5), skip]:
         command(account, account.random.choice(PIPELINES))
     first, second, third = account.random.sample(TENANTS, 3)
     erase(account, account.random.choice(PIPELINES), first, None)
@@ -328,3 +333,12 @@ def test_an_erasure_leaves_rows_of_a_consumer_that_it_does_not_know_and_says_so(
     assert any("3 inbox rows of orders-eu" in line for line in report["notReached"])
     assert any("3 payloads" in line and "orders-eu" in line for line in report["notDeleted"])
     assert done.returncode == 1
+
+
+@pytest.mark.parametrize("url", ["postgres"], indirect=True)
+def test_the_status_counts_each_outbox_alone_and_reports_rows_of_none(embedded_aws, monkeypatch, url):
+    account = deployed(embedded_aws, monkeypatch, url, 0)
+    database(url).execute(b"UPDATE claim_check.outbox SET destination = 'gone' WHERE message_id = '1'")
+    components = json.loads(account.run("status", "--json").stdout)["components"]
+    outboxes = {found["name"]: found["dead"] for found in components if found["kind"] == "outbox"}
+    assert outboxes == {"orders": 9, "orders-eu": 9, "destination gone": 3}

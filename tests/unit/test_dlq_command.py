@@ -309,8 +309,8 @@ def test_a_dry_run_says_what_the_role_of_the_consumer_may_read(
     command: Command, monkeypatch: pytest.MonkeyPatch, simulated: object, text: str, *, operator_may: bool, sent: bool
 ) -> None:
     command.world.dead(3)
-    simulate = Mock(side_effect=[{"EvaluationResults": [simulated]} if simulated else DENIED])  # one call is enough
-    monkeypatch.setattr("claim_check_ops.aws.client", lambda _: Mock(simulate_principal_policy=simulate))
+    simulate = Mock(side_effect=[[{"EvaluationResults": [simulated]}] if simulated else DENIED])  # one call is enough
+    monkeypatch.setattr("claim_check_ops.aws.client", lambda _: Mock(get_paginator=lambda _: Mock(paginate=simulate)))
     monkeypatch.setattr("claim_check_ops.dlq.queue.ConsumerRole", lambda _: ConsumerRole("arn:aws:iam::0:role/r"))
     if not operator_may:
         monkeypatch.setattr(command.world.objects, "head", Mock(side_effect=AccessDenied("denied")))

@@ -180,12 +180,32 @@ HALF_AN_HOUR_AGO = {"first_seen_at": START - 1800, "lease_until": START - 900}
 def test_messages_that_wait_while_none_is_completed_need_attention(
     rows: list[InboxRow], deleted: list[float], expected: list[str]
 ) -> None:
-    metrics = {("documents", "NumberOfMessagesDeleted"): deleted}
+    metrics = {("documents", "NumberOfMessagesDeleted"): deleted, ("documents", "ApproximateAgeOfOldestMessage"): [180]}
     for depth in (VISIBLE, IN_FLIGHT):
         assert [
             one for one in problems(seen(*rows, queues={QUEUE: depth}, metrics=metrics)) if one != HANGS
         ] == expected
     assert problems(seen(*rows, queues={QUEUE: DELAYED}, metrics=metrics)) in ([], [HANGS])
+
+
+@pytest.mark.parametrize(
+    "rows, visible, in_flight, expected",
+    [
+        (0, [], [], []),
+        (0, [0, 0, 1], [], []),
+        (0, [1, 0, 0], [0, 1, 1], NONE_COMPLETED),
+        (1, [0, 0, 1], [1, 1, 1], []),
+        (1, [1, 1, 1], [1, 1, 1], ["messages wait, and none is completed: 2"]),
+    ],
+    ids=["no metric yet", "one minute", "three minutes", "beside a retry", "three minutes beside a retry"],
+)
+def test_a_message_that_has_just_arrived_needs_nobody(rows, visible, in_flight, expected) -> None:
+    metrics = {
+        ("documents", "ApproximateNumberOfMessagesVisible"): visible,
+        ("documents", "ApproximateNumberOfMessagesNotVisible"): in_flight,
+    }
+    queues = {QUEUE: {"ApproximateNumberOfMessages": rows + 1}}
+    assert problems(seen(*[row("FAILED", "a")][:rows], queues=queues, metrics=metrics)) == expected
 
 
 def test_a_message_that_is_too_old_needs_attention() -> None:
@@ -552,14 +572,14 @@ def test_a_dead_lettered_row_is_listed_with_the_attempts_that_it_had(command: Co
 
 def test_rows_are_listed(command: Command, monkeypatch: pytest.MonkeyPatch) -> None:
     long = "a" * 36
-    command.rows(row("FAILED", long, last_code="MissingPayload"), row("IN_PROGRESS", "b", lease_until=START - 1))
+    command.rows(row("FAILED", long, last_code="MissingPayload"), row("IN_PROGRESS", "b", lease_until=START - 2))
     monkeypatch.setenv("COLUMNS", "80")
     code, out, err = command.run("inbox", "list")
     assert code == 0
     assert "IN_PROGRESS (overdue)" in out
     assert long in out, "an id is whole, so that it can be copied"
     assert err == "2 of 2 rows\n"
-    _, out, _ = command.run("inbox", "list", "--stuck", "--json")
+    _, out, _ = command.run("inbox", "list", "--stuck", "--stuck-after", "1", "--state", "IN_PROGRESS", "--json")
     document = json.loads(out)
     assert ([one["messageId"] for one in document["rows"]], document["matching"]) == (["b"], 1)
     _, _, err = command.run("inbox", "list", "--max-rows", "1")
@@ -586,7 +606,20 @@ def test_rows_are_selected_and_the_longest_unchanged_come_first(command: Command
     assert listed(command, "--state", "FAILED")[0] == ["b", "a"]
     assert listed(command, "--code", "MissingPayload")[0] == ["a"]
     assert listed(command, "--tenant", "t-2")[0] == ["b"]
-    assert listed(command, "--stuck")[0] == ["c"]
+
+
+@pytest.mark.parametrize("options, stuck", [((), ["b", "a"]), (("--stuck-after", "60"), ["b", "a", "c", "d"])])
+def test_the_status_names_a_command_that_lists_what_it_calls_stuck(command: Command, options, stuck) -> None:
+    command.rows(
+        row("FAILED", "a", updated_at=START - 3601),
+        row("IN_PROGRESS", "b", lease_until=START - 3601, updated_at=START - 3700),
+        row("IN_PROGRESS", "c", lease_until=START - 61, updated_at=START - 70),
+        row("FAILED", "d", updated_at=START - 61),
+        row("DEAD_LETTERED", "e", updated_at=START - 9000),
+    )
+    (finding,) = json.loads(command.run("status", "--json", *options)[1])["findings"]
+    assert finding["what"] == f"messages are stuck: {len(stuck)}"
+    assert listed(command, *finding["command"].split()[3:])[0] == stuck
 
 
 def test_a_list_reports_whether_all_rows_were_read(command: Command) -> None:

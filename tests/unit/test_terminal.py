@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import re
+import shlex
+import subprocess
 from itertools import pairwise
 from pathlib import Path
 
@@ -74,3 +76,18 @@ def test_nothing_is_printed_past_the_terminal_module() -> None:
     printing = re.compile(r"\btyper\.s?echo\(|\bprint\(|\bTable\(")
     others = [path for path in OPS.rglob("*.py") if path.name != "terminal.py"]
     assert [str(path) for path in others if printing.search(path.read_text(encoding="utf-8"))] == []
+
+
+@pytest.mark.parametrize("columns", range(30, 90, 7))
+def test_a_shell_reads_a_wrapped_command_as_the_same_words(columns: int, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("COLUMNS", str(columns))
+    quoted = shlex.join(["--error", "it's a 'long'  error " * 4, "-c", "SELECT pg_terminate_backend(1)"])
+    command = f"""printf '[%s]' {quoted} "$(echo a group --of several words)" "two  words or three" --go"""
+    lines = terminal.wrapped_command(command, indent=6)
+    wrapped, whole = (
+        subprocess.check_output(["/bin/sh", "-c", text])  # noqa: S603 - it only prints
+        for text in ("\n".join(lines), command)
+    )
+    assert wrapped == whole
+    assert len(lines) > 2
+    assert [line for line in lines if len(line) > columns and "'" not in line and "two" not in line] == []

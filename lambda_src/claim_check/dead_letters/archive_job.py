@@ -8,11 +8,13 @@ from __future__ import annotations
 
 import math
 from collections import Counter
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass, field
+from itertools import islice
 from typing import TYPE_CHECKING, Final
 
 from claim_check import metrics
+from claim_check.consume.inbox.rows import UNFINISHED, is_stuck
 from claim_check.dead_letters.archive import ArchivedMessage
 from claim_check.dead_letters.messages import dead_letter_reason
 from claim_check.dead_letters.reader import PARALLEL, DeadLetterReader
@@ -32,11 +34,10 @@ from claim_check.parallel import ParallelCalls
 from claim_check.runtime import Runtime
 
 if TYPE_CHECKING:
-    from claim_check.consume.inbox import InboxReader, InboxRow
+    from claim_check.consume.inbox import InboxReader
     from claim_check.dead_letters.archive import DeadLetterArchive
     from claim_check.delivery import Delivery, MessageQueue
     from claim_check.settings import DeadLetterSettings
-    from claim_check.tables import InboxState
 
 MAX_STUCK_ROWS: Final = 10_000
 """Unfinished rows that are counted, of each state."""
@@ -46,7 +47,6 @@ _LAST_CALLS_SECONDS: Final = 60.0
 
 _GIVE_BACK_SECONDS: Final = 0.01
 _SLACK_SECONDS: Final = 5
-_UNFINISHED: Final[tuple[InboxState, ...]] = ("IN_PROGRESS", "DEAD_LETTERING", "FAILED")
 
 
 @dataclass(slots=True, kw_only=True)
@@ -255,9 +255,13 @@ class DeadLetterJob:
     # --- The inbox --------------------------------------------------------------------------------------------------
 
     def _count_stuck(self, inbox: InboxReader) -> int | None:
-        before = self._runtime.now() - self._settings.stuck_after_seconds
+        now = self._runtime.now()
         try:
-            stuck = sum(_stuck(inbox.open_rows(self._settings.consumer, state=state), before) for state in _UNFINISHED)
+            stuck = sum(
+                is_stuck(row, now, after_seconds=self._settings.stuck_after_seconds)
+                for state in UNFINISHED
+                for row in islice(inbox.open_rows(self._settings.consumer, state=state), MAX_STUCK_ROWS)
+            )
         except (ReadRefused, Unavailable) as error:
             self._telemetry.log(
                 "error", str(error), errorType=type(error).__qualname__, consumer=self._settings.consumer
@@ -265,15 +269,6 @@ class DeadLetterJob:
             return None
         self._telemetry.count(Metric.STUCK_WORK, stuck)
         return stuck
-
-
-def _stuck(rows: Iterable[InboxRow], before: float) -> int:
-    return sum(idle_since(row) < before for row, _ in zip(rows, range(MAX_STUCK_ROWS), strict=False))
-
-
-def idle_since(row: InboxRow) -> float:
-    """When work on an unfinished row ended, epoch seconds: its lease ended, or its last attempt failed."""
-    return row.updated_at if row.state == "FAILED" else row.lease_until
 
 
 def _groups(deliveries: Sequence[Delivery]) -> list[Sequence[Delivery]]:

@@ -31,9 +31,9 @@ class ConsumerRole:
         if kind not in self._answers:
             resource = f"arn:{self._arn.split(':')[1]}:s3:::{claim.bucket}/{claim.key}"
             try:
-                (result,) = aws.client("iam").simulate_principal_policy(
-                    PolicySourceArn=self._arn, ActionNames=[action], ResourceArns=[resource]
-                )["EvaluationResults"]
+                simulation = aws.client("iam").get_paginator("simulate_principal_policy")
+                pages = simulation.paginate(PolicySourceArn=self._arn, ActionNames=[action], ResourceArns=[resource])
+                (result,) = (result for page in pages for result in page["EvaluationResults"])
             except (ClientError, BotoCoreError) as error:
                 self._unknown = f"iam:SimulatePrincipalPolicy failed with {code_of(error)}"
                 return None

@@ -17,7 +17,7 @@ from claim_check.object_keys import key_hash
 from claim_check_ops import terminal
 from claim_check_ops.dlq.planner import RedrivePlanner
 from claim_check_ops.inbox.views import row_document
-from claim_check_ops.terminal import iso, span, wrapped
+from claim_check_ops.terminal import iso, span, wrapped, wrapped_command
 
 if TYPE_CHECKING:
     from rich.table import Table
@@ -111,7 +111,7 @@ def group_lines(document: Document) -> Iterator[str]:
     yield from wrapped(": ".join(filter(None, (f"{document['messages']} {document['reason']}", document["error"]))))
     for line in group_facts(document):
         yield from wrapped(line, indent=4)
-    yield from wrapped(document["next"], indent=6, end=" \\")
+    yield from wrapped_command(document["next"], indent=6)
 
 
 def group_facts(document: Document) -> Iterator[str]:

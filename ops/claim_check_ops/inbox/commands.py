@@ -14,7 +14,9 @@ import typer
 
 from claim_check.aws import wiring
 from claim_check.consume.inbox import message_of
+from claim_check.consume.inbox.rows import is_overdue, is_stuck
 from claim_check.errors import InvalidSetting
+from claim_check.limits import DEFAULT_STUCK_SECONDS
 from claim_check.tables import InboxState
 from claim_check_ops import terminal
 from claim_check_ops.deployments import consumer_settings
@@ -24,7 +26,7 @@ from claim_check_ops.dlq.redrive import RedriveOptions
 from claim_check_ops.inbox.lookup import MAX_ROWS, find
 from claim_check_ops.inbox.rerun import CompletedEvents, KeptMessages, Rerun, RerunPlanner
 from claim_check_ops.inbox.skip import skip_event
-from claim_check_ops.inbox.views import is_overdue, row_document
+from claim_check_ops.inbox.views import row_document
 from claim_check_ops.options import BytesPerSecond, Consumer, Function, Go, Note, Rate, Tenants, Types
 from claim_check_ops.selection import Selection
 from claim_check_ops.terminal import AsJson, span
@@ -81,7 +83,11 @@ def list_rows(
     *,
     state: Annotated[OpenState | None, typer.Option(help="Only rows in this state.")] = None,
     code: Annotated[str | None, typer.Option(help="Only rows whose last attempt failed with this error code.")] = None,
-    stuck: Annotated[bool, typer.Option("--stuck", help="Only rows with an expired lease.")] = False,
+    stuck: Annotated[bool, typer.Option("--stuck", help="Only rows that `claim-check status` calls stuck.")] = False,
+    stuck_after: Annotated[
+        float,
+        typer.Option(help="Seconds since the end of its lease or its last attempt after which a row is stuck.", min=1),
+    ] = DEFAULT_STUCK_SECONDS,
     tenant: Annotated[str | None, typer.Option(help="Only rows of this tenant.")] = None,
     limit: Annotated[int, typer.Option(help="Maximum number of rows to print.", min=1)] = 50,
     consumer: Consumer = None,
@@ -95,7 +101,7 @@ def list_rows(
     """
 
     def wanted(row: InboxRow) -> bool:
-        return selection.has_row(row) and (not stuck or is_overdue(row, now))
+        return selection.has_row(row) and (not stuck or is_stuck(row, now, after_seconds=stuck_after))
 
     selection = Selection(tenants=[tenant] if tenant else [], reasons=[code] if code else [])
     now = time.time()

@@ -7,10 +7,10 @@ from typing import TYPE_CHECKING
 
 from claim_check.aws import wiring
 from claim_check.consume.inbox import Inbox, last_reason
+from claim_check.consume.inbox.rows import is_overdue
 from claim_check.errors import InvalidSetting
 from claim_check_ops import terminal
 from claim_check_ops.inbox.lookup import find
-from claim_check_ops.inbox.views import is_overdue
 
 if TYPE_CHECKING:
     from claim_check.consume.inbox import InboxRow

@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import asdict
 from typing import TYPE_CHECKING, Any, Final
 
+from claim_check.consume.inbox.rows import is_overdue
 from claim_check.object_keys import key_hash
 from claim_check.retry import DEFAULT_BACKOFF
 from claim_check_ops import terminal
@@ -32,8 +33,3 @@ def row_document(row: InboxRow, *, now: float) -> dict[str, Any]:
         **terminal.camel_case(times),
         "expiresAt": iso(row.ttl) if row.ttl else None,
     }
-
-
-def is_overdue(row: InboxRow, now: float) -> bool:
-    """Whether a lease has expired before its work was done."""
-    return row.state in {"IN_PROGRESS", "DEAD_LETTERING"} and row.lease_until <= now

@@ -6,6 +6,7 @@ import heapq
 import os
 import re
 import time
+from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
@@ -19,15 +20,17 @@ from botocore.exceptions import BotoCoreError, ClientError
 
 from claim_check.aws import wiring
 from claim_check.aws.webhooks import DynamoDbEndpoints, deliver
-from claim_check.dead_letters.archive_job import idle_since
+from claim_check.consume.inbox.rows import UNFINISHED, is_overdue, is_stuck
 from claim_check.errors import ClaimCheckError, ErrorCode
+from claim_check.limits import DEFAULT_STUCK_SECONDS
 from claim_check.metrics import Metric
+from claim_check.outbox.rows import own_destinations
 from claim_check.settings import ConsumerSettings, DeadLetterSettings, IngestSettings, RelaySettings, WebhookSettings
 from claim_check.webhooks.endpoints import FAILURES
 from claim_check_ops import aws
 from claim_check_ops.deployments import SHOWN, Function, Shown, deployed, settings_of
 from claim_check_ops.dlq.announcement import running
-from claim_check_ops.inbox.views import is_overdue
+from claim_check_ops.status.checks import is_stalled
 from claim_check_ops.status.metrics import AGE, DEAD, DELETED, LOOPS, SENT, VISIBLE, WINDOW, metrics
 from claim_check_ops.status.model import Component, Finding
 from claim_check_ops.terminal import iso, span
@@ -36,7 +39,7 @@ if TYPE_CHECKING:
     from mypy_boto3_cloudwatch import CloudWatchClient
     from mypy_boto3_sqs import SQSClient
 
-    from claim_check.tables import InboxState, OutboxState
+    from claim_check.tables import OutboxState
 
 _State = TypeVar("_State")
 _Row = TypeVar("_Row")
@@ -59,16 +62,12 @@ OWN_QUEUE: Final = re.compile(r"-[0-9A-F]{8}(\.fifo)?$")
 _PARALLEL: Final = 16
 """Components that are checked at once, each with several calls."""
 
-_QUIET_MINUTES: Final = 3
-"""If no message has left a queue in so many reported minutes, its consumer is not working."""
-
 _LOOP_MESSAGES: Final = 16
 _LOOP_SHARE: Final = 0.75
 """A handler triggers itself if it publishes to its own queue for so many messages, and this share of all."""
 _ALARM_SECTION: Final = "#alarm-"
 """In the description of each alarm of the constructs, which ends with the address of its section of the runbook."""
 
-UNFINISHED: Final[tuple[InboxState, ...]] = ("IN_PROGRESS", "FAILED", "DEAD_LETTERING")
 _UNSENT: Final[tuple[OutboxState, ...]] = ("FAILED", "PENDING")
 _UNENDED: Final = frozenset({ErrorCode.HANDLER_CRASHED, ErrorCode.DEADLINE_EXCEEDED})
 _SETTING: Final = '"$(aws lambda get-function-configuration --function-name {} --query {} --output text)"'
@@ -132,6 +131,9 @@ def look(
         consumers = settings_of(ConsumerSettings, (functions[0] for _, functions in found))
         for number, table in enumerate({one.inbox_table for one in consumers}):
             calls[f"former consumers of inbox {number + 1}"] = partial(former_consumers, table, consumers)
+        relays = settings_of(RelaySettings, (functions[0] for _, functions in found))
+        for number, table in enumerate({relay.table for relay in relays}):
+            calls[f"former destinations of outbox {number + 1}"] = partial(former_destinations, table, relays)
     checked, more = side_by_side(calls)
     every: list[Component] = list(chain.from_iterable(checked.values()))
     for one in every:
@@ -165,10 +167,7 @@ def components(kind: type[Shown], functions: Sequence[Function], region: Region)
 def check_queue(
     made: Component, settings: ConsumerSettings | IngestSettings, functions: Sequence[Function], region: Region
 ) -> Iterator[Finding]:
-    """Fill in the numbers of a consumer or an ingest, and find what needs attention.
-
-    The inbox shows what the queue does not: leases are a sign of life, and retries of the last minutes are no problem.
-    """
+    """Fill in the numbers of a consumer or an ingest, and find what needs attention."""
     function, option = functions[0], _option(functions[0])
     variable = f"Environment.Variables.{settings.variable('dlq_url')}"
     log, look_into_dlq = _log(function), _RECEIVE.format(_SETTING.format(function.name, variable))
@@ -195,10 +194,9 @@ def check_queue(
     curves = {"in": SENT, "waiting": VISIBLE, "done": DELETED, "dead": DEAD}
     made.curves = {title: seen[metric] for title, metric in curves.items() if seen.get(metric)}
     received = queue.visible + queue.in_flight if queue else 0
-    works = any(row.state != "FAILED" and row.lease_until > now for row in rows)
-    retries = received <= len(rows) and max(ages, default=0) < WINDOW.total_seconds()
-    stands = bool(seen) and not (any(seen[DELETED][-_QUIET_MINUTES:]) or works or retries)
-    stuck = sum(now - idle_since(row) > region.stuck_after for row in rows)
+    stalled = is_stalled(seen, rows, now)
+    stuck = sum(is_stuck(row, now, after_seconds=region.stuck_after) for row in rows)
+    after = "" if region.stuck_after == DEFAULT_STUCK_SECONDS else f" --stuck-after {region.stuck_after:.15g}"
     used_up = [row for row in rows if row.state == "FAILED" and row.attempts >= settings.max_attempts]
     blocked = 0 if settings.dlq_url else len(used_up)
     unended = sum(row.last_code in _UNENDED or is_overdue(row, now) for row in rows)
@@ -212,8 +210,8 @@ def check_queue(
             "the handler triggers itself; messages for which it published to its own queue",
             log,
         ),
-        (stands and received, "messages wait, and none is completed", log),
-        (stuck, "messages are stuck", f"claim-check inbox list{option}"),
+        (stalled and received, "messages wait, and none is completed", log),
+        (stuck, "messages are stuck", f"claim-check inbox list --stuck{after}{option}"),
         (not stuck and unended, "the handler hangs or crashes, for messages", f"claim-check inbox list{option}"),
         (blocked, "message groups are blocked", f"claim-check inbox list --state FAILED{option}"),
         (late and not stuck and made.waiting, "messages wait, and the oldest one is too old", log),
@@ -235,7 +233,7 @@ def check_outbox(
     """Fill in the numbers of an outbox, and find what needs attention."""
     store, listing = wiring.outbox_table(settings.table), f"claim-check outbox list{_option(functions[0])}"
     stream = "" if "://" in settings.table else settings.table
-    calls = {"rows": partial(rows_in, _UNSENT, store.open_rows)}
+    calls = {"rows": partial(rows_in, _UNSENT, lambda state: store.open_rows(state, own_destinations(store, settings)))}
     answers, found = ask(calls, functions, region, source=stream)
     yield from found
     if (rows := answers.get("rows")) is not None:
@@ -301,7 +299,8 @@ def locks(url: str, *, seconds: float = 10) -> list[Component]:
 def unread_queues(sqs: SQSClient, cloudwatch: CloudWatchClient, used: Collection[str]) -> list[Component]:
     """Queues with messages that stayed when their consumers were removed; ``used`` names those in use."""
     found = []
-    for url in (url for page in sqs.get_paginator("list_queues").paginate() for url in page.get("QueueUrls", [])):
+    pages = sqs.get_paginator("list_queues").paginate(PaginationConfig={"PageSize": 1000})  # else SQS ends after one
+    for url in (url for page in pages for url in page.get("QueueUrls", [])):
         name = url.rpartition("/")[2]
         if name in used or not OWN_QUEUE.search(name):
             continue
@@ -310,6 +309,22 @@ def unread_queues(sqs: SQSClient, cloudwatch: CloudWatchClient, used: Collection
             finding = Finding("messages wait, and no deployed consumer reads this queue", _RECEIVE.format(url))
             found.append(Component(kind="queue", name=name, waiting=waiting, findings=[finding]))
     return found
+
+
+def former_destinations(table: str, relays: Sequence[RelaySettings]) -> list[Component]:
+    """Destinations with late rows in a table that outboxes can share, which none of its outboxes has."""
+    store = wiring.outbox_table(table)
+    if not store.shared:
+        return []
+    present = {name for relay in relays if relay.table == table for name in relay.destinations}
+    latest = time.time() - MAX_LAG_SECONDS
+    rows = (row for row in rows_in(_UNSENT, store.open_rows) if row.destination not in present)
+    unsent = Counter(row.destination for row in rows if row.state == "FAILED" or row.staged_at < latest)
+    text = "committed messages are not sent, and no deployed outbox has their destination; add it again"
+    return [
+        Component(kind="outbox", name=f"destination {name}", dead=count, findings=[Finding(f"{text}: {count}")])
+        for name, count in unsent.items()
+    ]
 
 
 def former_consumers(table: str, consumers: Sequence[ConsumerSettings]) -> list[Component]:

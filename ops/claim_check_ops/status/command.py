@@ -15,7 +15,7 @@ from claim_check_ops.status.collect import (
     look,
 )
 from claim_check_ops.status.model import Component
-from claim_check_ops.terminal import AsJson, wrapped
+from claim_check_ops.terminal import AsJson, wrapped, wrapped_command
 
 _WATCH_SECONDS: Final = 5
 _NAMED: Final = 5
@@ -82,4 +82,4 @@ def lines(place: Mapping[str, str], found: Sequence[Component]) -> Iterator[str]
         yield from wrapped(str(one))
         for finding in one.findings:
             yield from wrapped(finding.what, indent=4)
-            yield from wrapped(finding.command or "", indent=6, end=" \\")
+            yield from wrapped_command(finding.command or "", indent=6)

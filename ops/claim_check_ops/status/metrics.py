@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Iterable
 from datetime import UTC, datetime, timedelta
 from typing import TYPE_CHECKING, Any, Final
@@ -19,6 +20,7 @@ SENT: Final = "NumberOfMessagesSent"
 DELETED: Final = "NumberOfMessagesDeleted"
 AGE: Final = "ApproximateAgeOfOldestMessage"
 VISIBLE: Final = "ApproximateNumberOfMessagesVisible"
+IN_FLIGHT: Final = "ApproximateNumberOfMessagesNotVisible"
 DEAD: Final = "dead"
 LOOPS: Final = "RecursiveInvocationsDropped"
 
@@ -35,7 +37,7 @@ def metrics(
     }
     if queue:
         wanted |= {name: ("AWS/SQS", name, "Sum", "QueueName", queue) for name in (SENT, DELETED)}
-        wanted |= {name: ("AWS/SQS", name, "Maximum", "QueueName", queue) for name in (AGE, VISIBLE)}
+        wanted |= {name: ("AWS/SQS", name, "Maximum", "QueueName", queue) for name in (AGE, VISIBLE, IN_FLIGHT)}
     if service:
         wanted[Metric.SELF_TRIGGERED] = (METRIC_NAMESPACE, Metric.SELF_TRIGGERED, "Sum", METRIC_DIMENSION, service)
     if dlq:
@@ -53,13 +55,16 @@ def metrics(
     ]
     now = datetime.now(UTC)
     start = (now - WINDOW).replace(second=0, microsecond=0)
-    answer = cloudwatch.get_metric_data(
+    pages = cloudwatch.get_paginator("get_metric_data").paginate(
         MetricDataQueries=queries, StartTime=start, EndTime=now, ScanBy="TimestampAscending"
     )
-    found = {}
-    for one in answer["MetricDataResults"]:
-        minutes = dict(
-            zip(((at - start) // timedelta(minutes=1) for at in one["Timestamps"]), one["Values"], strict=True)
-        )
-        found[one["Id"]] = [minutes.get(minute, 0.0) for minute in range(max(minutes, default=-1) + 1)]
-    return {name: found.get(f"m{number}", []) for number, name in enumerate(wanted)}
+    by_minute = defaultdict[str, dict[int, float]](dict)
+    for page in pages:
+        for result in page["MetricDataResults"]:
+            for at, value in zip(result["Timestamps"], result["Values"], strict=True):
+                by_minute[result["Id"]][(at - start) // timedelta(minutes=1)] = value
+    return {name: _without_gaps(by_minute[f"m{number}"]) for number, name in enumerate(wanted)}
+
+
+def _without_gaps(by_minute: dict[int, float]) -> list[float]:
+    return [by_minute.get(minute, 0.0) for minute in range(max(by_minute, default=-1) + 1)]

@@ -17,6 +17,7 @@ from botocore.exceptions import BotoCoreError, ClientError
 from flask import Flask, abort, redirect, render_template, request, url_for
 
 from claim_check.aws import wiring
+from claim_check.consume.inbox.rows import UNFINISHED
 from claim_check.errors import ClaimCheckError, InvalidSetting
 from claim_check.limits import DEFAULT_STUCK_SECONDS
 from claim_check.settings import ConsumerSettings
@@ -36,7 +37,7 @@ from claim_check_ops.inbox.skip import can_be_skipped, skip_event
 from claim_check_ops.inbox.views import row_document
 from claim_check_ops.options import MIN_RATE
 from claim_check_ops.selection import Selection
-from claim_check_ops.status.collect import UNFINISHED, look, redrives
+from claim_check_ops.status.collect import look, redrives
 from claim_check_ops.status.command import headline
 from claim_check_ops.ui.logs import log_lines
 from claim_check_ops.ui.redrives import RedriveThread

@@ -8,6 +8,9 @@ from typing import Final
 from claim_check.errors import ErrorCode
 from claim_check.tables import InboxState
 
+UNFINISHED: Final[tuple[InboxState, ...]] = ("IN_PROGRESS", "FAILED", "DEAD_LETTERING")
+"""States in which a consumer has more to do."""
+
 RERUN: Final = "Rerun"
 """Code of a row that was reopened, until its message is received."""
 
@@ -62,3 +65,14 @@ def last_reason(row: InboxRow) -> tuple[str, str]:
     if row.state == "IN_PROGRESS" or row.last_code is None:
         return ErrorCode.HANDLER_CRASHED, "an attempt was never closed: the process died or ran out of time"
     return row.last_code, row.last_message or ""
+
+
+def is_overdue(row: InboxRow, now: float) -> bool:
+    """Whether a lease has expired before its work was done."""
+    return row.state in {"IN_PROGRESS", "DEAD_LETTERING"} and row.lease_until <= now
+
+
+def is_stuck(row: InboxRow, now: float, *, after_seconds: float) -> bool:
+    """Whether the lease of an unfinished row ended, or its last attempt failed, more than so many seconds ago."""
+    idle_since = row.updated_at if row.state == "FAILED" else row.lease_until
+    return row.state in UNFINISHED and now - idle_since > after_seconds
