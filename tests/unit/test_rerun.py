@@ -379,3 +379,13 @@ def test_a_handler_that_stages_a_message_is_rerun_without_a_second_message(comma
     other = world.send()
     world.settle(lambda: world.consumer(corrected))
     assert world.row(other).last_code == "AlreadyStaged", "only a rerun may stage it again"
+
+
+def test_a_handler_that_is_rerun_cannot_stage_other_content_under_the_same_id(command: Command) -> None:
+    world, outbox = command.world, InMemoryOutbox()
+    identity = {"event_type": "Indexed", "tenant_id": TENANT, "message_id": "indexed-1"}
+    with outbox.transaction() as first_run:
+        outbox.stage(Event.json("wrong", **identity), first_run)
+    command.complete(world.send())
+    world.work_with(lambda _, tx: outbox.stage(Event.json("right", **identity), tx))
+    assert "failed: Conflict" in command.run("--go", code=1)

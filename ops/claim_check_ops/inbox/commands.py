@@ -185,8 +185,8 @@ def rerun(
     after all others of their groups.
 
     Without both --id and --tenant, the whole table of the inbox is read. Skipped events are selected only by --id.
-    Events whose messages the inbox has not kept are listed:
-    these have more than 2 KiB, or their payloads were not verified.
+    Events whose messages the inbox has not kept are listed: these have more than 2 KiB, or their payloads were not
+    verified.
 
     To continue, run the same command again: events that were completed again are not selected.
 
