@@ -320,7 +320,7 @@ def test_a_dry_run_says_what_the_role_of_the_consumer_may_read(
 
 def test_the_number_of_a_line_selects_no_longer_one(command: Command) -> None:
     command.world.dead(1)
-    place = command.run("list", "--json")["groups"][0]["error"].rpartition(" ")[2]
+    place = command.run("list", "--json")["groups"][0]["selection"]["error"]
     command.run("redrive", "--error", place)
     assert "None of 1 messages" in command.run("redrive", "--error", place[:-1], code=2)
 

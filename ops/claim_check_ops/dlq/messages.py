@@ -37,7 +37,7 @@ PARALLEL: Final = 16
 
 _TRIES: Final = 2
 
-_PLACE: Final = re.compile(r"\S+ at .+:\d+(, .+)?")
+_PLACE: Final = re.compile(r"\S+ at (?P<place>.+?:\d+)(, .+)?")
 """What the consumer records of a handler's own error: its type, and its place in the code."""
 
 _VALUE: Final = re.compile(r"'[^']*'|\"[^\"]*\"|\S*\d\S*")
@@ -131,10 +131,16 @@ class DeadLetteredMessage:
         return "" if self.refusal is None else str(self.refusal)
 
     @property
+    def place(self) -> str | None:
+        """File and line of an error of the handler."""
+        found = _PLACE.fullmatch(self.error)
+        return found["place"] if found else None
+
+    @property
     def cause(self) -> str:
         """Digest of reason and error: the same for messages that failed in the same way."""
         text = self.error
-        if not _PLACE.fullmatch(text):
+        if self.place is None:
             text = _VALUE.sub("*", re.sub(r"^message .*?: ", "", text))
         return hashlib.sha256(f"{self.reason} {text}".encode(errors="replace")).hexdigest()[:8]
 

@@ -84,7 +84,8 @@ class Groups:
             planned, first = planner.plan(group.examples), group.examples[0]
             stay = {one.code for one in planned if one.action == "stay"}
             some = any(one.action != "stay" for one in planned)
-            selection = {"reason": first.reason, "cause": first.cause}
+            place = {"error": first.place} if first.place else {}
+            selection = {"reason": first.reason, **place, "cause": first.cause}
             selected = (word for name, value in selection.items() for word in (f"--{name}", value))
             yield {
                 "reason": first.reason,
