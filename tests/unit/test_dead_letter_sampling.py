@@ -18,10 +18,11 @@ from claim_check.limits import DAY_SECONDS
 from claim_check.runtime import Runtime
 from claim_check.tables import InboxState
 from claim_check_ops.dlq import views
-from claim_check_ops.dlq.messages import COMPLETED, UNTRACED, DeadLetteredMessage, Selection
+from claim_check_ops.dlq.messages import COMPLETED, UNTRACED, DeadLetteredMessage
 from claim_check_ops.dlq.pace import Limit
 from claim_check_ops.dlq.planner import RedrivePlanner
 from claim_check_ops.dlq.queue import Sample
+from claim_check_ops.selection import Selection
 from claim_check_ops.terminal import iso
 from tests.dlq_world import DlqWorld
 from tests.harness import TTL_SECONDS
@@ -276,7 +277,7 @@ def test_two_errors_of_many_tenants_are_two_groups_and_each_can_be_selected(worl
     assert len(lines) == 4
     assert "tenants: 8 (t-0, t-1, t-2, …)" in lines[1]
     option = groups[1]["next"].split()[-1]
-    assert world.redrive_with(selection=Selection(errors=[option])).not_selected.total() == 8
+    assert world.redrive_with(selection=Selection(causes=[option])).not_selected.total() == 8
 
 
 # --- Showing and checking -------------------------------------------------------------------------------------------

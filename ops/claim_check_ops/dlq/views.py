@@ -5,7 +5,7 @@ from __future__ import annotations
 import math
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from dataclasses import asdict, dataclass, field
+from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, Final
 
 from rich.filesize import decimal
@@ -14,16 +14,14 @@ from rich.text import Text
 from claim_check.envelope import header
 from claim_check.limits import DAY_SECONDS
 from claim_check.object_keys import key_hash
-from claim_check.retry import DEFAULT_BACKOFF
 from claim_check_ops import terminal
-from claim_check_ops.dlq.messages import redacted
 from claim_check_ops.dlq.planner import RedrivePlanner
-from claim_check_ops.terminal import iso, span, wrapped
+from claim_check_ops.inbox.views import row_document
+from claim_check_ops.terminal import iso, span, wrapped, wrapped_command
 
 if TYPE_CHECKING:
     from rich.table import Table
 
-    from claim_check.consume.inbox import InboxRow
     from claim_check_ops.dlq.messages import DeadLetteredMessage
     from claim_check_ops.dlq.pace import Limit
     from claim_check_ops.dlq.planner import Planned
@@ -40,13 +38,7 @@ WHY_UNSEEN: Final = (
 _NAMES: Final = 3
 _EXAMPLES: Final = 10
 
-_TIMES: Final = ("first_seen_at", "updated_at", "lease_until")
-_NEVER_SHOWN: Final = frozenset({"payload_key", "message", "fingerprint", "owner", "last_message", "ttl", *_TIMES})
-
 _ACTIONS: Final = {"send": "send", "stay": "leave", "done": "delete"}
-
-
-# --- list -----------------------------------------------------------------------------------------------------------
 
 
 @dataclass
@@ -60,14 +52,17 @@ class _Group:
     last_at: float = 0.0
     expires_at: float | None = None
 
+    def rank(self) -> tuple[int, str, str]:
+        return -self.types.total(), self.examples[0].reason, self.examples[0].error
+
 
 class Groups:
-    """Counts messages by error and place in the handler's code, and keeps only the first ones of each group."""
+    """Counts messages by their cause, and keeps only the first ones of each group."""
 
     def __init__(self, dlq: DeadLetterQueue) -> None:
         """Start without messages."""
         self._dlq = dlq
-        self._groups = defaultdict[tuple[str, str], _Group](_Group)
+        self._groups = defaultdict[str, _Group](_Group)
 
     def add(self, one: DeadLetteredMessage) -> None:
         """Count a message."""
@@ -85,14 +80,15 @@ class Groups:
     def documents(self, command: Callable[..., str]) -> Iterator[Document]:
         """The groups, the largest first; each with its next command."""
         planner = RedrivePlanner(self._dlq)
-        for (reason, place), group in sorted(self._groups.items(), key=lambda one: (-one[1].types.total(), one[0])):
+        for group in sorted(self._groups.values(), key=_Group.rank):
             planned, first = planner.plan(group.examples), group.examples[0]
             stay = {one.code for one in planned if one.action == "stay"}
             some = any(one.action != "stay" for one in planned)
-            selection = {"reason": reason} | ({"error": place.partition(" at ")[2].partition(",")[0]} if place else {})
+            place = {"error": first.place} if first.place else {}
+            selection = {"reason": first.reason, **place, "cause": first.cause}
             selected = (word for name, value in selection.items() for word in (f"--{name}", value))
             yield {
-                "reason": reason,
+                "reason": first.reason,
                 "error": first.error or None,
                 "messages": group.types.total(),
                 "movedBySqs": group.moved_by_sqs,
@@ -116,7 +112,7 @@ def group_lines(document: Document) -> Iterator[str]:
     yield from wrapped(": ".join(filter(None, (f"{document['messages']} {document['reason']}", document["error"]))))
     for line in group_facts(document):
         yield from wrapped(line, indent=4)
-    yield from wrapped(document["next"], indent=6, end=" \\")
+    yield from wrapped_command(document["next"], indent=6)
 
 
 def group_facts(document: Document) -> Iterator[str]:
@@ -139,7 +135,14 @@ def summary(sample: Sample) -> str:
     if sample.unseen:
         why = f"could not be received: {WHY_UNSEEN}" if sample.complete else "were not read; use --all"
         text += f" About {sample.unseen} more {why}."
-    return text
+    return " ".join([text, *_other_queues(sample.other_queues)])
+
+
+def _other_queues(counts: Counter[str]) -> list[str]:
+    names = ", ".join(f"{name} ({count})" for name, count in counts.most_common())
+    return (
+        [f"Messages of other queues are left out, unless you name one with --source-queue: {names}."] if names else []
+    )
 
 
 def message(one: DeadLetteredMessage, *, now: float, retention_seconds: float) -> Document:
@@ -189,9 +192,6 @@ def _cell(key: str, value: Any) -> object:  # noqa: ANN401 - JSON
     return value
 
 
-# --- show -----------------------------------------------------------------------------------------------------------
-
-
 def details(one: DeadLetteredMessage, *, now: float, retention_seconds: float, reveal: bool) -> Document:
     """Everything about a message; its body, which has a small payload or an object key, only if it is revealed."""
     delivery = one.delivery
@@ -234,30 +234,6 @@ def _envelope(one: DeadLetteredMessage) -> Document | None:
     if claim is not None:
         shown |= {"bucket": claim.bucket, "keyHash": key_hash(claim.key), "versionId": claim.version_id}
     return {**header(one.envelope), "payload": {"delivery": "claim" if claim else "inline", **shown}}
-
-
-def row_document(row: InboxRow, *, now: float) -> dict[str, Any]:
-    """A row without object keys, content hashes and lease tokens."""
-    values = asdict(row)
-    times = {name: iso(values[name]) if values[name] else None for name in _TIMES}
-    return {
-        **terminal.camel_case({name: value for name, value in values.items() if name not in _NEVER_SHOWN}),
-        "attempts": row.attempts or row.attempts_spent,
-        "overdue": is_overdue(row, now),
-        "nextAttemptBy": iso(row.updated_at + DEFAULT_BACKOFF.cap) if row.state == "FAILED" else None,
-        "lastMessage": redacted(row),
-        "payloadKeyHash": key_hash(row.payload_key) if row.payload_key else None,
-        **terminal.camel_case(times),
-        "expiresAt": iso(row.ttl) if row.ttl else None,
-    }
-
-
-def is_overdue(row: InboxRow, now: float) -> bool:
-    """Whether a lease has expired before its work was done."""
-    return row.state in {"IN_PROGRESS", "DEAD_LETTERING"} and row.lease_until <= now
-
-
-# --- redrive --------------------------------------------------------------------------------------------------------
 
 
 def plan(planned: Sequence[Planned], limit: Limit) -> Document:
@@ -337,9 +313,10 @@ def report_lines(report: Report) -> list[str]:
         "sent, but not deleted; the same command deletes them once they are completed": len(report.not_deleted),
         "not selected": report.not_selected.total(),
         "hidden until their visibility timeout is over": len(report.hidden),
-        f"or so could not be received: {WHY_UNSEEN}, or new; run the command again": report.unseen,
+        f"or so could not be received: {WHY_UNSEEN}; run the command again": report.unseen,
     }
     lines += [f"{number} {text}." for text, number in facts.items() if number]
+    lines += _other_queues(report.other_queues)
     if report.stopped is not None:
         lines.append(f"Stopped: {report.stopped}.")
     return lines

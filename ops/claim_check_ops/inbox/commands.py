@@ -6,33 +6,33 @@ import heapq
 import os
 import secrets
 import time
-from collections.abc import Iterator
 from dataclasses import replace
 from itertools import islice
-from typing import TYPE_CHECKING, Annotated, Final, Literal, cast
+from typing import TYPE_CHECKING, Annotated, Literal, cast
 
 import typer
 
-from claim_check import tables
 from claim_check.aws import wiring
-from claim_check.consume.inbox import Inbox, last_reason, message_of
+from claim_check.consume.inbox import message_of
+from claim_check.consume.inbox.rows import is_overdue, is_stuck
 from claim_check.errors import InvalidSetting
+from claim_check.limits import DEFAULT_STUCK_SECONDS
 from claim_check.tables import InboxState
-from claim_check.uploads.grants import IDENTITY_PREFIX
 from claim_check_ops import terminal
 from claim_check_ops.deployments import consumer_settings
 from claim_check_ops.dlq import commands, views
-from claim_check_ops.dlq.commands import Consumer, Function
-from claim_check_ops.dlq.messages import Selection
 from claim_check_ops.dlq.pace import Limit
 from claim_check_ops.dlq.redrive import RedriveOptions
-from claim_check_ops.dlq.rerun import CompletedEvents, KeptMessages, Rerun, RerunPlanner
-from claim_check_ops.dlq.views import is_overdue, row_document
+from claim_check_ops.inbox.lookup import MAX_ROWS, find
+from claim_check_ops.inbox.rerun import CompletedEvents, KeptMessages, Rerun, RerunPlanner
+from claim_check_ops.inbox.skip import skip_event
+from claim_check_ops.inbox.views import row_document
+from claim_check_ops.options import BytesPerSecond, Consumer, Function, Go, Note, Rate, Tenants, Types
+from claim_check_ops.selection import Selection
 from claim_check_ops.terminal import AsJson, span
 
 if TYPE_CHECKING:
-    from claim_check.consume.inbox import InboxReader, InboxRow
-    from claim_check.settings import ConsumerSettings
+    from claim_check.consume.inbox import InboxRow
 
 OpenState = Literal["IN_PROGRESS", "FAILED", "DEAD_LETTERING", "DEAD_LETTERED"]
 
@@ -47,8 +47,6 @@ Identity = Annotated[
     ),
 ]
 Tenant = Annotated[str | None, typer.Option(help="Tenant of the event.")]
-
-MAX_ROWS: Final = 10_000
 
 app = typer.Typer(no_args_is_help=True, help="Find out what became of an event, and list work that is not completed.")
 
@@ -85,7 +83,11 @@ def list_rows(
     *,
     state: Annotated[OpenState | None, typer.Option(help="Only rows in this state.")] = None,
     code: Annotated[str | None, typer.Option(help="Only rows whose last attempt failed with this error code.")] = None,
-    stuck: Annotated[bool, typer.Option("--stuck", help="Only rows with an expired lease.")] = False,
+    stuck: Annotated[bool, typer.Option("--stuck", help="Only rows that `claim-check status` calls stuck.")] = False,
+    stuck_after: Annotated[
+        float,
+        typer.Option(help="Seconds since the end of its lease or its last attempt after which a row is stuck.", min=1),
+    ] = DEFAULT_STUCK_SECONDS,
     tenant: Annotated[str | None, typer.Option(help="Only rows of this tenant.")] = None,
     limit: Annotated[int, typer.Option(help="Maximum number of rows to print.", min=1)] = 50,
     consumer: Consumer = None,
@@ -99,8 +101,9 @@ def list_rows(
     """
 
     def wanted(row: InboxRow) -> bool:
-        return code in {None, row.last_code} and tenant in {None, row.tenant_id} and (not stuck or is_overdue(row, now))
+        return selection.has_row(row) and (not stuck or is_stuck(row, now, after_seconds=stuck_after))
 
+    selection = Selection(tenants=[tenant] if tenant else [], reasons=[code] if code else [])
     now = time.time()
     with terminal.exit_codes(failed=terminal.WRONG_USE):
         settings = consumer_settings(os.environ, function=function, consumer=consumer)
@@ -129,8 +132,8 @@ def skip(
     identity: Identity,
     *,
     tenant: Tenant = None,
-    dry_run: commands.Go = True,
-    note: commands.Note = "",
+    dry_run: Go = True,
+    note: Note = "",
     consumer: Consumer = None,
     function: Function = None,
     as_json: AsJson = False,
@@ -163,14 +166,14 @@ def rerun(
     after: Annotated[
         float, typer.Option(parser=terminal.moment, metavar="TIME", help="Only events completed since this time.")
     ] = cast("float", "1970-01-01"),  # `moment` parses the default, too
-    tenant: commands.Tenants = None,
-    event_type: commands.Types = None,
+    tenant: Tenants = None,
+    event_type: Types = None,
     identity: Annotated[
         list[str] | None, typer.Option("--id", help="Id or idempotency key of an event. Repeatable.")
     ] = None,
-    dry_run: commands.Go = True,
-    rate: commands.Rate = 10.0,
-    max_bytes_per_second: commands.BytesPerSecond = None,
+    dry_run: Go = True,
+    rate: Rate = 10.0,
+    max_bytes_per_second: BytesPerSecond = None,
     consumer: Consumer = None,
     function: Function = None,
     as_json: AsJson = False,
@@ -181,8 +184,9 @@ def rerun(
     queue of the consumer again, first a single one. The effect token stays the same. On a FIFO queue, the messages come
     after all others of their groups.
 
-    Without both --id and --tenant, the whole table of the inbox is read. Events whose messages the inbox has not kept
-    are listed: these have more than 2 KiB, or their payloads were not verified.
+    Without both --id and --tenant, the whole table of the inbox is read. Skipped events are selected only by --id.
+    Events whose messages the inbox has not kept are listed: these have more than 2 KiB, or their payloads were not
+    verified.
 
     To continue, run the same command again: events that were completed again are not selected.
 
@@ -191,8 +195,8 @@ def rerun(
     """
     with terminal.exit_codes(), terminal.exit_on_sigterm():
         settings = consumer_settings(os.environ, function=function, consumer=consumer)
-        selected = CompletedEvents(
-            after=after, before=before, ids=identity or (), tenants=tenant or (), types=event_type or ()
+        selection = Selection(
+            consumers=[settings.consumer], tenants=tenant or (), types=event_type or (), ids=identity or ()
         )
         events = KeptMessages.of(settings, url=settings.dlq_url or settings.queue_url)
         if before > events.runtime.now():
@@ -200,7 +204,9 @@ def rerun(
                 "--before: is in the future, so the next call would select the same events again. "
                 "Fix: pass the time when the corrected handler was deployed; without an offset it is in UTC"
             )
-        rows = selected.find(events.inbox, settings.consumer)
+        rows, unknown = CompletedEvents(selection=selection, after=after, before=before).find(events.inbox)
+        for name in unknown:
+            terminal.echo(f"--id {name}: no such event is selected. Fix: check its id, tenant and type", err=True)
         events = replace(events, rows=[row for row in rows if message_of(row)])
         lost = [{"messageId": row.message_id, "tenantId": row.tenant_id} for row in rows if not message_of(row)]
         if lost:
@@ -221,50 +227,8 @@ def rerun(
                 report = Rerun(events, planner, options, run=secrets.token_hex(6), on_progress=on_progress).run()
             commands.show_report(report, as_json=as_json, notKept=lost)
             failed = False
-        if lost or failed:
+        if lost or unknown or failed:
             raise typer.Exit(terminal.FAILED)
-
-
-def skip_event(
-    settings: ConsumerSettings, identity: str, *, tenant: str | None = None, note: str, dry_run: bool = False
-) -> InboxRow:
-    """Complete a failed event without its handler; returns its row as it was."""
-    store, now = wiring.inbox_table(settings.inbox_table), time.time()
-    found = find(store, identity, consumer=settings.consumer, tenant=tenant)
-    rows = [row for row in found if can_be_skipped(row, now)]
-    if len(rows) != 1:
-        raise InvalidSetting(f"{identity}: {len(rows)} failed events. Fix: see `claim-check inbox list`")
-    if not dry_run:
-        text = f"{last_reason(rows[0])[0]}, skipped by {terminal.operator()}: {terminal.printable(note) or 'no note'}"
-        Inbox(store, consumer=settings.consumer, ttl_seconds=settings.inbox_ttl_seconds).skip(rows[0], note=text)
-    return rows[0]
-
-
-def can_be_skipped(row: InboxRow, now: float) -> bool:
-    """Whether an event waits for its next attempt."""
-    return row.state == "FAILED" or is_overdue(row, now)
-
-
-def idempotency_keys(event_id: str) -> tuple[str, str]:
-    """What an event with this id has by default: if it was published, and if it was uploaded directly."""
-    return event_id, f"{IDENTITY_PREFIX}{event_id}"
-
-
-def find(
-    reader: InboxReader, identity: str, *, consumer: str, tenant: str | None, max_rows: int = MAX_ROWS
-) -> list[InboxRow]:
-    """Find rows by their keys, or else by the event's id or SQS's among rows that are not completed."""
-    keys = [identity] if "#" in identity else []
-    if tenant is not None:
-        own = idempotency_keys(identity)
-        keys += [tables.inbox_key(consumer=consumer, tenant_id=tenant, idempotency_key=one) for one in own]
-    found = reader.rows([*keys, tables.dead_letter_key(identity)])
-    if found:
-        return [row for row in found.values() if tenant is None or row.tenant_id in {None, tenant}]
-    open_rows: Iterator[InboxRow] = islice(reader.open_rows(consumer), max_rows)
-    return [
-        row for row in open_rows if identity in {row.message_id, row.sqs_message_id} and tenant in {None, row.tenant_id}
-    ]
 
 
 def _cells(row: InboxRow, now: float) -> tuple[object, ...]:

@@ -1,0 +1,204 @@
+"""Deletes the selected data from each store."""
+
+from __future__ import annotations
+
+from collections import Counter, defaultdict
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from dataclasses import replace
+from functools import partial
+from itertools import islice
+from typing import Any, Final, TypeAlias, TypeVar
+from urllib.parse import urlsplit
+
+from claim_check.aws.session import shared
+from claim_check.aws.webhooks import DynamoDbEndpoints
+from claim_check.aws.wiring import inbox_table, outbox_table
+from claim_check.consume.inbox import ERASED, Inbox, InboxRow
+from claim_check.object_keys import key_hash, tenant_prefix
+from claim_check.outbox.rows import OutboxRow
+from claim_check.parallel import ParallelCalls
+from claim_check.settings import ConsumerSettings, DeadLetterSettings, ProducerSettings, WebhookSettings
+from claim_check.webhooks import delivery_id
+from claim_check_ops import terminal
+from claim_check_ops.deployments import Function, NoDeployment, settings_of
+from claim_check_ops.dlq.queue import DeadLetterQueue
+from claim_check_ops.erase.messages import erase_messages
+from claim_check_ops.erase.others import Kind, Owner, needed_payloads, owners_of
+from claim_check_ops.erase.report import ErasureReport
+from claim_check_ops.selection import Selection, idempotency_keys
+
+_BATCH: Final = 100
+_READ_UNIT_BYTES: Final = 8192
+
+_Item = TypeVar("_Item")
+_Row = TypeVar("_Row", InboxRow, OutboxRow)
+
+Place: TypeAlias = tuple[str, Iterator[int]]
+"""A name, and numbers: reading one deletes so many items there."""
+
+
+class Erasure:
+    """Deletes what some functions have stored of a tenant, or of some of its events. A dry run only counts."""
+
+    def __init__(
+        self,
+        report: ErasureReport,
+        ids: Sequence[str],
+        functions: Sequence[Function],
+        *,
+        other_functions: Sequence[Function] | None,
+    ) -> None:
+        """``other_functions`` are those that the operator has left out, as far as they are known; None if none is.
+
+        Raises:
+            NoDeployment: None of the functions is a consumer.
+        """
+        self._report = report
+        self._functions = functions
+        self._selection = Selection(tenants=[report.tenant_id], ids=ids)
+        self._consumers = settings_of(ConsumerSettings, functions)
+        if not self._consumers:
+            raise NoDeployment("No consumer is deployed in this account and Region. Fix: check Region and credentials")
+        self._owners = owners_of(functions)
+        self._others = owners_of(other_functions or ())
+        for owner in self._owners:
+            self._others.pop(owner, None)
+        self._left_to_others = report.not_deleted if other_functions is None else report.not_reached
+
+    def places(self) -> Iterator[Place]:
+        """Where the functions store data, in the order in which it must be deleted."""
+        yield from self._webhooks()
+        self._report.event_hashes = sorted(self._selection.id_hashes)
+        if not self._selection.ids:
+            self._announce_scans()
+        for table in self._tables("outbox"):
+            yield f"outbox {urlsplit(table).path}", self._outbox(table)
+        for table in self._tables("inbox"):
+            yield f"inbox {urlsplit(table).path}", self._inbox(table)
+        yield from self._dead_letters()
+        buckets = {producer.bucket for producer in settings_of(ProducerSettings, self._functions)}
+        for bucket in sorted(buckets.union(*self._owners.values())):  # last: until now, messages could need them
+            yield f"payloads in {bucket}", self._payloads(bucket)
+            yield f"unfinished uploads to {bucket}", self._uploads(bucket)
+
+    def _webhooks(self) -> Iterator[Place]:
+        """The endpoints of a tenant. With events, their deliveries are selected instead."""
+        tenant = self._report.tenant_id
+        keys = [key for identity in self._selection.ids for key in idempotency_keys(identity)]
+        for table in {webhooks.table for webhooks in settings_of(WebhookSettings, self._functions)}:
+            endpoints = DynamoDbEndpoints(shared().dynamodb, table)
+            names = sorted(endpoints.ids(tenant))
+            if keys:
+                deliveries = [delivery_id(key, name) for key in keys for name in names]
+                self._selection = replace(self._selection, ids=[*self._selection.ids, *deliveries])
+            else:
+                yield f"endpoints in {table}", self._each(names, partial(endpoints.erase, tenant))
+
+    # --- Rows -------------------------------------------------------------------------------------------------------
+
+    def _tables(self, kind: Kind) -> list[str]:
+        return sorted({owner.table for owner in self._owners if owner.kind == kind})
+
+    def _announce_scans(self) -> None:
+        names = {owner.table for owner in self._owners if "://" not in owner.table}
+        tables = [shared().dynamodb.describe_table(TableName=name)["Table"] for name in names]
+        units = sum(table["TableSizeBytes"] for table in tables) // _READ_UNIT_BYTES
+        terminal.echo(f"{len(tables)} DynamoDB tables are read completely: {units:,} read request units", err=True)
+
+    def _selection_in(self, kind: Kind, table: str) -> Selection:
+        names = [owner.name for owner in self._owners if (owner.kind, owner.table) == (kind, table)]
+        return replace(self._selection, consumers=names)
+
+    def _outbox(self, table: str) -> Iterator[int]:
+        store = outbox_table(table)
+        selection = self._selection_in("outbox", table)
+        rows = store.rows(selection.row_keys()).values() if selection.ids else store.tenant_rows(self._report.tenant_id)
+        own = self._own_rows(rows, selection, "outbox", table) if store.shared else rows
+        yield from self._each((row.key for row in own), store.delete)
+
+    def _inbox(self, table: str) -> Iterator[int]:
+        store = inbox_table(table)
+        selection = self._selection_in("inbox", table)
+        rows = store.rows(selection.row_keys()).values() if selection.ids else store.tenant_rows(self._report.tenant_id)
+        # A consumer adds a message to its row again if it could outlast the row. None outlasts twice the time.
+        seconds = 2 * max(consumer.inbox_ttl_seconds for consumer in self._consumers)
+        inboxes = {name: Inbox(store, consumer=name, ttl_seconds=seconds) for name in selection.consumers}
+        own = self._own_rows((row for row in rows if row.last_code != ERASED), selection, "inbox", table)
+        yield from self._each(own, lambda row: inboxes[row.consumer].erase(row))
+
+    def _own_rows(self, rows: Iterable[_Row], selection: Selection, kind: Kind, table: str) -> Iterator[_Row]:
+        """The selected rows. The others are reported, and their payloads are kept."""
+        left = Counter[Owner]()
+        for row in rows:
+            if selection.has_key(row.key):
+                yield row
+                continue
+            owner = Owner(kind, table, row.key.partition("#")[0])
+            left[owner] += 1
+            if row.payload_bucket is not None:
+                self._others[owner].add(row.payload_bucket)
+        self._left_to_others += [
+            f"{count} {owner.kind} rows of {owner.name} in {urlsplit(table).path}. Fix: run the command for its stack, "
+            "or with its environment variables"
+            for owner, count in sorted(left.items())
+        ]
+
+    # --- Messages and objects ---------------------------------------------------------------------------------------
+
+    def _dead_letters(self) -> Iterator[Place]:
+        jobs = settings_of(DeadLetterSettings, self._functions)
+        archives = {job.dlq_url: job.archive_bucket for job in jobs if job.archive_bucket}
+        by_dlq = defaultdict[str, dict[str, ConsumerSettings]](dict)
+        for consumer in self._consumers:
+            if consumer.dlq_url:
+                by_dlq[consumer.dlq_url][consumer.queue_url] = consumer
+        for url, consumers in by_dlq.items():
+            dlqs = [DeadLetterQueue.of(consumer, archive_bucket=archives.get(url)) for consumer in consumers.values()]
+            names = " and ".join(consumer.consumer for consumer in consumers.values())
+            numbers = erase_messages(dlqs, self._selection, self._report, left_to_others=self._left_to_others)
+            yield f"dead-lettered messages of {names}{', with archive' if url in archives else ''}", numbers
+
+    def _payloads(self, bucket: str) -> Iterator[int]:
+        """Delete all versions, and the delete markers."""
+        s3 = shared().s3
+        prefix = tenant_prefix(self._report.tenant_id)
+        kept = Counter[str]()
+        for page in s3.get_paginator("list_object_versions").paginate(Bucket=bucket, Prefix=prefix):
+            listed = [*page.get("Versions", []), *page.get("DeleteMarkers", [])]
+            versions = [version for version in listed if self._selection.has_object(version["Key"])]
+            needed = needed_payloads(self._others, bucket, (version["Key"] for version in versions))
+            kept.update(needed.values())
+            objects: Any = [
+                {"Key": version["Key"], "VersionId": version["VersionId"]}
+                for version in versions
+                if version["Key"] not in needed
+            ]
+            errors = []
+            if objects and not self._report.dry_run:
+                errors = s3.delete_objects(Bucket=bucket, Delete={"Objects": objects, "Quiet": True}).get("Errors", [])
+            for error in errors:
+                what = f"object {key_hash(error['Key'])} in {bucket}, version {error.get('VersionId')}"
+                self._report.not_deleted.append(f"{what}: {error['Code']}")
+            yield len(objects) - len(errors)
+        self._report.not_deleted += [
+            f"{count} payloads in {bucket} belong to events of {name}. Fix: erase its data, too"
+            for name, count in sorted(kept.items())
+        ]
+
+    def _uploads(self, bucket: str) -> Iterator[int]:
+        s3 = shared().s3
+        prefix = tenant_prefix(self._report.tenant_id)
+        pages = s3.get_paginator("list_multipart_uploads").paginate(Bucket=bucket, Prefix=prefix)
+        uploads = (upload for page in pages for upload in page.get("Uploads", []))
+        selected = (upload for upload in uploads if self._selection.has_object(upload["Key"]))
+        abort = partial(s3.abort_multipart_upload, Bucket=bucket)
+        return self._each(selected, lambda upload: abort(Key=upload["Key"], UploadId=upload["UploadId"]))
+
+    def _each(self, items: Iterable[_Item], delete: Callable[[_Item], object]) -> Iterator[int]:
+        """Delete items in parallel calls."""
+        left = iter(items)
+        with ParallelCalls(8) as pool:
+            while batch := list(islice(left, _BATCH)):
+                if not self._report.dry_run:
+                    pool.start(delete, batch, wait=True)()
+                yield len(batch)
