@@ -5,6 +5,7 @@ import functools
 import gc
 import os
 import random
+import signal
 import tempfile
 import uuid
 from collections.abc import Callable, Iterator
@@ -32,6 +33,7 @@ os.environ.setdefault("CDK_CONTEXT_JSON", '{"aws:cdk:disable-asset-staging": tru
 os.environ["UV_PYTHON_DOWNLOADS"] = "never"  # one test allows it, from a folder
 os.environ.pop("COLUMNS", None)  # set by readline in the process that started this one; commands would wrap lines
 if "PYTEST_XDIST_WORKER" not in os.environ:
+    signal.signal(signal.SIGINT, signal.default_int_handler)  # `make test &` ignores it, and children would, too
     # Child processes leave files behind, such as the output of each CDK app. They are removed with this folder.
     _LEFT_BEHIND = tempfile.TemporaryDirectory(prefix="tests-", ignore_cleanup_errors=True)
     os.environ["TMPDIR"] = _LEFT_BEHIND.name

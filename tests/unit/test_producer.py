@@ -59,7 +59,7 @@ class Setup:
         self.objects = InMemoryObjects(self.clock, self.faults)
         self.queue = InMemoryQueues(self.clock, self.faults)
         self.telemetry = RecordedTelemetry()
-        self.ids = iter(f"id-{number}" for number in range(10**6))
+        self.ids = map("id-{}".format, range(10**6))  # unlike a generator, safe between threads
         self.calls = self.faults.calls
         self.store = PayloadWriter(self.objects, bucket=BUCKET, before_send_seconds=3600, runtime=self.clock.runtime())
         self.producer = Producer(

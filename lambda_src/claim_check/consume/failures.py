@@ -12,6 +12,7 @@ from typing import Final
 from claim_check import errors
 from claim_check.consume.calling import functions_of
 from claim_check.consume.commit import CommitUnavailable, TransactionConflict
+from claim_check.consume.inbox import ERASED, RERUN
 from claim_check.errors import ConsumeError, ErrorCode, PermanentError, RetryLater
 from claim_check.limits import SQS_MAX_VISIBILITY_SECONDS
 from claim_check.metrics import METRIC_DIMENSION, Metric
@@ -39,8 +40,8 @@ _LIBRARY_ERRORS: Final = frozenset(
 """Errors whose texts are logged and stored. The text of a handler's own error may contain confidential data."""
 
 
-_METRICS: Final = (METRIC_DIMENSION, *vars(Metric).values())
-"""A handler's error code, which is counted as a metric, is none of these."""
+_RESERVED_CODES: Final = (METRIC_DIMENSION, *vars(Metric).values(), ERASED, RERUN, ErrorCode.HANDLER_CRASHED)
+"""A handler's error code is none of these: it is counted as a metric, and stored where the inbox has its own marks."""
 
 _REASON_BYTES: Final = 1024
 """Longest text of an error in the inbox row."""
@@ -91,7 +92,7 @@ def reason_of(error: Exception, *handlers: Callable[..., object], with_traceback
     the error code of AWS are added.
     """
     code: object = error.code if isinstance(error, ConsumeError) else None
-    if not isinstance(code, str) or not is_name(code) or code in _METRICS:
+    if not isinstance(code, str) or not is_name(code) or code in _RESERVED_CODES:
         code = ErrorCode.HANDLER_FAILED
     if type(error) in _LIBRARY_ERRORS or isinstance(error, errors.InvalidPayload):
         text = str(error)

@@ -83,3 +83,10 @@ def test_an_invalid_payload_with_a_code_of_its_own_keeps_its_text():
         code = "InvalidReport"
 
     assert reason_of(InvalidReport("line 3: no price")) == Reason("InvalidReport", "line 3: no price")
+
+
+@pytest.mark.parametrize("code", ["Erased", "Rerun", "HandlerCrashed", "Processed"])
+def test_a_code_of_the_handler_is_never_a_mark_of_the_library(world, code):
+    sent = world.send()
+    world.deliver(world.consumer(raising(type("Own", (ConsumeError,), {"code": code})())))
+    assert world.row(sent).last_code == "HandlerFailed"
