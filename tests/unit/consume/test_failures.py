@@ -5,7 +5,7 @@ from email.utils import formatdate
 
 import pytest
 
-from claim_check import InvalidPayload, RetryLater, Table
+from claim_check import ConsumeError, InvalidPayload, RetryLater, Table
 from claim_check.consume.failures import Reason, reason_of
 from claim_check.retry import DEFAULT_BACKOFF
 from claim_check.testing import run, run_ingest
