@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import math
-import re
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from functools import partial
@@ -16,6 +15,7 @@ from psycopg.pq import TransactionStatus
 from claim_check.consume.commit import CommitUnavailable, TransactionConflict
 from claim_check.errors import CommitFailed, ConsumeError, DeadlineExceeded, InvalidSetting
 from claim_check.sql.database import CONFLICTS, code_of, is_temporary
+from claim_check.sql.handler_connection import RETURNED, HandlerConnection
 
 if TYPE_CHECKING:
     from claim_check.runtime import Deadline
@@ -36,82 +36,6 @@ _NOTIFY: Final = f"SELECT pg_notify('{CHANNEL}', '')".encode()
 _GRACE_SECONDS: Final = 5
 """The server ends the transaction of a process that was frozen, or vanished, so long after its deadline."""
 
-_RETURNED: Final = "the handler has returned, so this write would be lost. Fix: wait for threads and tasks"
-_COMMITS: Final = "the consumer commits the transaction. Fix: leave out commit(), autocommit and 'with connection'"
-
-
-_LASTING: Final = frozenset({"SET", "LISTEN", "CREATE TABLE"})
-"""Tags of statements whose effects the next message could see: settings, a role, temporary tables."""
-
-_PASSING: Final = re.compile(r"SET\s+(LOCAL|TRANSACTION)\b|ON\s+COMMIT\s+DROP", re.IGNORECASE)
-"""In their text, if the effects end with the transaction."""
-
-
-class _HandlerCursor(psycopg.Cursor[Any]):
-    """Notes when a handler changes the session."""
-
-    def execute(self, query: Any, *arguments: Any, **options: Any) -> Any:  # noqa: ANN401 - as psycopg defines them
-        super().execute(query, *arguments, **options)
-        if self.statusmessage in _LASTING and not _PASSING.search(str(query)):
-            connection: Any = self.connection
-            connection.session_changed = True
-        return self
-
-
-class _HandlerConnection(psycopg.Connection[tuple[Any, ...]]):
-    """A connection as a handler has it: settings like its row factory end with the transaction.
-
-    Its first statement begins the transaction, also after a rollback. Only the consumer commits.
-    """
-
-    def __init__(self, connection: Connection, begin: Callable[[psycopg.IsolationLevel | None], None]) -> None:
-        """Share a connection; ``begin`` begins a transaction, unless it may not."""
-        super().__init__(connection.pgconn)
-        self.prepare_threshold = None
-        self.cursor_factory = _HandlerCursor
-        self.session_changed = False
-        self.ended = False
-        self._begin = begin
-        self._beginning = Lock()
-
-    def cursor(self, *arguments: Any, **options: Any) -> Any:  # noqa: ANN401 - as psycopg defines them
-        self._begin_if_idle()
-        return super().cursor(*arguments, **options)
-
-    def transaction(self, *arguments: Any, **options: Any) -> Any:  # noqa: ANN401 - as psycopg defines them
-        """A savepoint; psycopg would commit if no transaction had begun."""
-        self._begin_if_idle()
-        return super().transaction(*arguments, **options)
-
-    def pipeline(self) -> Any:  # noqa: ANN401 - as psycopg defines it
-        """A pipeline within the transaction, which cannot begin in one."""
-        self._begin_if_idle()
-        return super().pipeline()
-
-    def wait(self, *arguments: Any, **options: Any) -> Any:  # noqa: ANN401 - as psycopg defines them
-        """Every request passes here. The next message may have the connection already."""
-        if self.ended:
-            raise InvalidSetting(_RETURNED)
-        return super().wait(*arguments, **options)
-
-    def commit(self) -> None:
-        raise InvalidSetting(_COMMITS)
-
-    def set_autocommit(self, value: bool) -> None:  # noqa: FBT001 - as psycopg defines it
-        if value:
-            raise InvalidSetting(_COMMITS)
-
-    def close(self) -> None:
-        """Nothing: the process keeps the connection."""
-
-    def __del__(self, *_: object) -> None:
-        """Nothing, for the same reason."""
-
-    def _begin_if_idle(self) -> None:
-        with self._beginning:
-            if not self.ended and self.pgconn.transaction_status == TransactionStatus.IDLE:
-                self._begin(self.isolation_level)
-
 
 class Transaction:
     """A transaction that is committed together with the inbox row of the event, or not at all.
@@ -129,7 +53,7 @@ class Transaction:
         self._deadline = deadline
         self._end_reading = end_reading
         self._taken: Connection | None = None
-        self._connection: _HandlerConnection | None = None
+        self._connection: HandlerConnection | None = None
         self._taking = Lock()
         self._ended = False
         self.staged = False
@@ -148,10 +72,10 @@ class Transaction:
         self._deadline.check()
         with self._taking:
             if self._ended:
-                raise InvalidSetting(_RETURNED)
+                raise InvalidSetting(RETURNED)
             if self._connection is None:
                 self._taken = self._database.take()
-                self._connection = _HandlerConnection(self._taken, partial(self._begin, self._taken))
+                self._connection = HandlerConnection(self._taken, partial(self._begin, self._taken))
             return self._connection
 
     @property
