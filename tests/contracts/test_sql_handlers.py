@@ -80,9 +80,26 @@ def change(name: str, value: object) -> Step:
 
 
 def undo(connection: Any, _: Iterator[int]) -> list[int]:
-    """Roll back; what was written before is gone."""
+    """Roll back; what was written before is gone, so the message must not be completed."""
     connection.rollback()
-    raise StopIteration
+    return []
+
+
+def execute(text: str) -> Step:
+    """A statement that writes nothing."""
+
+    def run(connection: Any, _: Iterator[int]) -> list[int]:
+        connection.execute(text)
+        return []
+
+    return run
+
+
+def insert_unnoticed(connection: Any, new: Iterator[int]) -> list[int]:
+    """The command tag is that of a query."""
+    number = next(new)
+    connection.execute("WITH added AS (INSERT INTO written VALUES (%s)) SELECT 1", [number])
+    return [number]
 
 
 STEPS: tuple[Step, ...] = (
@@ -98,6 +115,11 @@ STEPS: tuple[Step, ...] = (
     copy,
     stop_reading,
     undo,
+    insert_unnoticed,
+    execute("SELECT 1"),
+    execute("COMMIT"),
+    execute("ROLLBACK"),
+    execute("ROLLBACK AND CHAIN"),
     change("isolation_level", psycopg.IsolationLevel.SERIALIZABLE),
     change("row_factory", dict_row),
     change("autocommit", True),  # noqa: FBT003 - the value
@@ -114,9 +136,7 @@ def test_any_handler_commits_all_that_it_has_written_or_nothing(database: Databa
             message.read()
             for step in random.choices(STEPS, k=random.randrange(7)):
                 try:
-                    written += step(tx.connection, new)
-                except StopIteration:
-                    written.clear()
+                    written += step(tx.connection if random.random() < 0.8 else tx.join(), new)
                 except (psycopg.Error, ValueError):
                     continue
             if random.random() < 0.1:

@@ -266,17 +266,16 @@ def test_a_changed_session_does_not_reach_the_next_message(pipeline: Pipeline, s
     assert found == [(True,)]
 
 
-def test_a_rollback_of_the_handler_undoes_its_writes_only(pipeline: Pipeline) -> None:
-    """The next statement begins again, with the same timeouts."""
+def test_the_statement_after_a_rollback_begins_again_with_the_same_timeouts(pipeline: Pipeline) -> None:
     timeouts = []
 
-    def repent(message: Message, tx: Transaction) -> None:
-        insert(message, tx)
+    def begin_twice(_: Message, tx: Transaction) -> None:
+        tx.connection.execute("SELECT 1")
         tx.connection.rollback()
         timeouts.extend(tx.connection.execute("SHOW statement_timeout").fetchall())
         insert_x(tx)
 
-    assert pipeline.deliver(repent) == ["x"]
+    assert pipeline.deliver(begin_twice) == ["x"]
     assert timeouts != [("0",)]
 
 

@@ -18,11 +18,7 @@ class Upload(Base):
 
 def handle(message: Message, tx: Transaction) -> None:
     upload = Upload(id=message.message_id, bytes=len(message.read()))
-    engine = sa.create_engine(
-        "postgresql+psycopg://", creator=lambda: tx.connection, poolclass=sa.StaticPool, pool_reset_on_return=None
-    )
-    connection = engine.connect()
-    connection.begin()
-    with Session(connection, join_transaction_mode="rollback_only") as session:
+    engine = sa.create_engine("postgresql+psycopg://", creator=tx.join)
+    with Session(engine) as session:
         session.add(upload)
         session.commit()  # sends the statements; the consumer commits

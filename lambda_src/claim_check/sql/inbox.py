@@ -83,7 +83,7 @@ class PostgresInbox:
     # --- InboxTable -------------------------------------------------------------------------------------------------
 
     def transaction(self, deadline: Deadline, end_reading: Callable[[], None]) -> AbstractContextManager[Transaction]:
-        return transaction(self._database, deadline, end_reading)
+        return transaction(self._database, deadline, end_reading, of_handler=True)
 
     def take(self, wanted: InboxRow, *, now: float, max_attempts: int) -> Taken | Refused:
         if next(self._taken) % _EXPIRE_EVERY == 0:
@@ -118,7 +118,8 @@ class PostgresInbox:
         try:
             return None if writes.commit(_COMPLETE, _values(row, guard)) else self.replace(row, guard=guard)
         except psycopg.errors.DivisionByZero:
-            return self._refused(row.key)
+            # If the transaction has ended, the error came from the commit, and so from a deferred trigger.
+            return self._refused(row.key) if writes.has_begun else WriteRefused(0)
         except psycopg.errors.IntegrityError:
             return WriteRefused(0)
         except psycopg.errors.InsufficientPrivilege:  # the gate had it

@@ -15,7 +15,13 @@ from psycopg.pq import TransactionStatus
 from claim_check.consume.commit import CommitUnavailable, TransactionConflict
 from claim_check.errors import CommitFailed, ConsumeError, DeadlineExceeded, InvalidSetting
 from claim_check.sql.database import CONFLICTS, code_of, is_temporary
-from claim_check.sql.handler_connection import RETURNED, HandlerConnection
+from claim_check.sql.handler_connection import (
+    CONSUMER_COMMITS,
+    RETURNED,
+    HandlerConnection,
+    JoinedConnection,
+    TransactionState,
+)
 
 if TYPE_CHECKING:
     from claim_check.runtime import Deadline
@@ -47,12 +53,15 @@ class Transaction:
             tx.connection.execute("INSERT INTO report (id, total) VALUES (%s, %s)", [report["id"], report["total"]])
     """
 
-    def __init__(self, database: Database, deadline: Deadline, end_reading: Callable[[], None]) -> None:
-        """Created by the consumer."""
+    def __init__(
+        self, database: Database, deadline: Deadline, end_reading: Callable[[], None], *, of_handler: bool = False
+    ) -> None:
+        """Created by the consumer, or by an outbox."""
         self._database = database
         self._deadline = deadline
         self._end_reading = end_reading
-        self._taken: Connection | None = None
+        self._of_handler = of_handler
+        self._state: TransactionState | None = None
         self._connection: HandlerConnection | None = None
         self._taking = Lock()
         self._ended = False
@@ -63,32 +72,46 @@ class Transaction:
     def connection(self) -> Connection:
         """A psycopg connection. The first statement begins the transaction; read the payload before it.
 
-        Do not commit. ``with tx.connection.transaction():`` makes a savepoint.
+        Do not commit or roll back. ``with tx.connection.transaction():`` makes a savepoint.
 
         Raises:
             ValueError: The handler has returned.
             DeadlineExceeded: Time is up.
         """
-        self._deadline.check()
         with self._taking:
-            if self._ended:
-                raise InvalidSetting(RETURNED)
+            state = self._take()
             if self._connection is None:
-                self._taken = self._database.take()
-                self._connection = HandlerConnection(self._taken, partial(self._begin, self._taken))
+                self._connection = HandlerConnection(state)
             return self._connection
+
+    def join(self) -> Connection:
+        """A connection in this transaction for a library that commits and rolls back by itself, such as SQLAlchemy.
+
+        ::
+
+            engine = sqlalchemy.create_engine("postgresql+psycopg://", creator=tx.join)
+
+        Its ``commit()`` leaves the writes to the consumer's commit. Its ``rollback()`` does nothing, unless the
+        connection has written since its last ``commit()``: then the attempt fails.
+
+        Raises:
+            ValueError: The handler has returned.
+            DeadlineExceeded: Time is up.
+        """
+        with self._taking:
+            return JoinedConnection(self._take())
 
     @property
     def has_begun(self) -> bool:
         """Whether a statement was executed."""
-        return self._taken is not None and self._taken.info.transaction_status is not TransactionStatus.IDLE
+        return self._state is not None and self._state.status is not TransactionStatus.IDLE
 
     def end(self) -> Transaction:
         """Itself, once the handler has returned; later writes raise."""
         with self._taking:
             self._ended = True
-            if self._connection is not None:
-                self._connection.ended = True
+            if self._state is not None:
+                self._state.returned = True
         return self
 
     def refusal(self, _: int) -> ConsumeError:
@@ -96,31 +119,44 @@ class Transaction:
         return CommitFailed("PostgreSQL refused the commit: a deferred constraint is violated")
 
     def commit(self, statement: bytes = b"", values: Mapping[str, Any] | None = None) -> bool:
-        """Execute a last statement and commit, in one round trip; False if no transaction is open.
+        """Execute a last statement and commit, in one round trip; False if nothing was written. Not for handlers.
 
         Raises:
-            CommitFailed: The handler has left it unfinished.
+            CommitFailed: The commit would not contain all writes.
             psycopg.Error: Nothing was committed, or the connection was lost: then it is unknown.
         """
-        if self._taken is None or (status := self._taken.info.transaction_status) is TransactionStatus.IDLE:
+        if self._of_handler and not self._ended:
+            raise InvalidSetting(CONSUMER_COMMITS)
+        state = self._state
+        if state is None:
             return False
-        if status is TransactionStatus.INERROR:
-            raise CommitFailed(
-                "a statement had failed, and the handler went on. Fix: do not catch its error, or execute it in a "
-                "savepoint: with tx.connection.transaction()"
-            )
-        if status is TransactionStatus.ACTIVE:
-            raise CommitFailed(
-                "a statement still runs. Fix: wait for threads, and read the rows of stream() to the end"
-            )
-        with self._taken.pipeline():  # one text with the values in it costs less, but the server would log payloads
-            if statement:
-                self._taken.execute(statement, values)
-            self._taken.execute(b"COMMIT")  # commit() would wait for an answer of its own
+        state.check_complete()
+        if not self.has_begun:
+            return False
+        connection = state.connection
+        state.note_end()
+        try:
+            with connection.pipeline():  # one text with the values in it costs less, but the server would log payloads
+                if statement:
+                    connection.execute(statement, values)
+                connection.execute(b"COMMIT")  # commit() would wait for an answer of its own
+        except psycopg.Error as error:
+            state.failure = f"PostgreSQL refused the commit: {code_of(error)}"
+            raise
         if self.staged and not self._database.dsql:  # afterwards: a commit with a notification locks out all others
             with suppress(psycopg.Error):  # the relay also looks by itself
-                self._taken.execute(_NOTIFY)
+                connection.execute(_NOTIFY)
         return True
+
+    def _take(self) -> TransactionState:
+        """Take a connection of the process when the first one is asked for."""
+        self._deadline.check()
+        if self._ended:
+            raise InvalidSetting(RETURNED)
+        if self._state is None:
+            connection = self._database.take()
+            self._state = TransactionState(connection, partial(self._begin, connection), dsql=self._database.dsql)
+        return self._state
 
     def _begin(self, connection: Connection, level: psycopg.IsolationLevel | None) -> None:
         """Verify the payload before anything is locked, then begin in one round trip; nothing outlasts the deadline."""
@@ -136,19 +172,40 @@ class Transaction:
             begin += f"; SET LOCAL {whole} = {math.ceil(1000 * (seconds + _GRACE_SECONDS))}"
         connection.execute(begin.encode(), prepare=False)
 
-    def _close(self) -> None:
-        if self._taken is None:
+    def _explain(self, error: Exception) -> None:
+        """Raise the library's error in place of one that is not the handler's, or that is not the worst."""
+        if self._state is not None:
+            self._state.check_not_ended()
+        if isinstance(error, ConsumeError):
             return
-        if self._connection and self._connection.session_changed and not self.has_begun:  # a rollback undoes it, too
+        cause: BaseException | None = error
+        while cause is not None and not isinstance(cause, psycopg.Error):  # SQLAlchemy wraps the error
+            cause = cause.__cause__
+        if cause is None:
+            return
+        if cause.sqlstate in CONFLICTS:
+            raise TransactionConflict(f"PostgreSQL: {code_of(cause)}") from cause
+        if cause.sqlstate in _OVERDUE:
+            raise DeadlineExceeded(f"PostgreSQL canceled a statement that took too long: {code_of(cause)}") from cause
+        if is_temporary(cause):
+            raise CommitUnavailable(f"PostgreSQL: {code_of(cause)}") from cause
+
+    def _close(self) -> None:
+        if self._state is None:
+            return
+        connection = self._state.connection
+        if self._state.session_changed and not self.has_begun:  # a rollback undoes it, too
             try:
-                self._taken.execute(b"DISCARD ALL")
+                connection.execute(b"DISCARD ALL")
             except psycopg.Error:
-                self._taken.close()
-        self._database.give_back(self._taken)
+                connection.close()
+        self._database.give_back(connection)
 
 
 @contextmanager
-def transaction(database: Database, deadline: Deadline, end_reading: Callable[[], None]) -> Iterator[Transaction]:
+def transaction(
+    database: Database, deadline: Deadline, end_reading: Callable[[], None], *, of_handler: bool = False
+) -> Iterator[Transaction]:
     """A transaction that is rolled back when the block ends, unless it was committed.
 
     Raises:
@@ -156,27 +213,11 @@ def transaction(database: Database, deadline: Deadline, end_reading: Callable[[]
         CommitUnavailable: The server did not answer.
         DeadlineExceeded: A statement took longer than the time that was left.
     """
-    tx = Transaction(database, deadline, end_reading)
+    tx = Transaction(database, deadline, end_reading, of_handler=of_handler)
     try:
         yield tx
-    except ConsumeError:
-        raise
     except Exception as error:
-        cause: BaseException | None = error
-        while cause is not None and not isinstance(cause, psycopg.Error):  # SQLAlchemy wraps the error
-            cause = cause.__cause__
-        if cause is not None:
-            _translate(cause)
+        tx._explain(error)  # noqa: SLF001 - its own
         raise
     finally:
         tx.end()._close()  # noqa: SLF001 - its own
-
-
-def _translate(error: psycopg.Error) -> None:
-    """Raise the library's error for a failure that is not the handler's."""
-    if error.sqlstate in CONFLICTS:
-        raise TransactionConflict(f"PostgreSQL: {code_of(error)}") from error
-    if error.sqlstate in _OVERDUE:
-        raise DeadlineExceeded(f"PostgreSQL canceled a statement that took too long: {code_of(error)}") from error
-    if is_temporary(error):
-        raise CommitUnavailable(f"PostgreSQL: {code_of(error)}") from error

@@ -1,0 +1,94 @@
+"""What the text and the command tag of a handler's statement mean for its transaction."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+from typing import Final
+
+_ENDING_WORD: Final = re.compile(r"\b(?:COMMIT|END|ROLLBACK|ABORT|PREPARE)\b", re.IGNORECASE)
+_ENDING_STATEMENT: Final = re.compile(
+    r"\s*(?:COMMIT|END|ABORT|PREPARE\s+TRANSACTION|ROLLBACK(?!(?:\s+WORK|\s+TRANSACTION)?\s+TO\b))\b", re.IGNORECASE
+)
+_ROLLBACK: Final = re.compile(r"\s*(?:ROLLBACK|ABORT)(?:\s+WORK|\s+TRANSACTION)?[\s;]*", re.IGNORECASE)
+_FUNCTION_BODY: Final = re.compile(r"\bBEGIN\s+ATOMIC\b.*?;\s*END\b", re.IGNORECASE | re.DOTALL)
+_NOT_CODE: Final = re.compile(
+    r"""
+      (?<![\w$]) [Ee]' (?: [^'\\] | \\. | '' )*+ '
+    | ' [^']* '
+    | " [^"]* "
+    | (?<![\w$]) (?P<quote> \$ (?:[^\W\d]\w*)? \$ ) .*? (?P=quote)
+    | -- [^\n]*
+    | (?P<comment> /\* )
+    """,
+    re.VERBOSE | re.DOTALL,
+)
+_COMMENT_MARK: Final = re.compile(r"/\*|\*/")
+
+_READING_TAGS: Final = (
+    "SELECT",
+    "SHOW",
+    "SET",
+    "RESET",
+    "LOCK",
+    "BEGIN",
+    "SAVEPOINT",
+    "RELEASE",
+    "ROLLBACK",
+    "EXPLAIN",
+)
+_HIDDEN_WRITE: Final = re.compile(r"\(|;\s*\S|\bINTO\b|\bAS\s+(?:SELECT|TABLE)\b|\bANALY[SZ]E\b", re.IGNORECASE)
+"""What a statement needs to write in spite of such a tag: a function, a subquery, a second statement, a new table."""
+
+_LASTING_TAGS: Final = frozenset({"SET", "LISTEN", "CREATE TABLE"})
+"""Tags of statements whose effects the next message could see: settings, a role, temporary tables."""
+
+_PASSING: Final = re.compile(r"SET\s+(LOCAL|TRANSACTION)\b|ON\s+COMMIT\s+DROP", re.IGNORECASE)
+"""In their text, if the effects end with the transaction."""
+
+
+def ends_transaction(text: str) -> bool:
+    """Whether one of the statements of a text commits or rolls back the whole transaction."""
+    if not _ENDING_WORD.search(text):
+        return False
+    code = _FUNCTION_BODY.sub("", " ".join(_code_of(text)))
+    return any(_ENDING_STATEMENT.match(statement) for statement in code.split(";"))
+
+
+def is_rollback(text: str) -> bool:
+    """Whether a text is ``ROLLBACK`` and nothing else."""
+    return _ROLLBACK.fullmatch(text) is not None
+
+
+def has_written(tag: str | None) -> bool:
+    """Whether a command tag reports a write. A statement that has no tag yet counts as one."""
+    return tag is None or not (tag.startswith(_READING_TAGS) or tag.endswith(" 0"))
+
+
+def has_only_read(text: str, tag: str | None) -> bool:
+    """Whether it is certain that a statement has written nothing."""
+    return not has_written(tag) and not _HIDDEN_WRITE.search(text)
+
+
+def changes_session(text: str, tag: str | None) -> bool:
+    """Whether an effect of a statement outlasts its transaction, and stays with the connection."""
+    return tag in _LASTING_TAGS and not _PASSING.search(text)
+
+
+def _code_of(text: str) -> Iterator[str]:
+    """The parts of a text outside of strings, quoted names and comments."""
+    position = 0
+    while found := _NOT_CODE.search(text, position):
+        yield text[position : found.start()]
+        position = _end_of_comment(text, found.start()) if found["comment"] else found.end()
+    yield text[position:]
+
+
+def _end_of_comment(text: str, start: int) -> int:
+    """Comments of PostgreSQL can be nested."""
+    depth = 0
+    for mark in _COMMENT_MARK.finditer(text, start):
+        depth += 1 if mark[0] == "/*" else -1
+        if depth == 0:
+            return mark.end()
+    return len(text)

@@ -1,0 +1,306 @@
+"""A completed event has all its writes, whatever ends the transaction of its handler, and with SQLAlchemy."""
+
+import gc
+from contextlib import suppress
+from itertools import permutations
+from types import SimpleNamespace
+
+import psycopg
+import pytest
+import sqlalchemy as sa
+from psycopg import sql
+from sqlalchemy.orm import Session
+
+from claim_check.errors import ErrorCode, PermanentError
+from claim_check.sql import PostgresInbox, PostgresOutbox
+from tests.docs.test_examples import load
+from tests.harness import World
+from tests.outbox_world import OutboxWorld, event_of
+
+pytestmark = pytest.mark.integration
+
+INSERT = "INSERT INTO upload VALUES ('plain', 1)"
+INSERT_OTHER = sa.text("INSERT INTO upload VALUES ('other', 1)")
+FAIL = "SELECT 1 / 0"
+
+
+@pytest.fixture(scope="module", autouse=True)
+def tables(database):
+    database.execute(b"CREATE TABLE upload (id text PRIMARY KEY, bytes int)")
+    database.execute(f"CREATE FUNCTION write() RETURNS void LANGUAGE sql AS $$ {INSERT} $$".encode())
+
+
+@pytest.fixture
+def deliver(database):
+    """Delivers a new message to a function of the transaction; returns its inbox row and the ids of all uploads."""
+
+    def run(steps):
+        def handle(_, tx):
+            steps(tx)
+            gc.collect()  # SQLAlchemy rolls back connections that were not closed
+
+        database.execute(b"TRUNCATE upload, claim_check.inbox, claim_check.outbox")
+        world = World()
+        table = PostgresInbox(database)
+        sent = world.send()
+        world.deliver(world.consumer(handle, table=table))
+        (row,) = table.rows([world.key(sent.envelope)]).values()
+        return row, [name for (name,) in database.execute(b"SELECT id FROM upload ORDER BY id")]
+
+    return run
+
+
+def assert_failed(row, text):
+    assert (row.state, row.attempts, row.last_code) == ("FAILED", 1, ErrorCode.COMMIT_FAILED)
+    assert text in row.last_message
+
+
+# --- Rollbacks --------------------------------------------------------------------------------------------------------
+
+WRITES = {
+    "insert": lambda connection: connection.execute(INSERT),
+    "function": lambda connection: connection.execute("SELECT write()"),
+    "with": lambda connection: connection.execute(f"WITH written AS ({INSERT}) SELECT 1"),
+    "second statement": lambda connection: connection.execute(f"SELECT 1; {INSERT}"),
+    "select into": lambda connection: connection.execute("SELECT 1 AS one INTO another"),
+    "many": lambda connection: connection.cursor().executemany(INSERT, [()]),
+    "own cursor": lambda connection: psycopg.ClientCursor(connection).execute(INSERT),
+    "notify": lambda connection: connection.execute("NOTIFY uploads"),
+}
+
+
+@pytest.mark.parametrize("write", WRITES)
+@pytest.mark.parametrize("after_an_error", [False, True])
+@pytest.mark.parametrize("as_text", [False, True])
+def test_a_rollback_that_undoes_a_write_fails_the_attempt(deliver, write, after_an_error, as_text):
+    def steps(tx):
+        WRITES[write](tx.connection)
+        if after_an_error:
+            with pytest.raises(psycopg.DataError):
+                tx.connection.execute(FAIL)
+        if as_text:
+            tx.connection.execute("rollback;")
+        else:
+            tx.connection.rollback()
+        tx.connection.execute("INSERT INTO upload VALUES ('later', 1)")
+
+    row, uploads = deliver(steps)
+    assert_failed(row, "a rollback has undone writes")
+    assert uploads == []
+
+
+@pytest.mark.parametrize(
+    "statements",
+    [[], ["SELECT count(*) FROM upload"], ["UPDATE upload SET bytes = 2"], [FAIL], ["SELECT id FROM upload", FAIL]],
+    ids=str,
+)
+def test_a_rollback_that_undoes_no_write_is_harmless(deliver, statements):
+    def steps(tx):
+        with suppress(psycopg.DataError):
+            for statement in statements:
+                tx.connection.execute(statement)
+        tx.connection.rollback()
+        tx.connection.execute(INSERT)
+
+    row, uploads = deliver(steps)
+    assert (row.state, uploads) == ("COMPLETED", ["plain"])
+
+
+def test_a_rollback_does_not_hide_the_error_of_the_handler(deliver):
+    def steps(tx):
+        with tx.connection as connection:
+            connection.execute(INSERT)
+            raise PermanentError("never")
+
+    row, uploads = deliver(steps)
+    assert (row.state, row.last_code, uploads) == ("DEAD_LETTERED", ErrorCode.HANDLER_FAILED, [])
+
+
+# --- Commits ----------------------------------------------------------------------------------------------------------
+
+
+@pytest.mark.parametrize(
+    "statement",
+    ["COMMIT", b"end", sql.SQL("COMMIT AND CHAIN"), "ROLLBACK AND CHAIN", "SELECT 1; COMMIT; BEGIN", "ABORT; SELECT 1"],
+    ids=str,
+)
+def test_a_statement_that_would_end_the_transaction_is_not_sent(deliver, statement):
+    def steps(tx):
+        tx.connection.execute(INSERT)
+        tx.connection.execute(statement)
+
+    row, uploads = deliver(steps)
+    assert (row.state, uploads) == ("FAILED", [])
+    assert "the consumer commits the transaction. Fix:" in row.last_message
+
+
+@pytest.mark.parametrize("commit", [lambda tx: tx.commit(), lambda tx: tx.connection.tpc_begin("name")])
+def test_a_handler_has_no_other_way_to_commit(deliver, commit):
+    def steps(tx):
+        tx.connection.execute(INSERT)
+        commit(tx)
+
+    row, uploads = deliver(steps)
+    assert (row.state, uploads) == ("FAILED", [])
+    assert "the consumer commits the transaction. Fix:" in row.last_message
+
+
+@pytest.mark.parametrize("end, committed", [("COMMIT", ["plain"]), ("ROLLBACK", [])])
+@pytest.mark.parametrize("then", [lambda _: None, lambda tx: tx.connection.execute(INSERT), lambda _: 1 / 0])
+def test_an_end_that_was_not_prevented_is_dead_lettered_at_once(deliver, end, committed, then):
+    """Each further attempt would commit the same writes again."""
+
+    def steps(tx):
+        psycopg.ClientCursor(tx.connection).execute(f"{INSERT}; {end}")
+        then(tx)
+
+    row, uploads = deliver(steps)
+    assert (row.state, row.last_code, uploads) == ("DEAD_LETTERED", ErrorCode.COMMIT_FAILED, committed)
+    assert "COMMIT or ROLLBACK" in row.last_message
+
+
+def test_an_error_of_a_deferred_trigger_is_a_failed_commit(deliver):
+    """A division by zero is also how the server reports a lost lease."""
+
+    def steps(tx):
+        tx.connection.execute("""
+            CREATE FUNCTION divide() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN PERFORM 1 / 0; END $$;
+            CREATE CONSTRAINT TRIGGER divide AFTER INSERT ON upload INITIALLY DEFERRED
+            FOR EACH ROW EXECUTE FUNCTION divide()
+        """)
+        tx.connection.execute(INSERT)
+
+    row, uploads = deliver(steps)
+    assert_failed(row, "refused the commit")
+    assert uploads == []
+
+
+# --- SQLAlchemy -------------------------------------------------------------------------------------------------------
+
+
+def engine_of(tx, **options):
+    return sa.create_engine("postgresql+psycopg://", creator=tx.join, **options)
+
+
+@pytest.mark.parametrize("order", list(permutations(["example", "insert", "stage", "core"])), ids="-".join)
+def test_the_example_works_in_any_order_with_other_writes(deliver, database, order):
+    publishing = OutboxWorld()
+    publishing.table = PostgresOutbox(database)
+
+    def core(tx):
+        with engine_of(tx).begin() as connection:
+            connection.execute(INSERT_OTHER)
+
+    def handle(tx):
+        message = SimpleNamespace(message_id="event", read=lambda: b"content")
+        steps = {
+            "example": lambda: load("postgres/session.py").handle(message, tx),
+            "insert": lambda: tx.connection.execute(INSERT),
+            "stage": lambda: publishing.outbox().stage(event_of("o-1"), tx),
+            "core": lambda: core(tx),
+        }
+        for name in order:
+            steps[name]()
+
+    row, uploads = deliver(handle)
+    assert (row.state, uploads) == ("COMPLETED", ["event", "other", "plain"])
+    assert database.execute(b"SELECT count(*) FROM claim_check.outbox") == [(1,)]
+
+
+def test_a_session_that_only_reads_leaves_the_writes_around_it(deliver):
+    def steps(tx):
+        tx.connection.execute("SET LOCAL work_mem = '5MB'")
+        with Session(engine_of(tx)) as session:
+            assert session.scalar(sa.text("SHOW work_mem")) == "5MB"
+            tx.connection.execute(INSERT)
+            assert session.scalar(sa.text("SELECT count(*) FROM upload")) == 1
+
+    row, uploads = deliver(steps)
+    assert (row.state, uploads) == ("COMPLETED", ["plain"])
+
+
+def test_what_a_session_commits_is_undone_when_the_handler_fails(deliver):
+    def steps(tx):
+        with Session(engine_of(tx)) as session:
+            session.execute(INSERT_OTHER)
+            session.commit()
+        raise KeyError
+
+    row, uploads = deliver(steps)
+    assert (row.state, uploads) == ("FAILED", [])
+
+
+@pytest.mark.parametrize("parameters", [None, [{}, {}]], ids=["execute", "executemany"])
+def test_a_connection_that_is_closed_without_a_commit_fails_the_attempt(deliver, parameters):
+    def steps(tx):
+        tx.connection.execute(INSERT)
+        with engine_of(tx).connect() as connection:
+            connection.execute(sa.text("INSERT INTO upload VALUES (random(), 1)"), parameters)
+
+    row, uploads = deliver(steps)
+    assert_failed(row, "Fix: call commit()")
+    assert uploads == []
+
+
+def test_a_session_has_savepoints_and_an_isolation_level(deliver):
+    def steps(tx):
+        with Session(engine_of(tx, isolation_level="SERIALIZABLE")) as session, session.begin():
+            session.execute(INSERT_OTHER)
+            with pytest.raises(sa.exc.IntegrityError), session.begin_nested():
+                session.execute(INSERT_OTHER)
+            assert session.scalar(sa.text("SHOW transaction_isolation")) == "serializable"
+
+    row, uploads = deliver(steps)
+    assert (row.state, uploads) == ("COMPLETED", ["other"])
+
+
+def test_a_session_that_outlives_its_handler_touches_no_other_transaction(deliver, caplog):
+    sessions = []
+
+    def keep(tx):
+        sessions.append(Session(engine_of(tx)))
+        sessions[0].execute(INSERT_OTHER)
+
+    def close(tx):
+        tx.connection.execute(INSERT)
+        sessions[0].close()
+
+    assert deliver(keep)[1] == ["other"]
+    assert deliver(close)[1] == ["plain"]
+    assert caplog.records == []
+
+
+def write_with_the_plain_connection(tx, *, closes=False):
+    engine = sa.create_engine(
+        "postgresql+psycopg://", creator=lambda: tx.connection, poolclass=sa.StaticPool, pool_reset_on_return=None
+    )
+    connection = engine.connect()
+    connection.begin()
+    with Session(connection, join_transaction_mode="rollback_only") as session:
+        session.execute(INSERT_OTHER)
+        session.commit()
+    if closes:
+        connection.close()
+
+
+def test_an_engine_on_the_plain_connection_works_if_it_writes_first(deliver):
+    def steps(tx):
+        write_with_the_plain_connection(tx)
+        tx.connection.execute(INSERT)
+
+    row, uploads = deliver(steps)
+    assert (row.state, uploads) == ("COMPLETED", ["other", "plain"])
+
+
+@pytest.mark.parametrize("writes_before, closes", [(True, False), (False, True), (True, True)])
+def test_an_engine_on_the_plain_connection_loses_no_write_unnoticed(deliver, writes_before, closes):
+    """SQLAlchemy rolls back when it connects for the first time, and when it closes."""
+
+    def steps(tx):
+        if writes_before:
+            tx.connection.execute(INSERT)
+        write_with_the_plain_connection(tx, closes=closes)
+
+    row, uploads = deliver(steps)
+    assert_failed(row, "creator=tx.join")
+    assert uploads == []
