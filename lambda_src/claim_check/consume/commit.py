@@ -7,9 +7,15 @@ from typing import Final, TypeVar
 
 from claim_check.errors import CommitFailed, ConsumeError, Unavailable
 from claim_check.retry import Backoff
-from claim_check.runtime import Deadline, Runtime, span
+from claim_check.runtime import Deadline, Runtime, Telemetry, span
 
 _COMMIT_BACKOFF: Final = Backoff(base=0.1, cap=1.0)
+
+_LOG_EVERY: Final = 64
+"""Failures between two log lines, about a minute. The first ones are logged more often."""
+
+_COUNTED_FROM: Final = 4
+"""Failures from which each is counted as a metric: conflicts that pass at once are normal, and cause no alarm."""
 
 _Answer = TypeVar("_Answer")
 
@@ -51,4 +57,13 @@ def repeat(call: Callable[[], _Answer], temporary: type[ConsumeError], deadline:
             pause = _COMMIT_BACKOFF.pause(failures, runtime.random())
             if deadline.remaining() <= pause:
                 raise CommitUnavailable(str(error)) from None
+            _report(error, failures, runtime.telemetry)
             runtime.sleep(pause)
+
+
+def _report(error: ConsumeError, failures: int, telemetry: Telemetry) -> None:
+    """A worker can repeat a commit for hours before the attempt fails."""
+    if failures.bit_count() == 1 or failures % _LOG_EVERY == 0:
+        telemetry.log("warning", f"the commit is repeated: {error}", errorCode=error.code, attempts=failures)
+    if failures >= _COUNTED_FROM:
+        telemetry.count(error.code)

@@ -1,0 +1,30 @@
+"""A commit that has to be repeated is reported."""
+
+import pytest
+
+from claim_check.errors import ErrorCode, Unavailable
+from tests.harness import World
+
+THROTTLED = Unavailable("DynamoDB throttles the table")
+
+
+def deliver_with_throttles(times):
+    world = World()
+    sent = world.send()
+    world.faults.fail("complete", THROTTLED, times=times)
+    assert world.deliver(remaining=900) == []
+    assert world.effects(sent) == 1
+    return world.telemetry
+
+
+def test_a_throttled_commit_is_logged_less_and_less_often_but_never_falls_silent():
+    lines = [line for line in deliver_with_throttles(200).lines if line.level == "warning"]
+    assert [line.fields["attempts"] for line in lines] == [1, 2, 4, 8, 16, 32, 64, 128, 192]
+    assert {line.event for line in lines} == {f"the commit is repeated: {THROTTLED}"}
+    assert {line.fields["errorCode"] for line in lines} == {ErrorCode.UNAVAILABLE}
+
+
+@pytest.mark.parametrize("times, counted", [(3, 0), (4, 1), (20, 17)])
+def test_failures_are_counted_if_they_last(times, counted):
+    """Conflicts that pass at once are normal, and must not cause an alarm."""
+    assert deliver_with_throttles(times).counts.get(ErrorCode.UNAVAILABLE, 0) == counted
