@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import json
 from collections.abc import Mapping
+from dataclasses import replace
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any, Final
 
 from claim_check.delivery import MessageAttribute, OutgoingMessage, is_fifo
 from claim_check.envelope import format_time
 from claim_check.errors import PublishError, Unavailable
-from claim_check.limits import SQS_MAX_ATTRIBUTES, SQS_MAX_MESSAGE_BYTES
+from claim_check.limits import KIB, SQS_MAX_ATTRIBUTES, SQS_MAX_MESSAGE_BYTES
 from claim_check.wire_format import (
     ATTRIBUTE_DEAD_LETTERED,
     FIRST_MESSAGE_ID,
@@ -27,16 +28,24 @@ if TYPE_CHECKING:
 _NEVER_DROPPED: Final = RESERVED_ATTRIBUTES | FOREIGN_ATTRIBUTES
 """Attributes that a consumer needs to decode a redriven copy."""
 
+_ALWAYS_FITS_BYTES: Final = 1 * KIB
+"""The least MaximumMessageSize of a queue."""
+
 _DROPPED: Final = "droppedAttributes"
 _IDS: Final = frozenset({ORIGINAL_MESSAGE_ID, FIRST_MESSAGE_ID, REDRIVE_ROUND, _DROPPED})
 
 
 def copied_attributes(delivery: Delivery, added: str, content: Mapping[str, Any]) -> dict[str, MessageAttribute]:
+    """The attributes of a copy for a queue with the largest message size; see `attribute_choices`."""
+    return attribute_choices(delivery, added, content)[0]
+
+
+def attribute_choices(delivery: Delivery, added: str, content: Mapping[str, Any]) -> list[dict[str, MessageAttribute]]:
     """The attributes of a copy: those of the message, with one that is added as JSON in place of `deadLettered`.
 
     A message of another sender can have ten attributes already. The last by name is then dropped, and recorded in the
-    added one. If a message is too large for the added one, that has only the ids; if it is too large for these, too,
-    none is added.
+    added one. The size limit of a queue is not known, so the choices get smaller: the added attribute is complete, has
+    only the ids, or is left out. Those that no queue would take are omitted.
     """
     kept = {name: value for name, value in delivery.attributes.items() if name not in {added, ATTRIBUTE_DEAD_LETTERED}}
     excess = max(0, len(kept) - SQS_MAX_ATTRIBUTES + 1)
@@ -44,16 +53,24 @@ def copied_attributes(delivery: Delivery, added: str, content: Mapping[str, Any]
     if dropped:
         content = {**content, _DROPPED: dropped}
     copied = {name: value for name, value in kept.items() if name not in dropped}
+    choices = []
     for fields in (content, {name: value for name, value in content.items() if name in _IDS}):
         text = json.dumps(fields, separators=(",", ":"))
         attributes = {**copied, added: MessageAttribute(data_type="String", value=text)}
         if OutgoingMessage(body=delivery.body, attributes=attributes).size <= SQS_MAX_MESSAGE_BYTES:
-            return attributes
-    return kept
+            choices.append(attributes)
+    return [*choices, kept]
 
 
 def dead_letter_copy(delivery: Delivery, *, code: str, attempts: int, now: float, fifo: bool) -> OutgoingMessage:
-    """The copy of a message that goes to the dead-letter queue.
+    """The copy of a message that goes to the dead-letter queue, if that takes its size."""
+    return _dead_letter_copies(delivery, code=code, attempts=attempts, now=now, fifo=fifo)[0]
+
+
+def _dead_letter_copies(
+    delivery: Delivery, *, code: str, attempts: int, now: float, fifo: bool
+) -> list[OutgoingMessage]:
+    """Copies of a message, with less and less of the reason.
 
     Body, attributes, trace header and group are the original's. If the message is too large for the reason to fit into
     it, only the log and the inbox row have the reason. On FIFO, the deduplication id is the original's SQS
@@ -68,13 +85,15 @@ def dead_letter_copy(delivery: Delivery, *, code: str, attempts: int, now: float
     }
     if delivery.first_message_id != delivery.sqs_message_id:
         reason[FIRST_MESSAGE_ID] = delivery.first_message_id
-    return OutgoingMessage(
+    copy = OutgoingMessage(
         body=delivery.body,
-        attributes=copied_attributes(delivery, ATTRIBUTE_DEAD_LETTERED, reason),
+        attributes={},
         group_id=delivery.group_id,
         deduplication_id=delivery.sqs_message_id if fifo else None,
         trace_header=delivery.trace_header,
     )
+    choices = attribute_choices(delivery, ATTRIBUTE_DEAD_LETTERED, reason)
+    return [replace(copy, attributes=attributes) for attributes in choices]
 
 
 class DeadLetterSender:
@@ -92,7 +111,18 @@ class DeadLetterSender:
             PublishError: SQS refuses the copy.
         """
         fifo = is_fifo(self._dlq_url)
-        copy = dead_letter_copy(delivery, code=code, attempts=attempts, now=now, fifo=fifo)
+        *larger, smallest = _dead_letter_copies(delivery, code=code, attempts=attempts, now=now, fifo=fifo)
+        for copy in larger:
+            try:
+                self._send(copy)
+            except PublishError:  # SQS has no error code that only means "too large"
+                if copy.size <= _ALWAYS_FITS_BYTES:
+                    raise
+            else:
+                return
+        self._send(smallest)
+
+    def _send(self, copy: OutgoingMessage) -> None:
         (result,) = self._queue.send_batch(self._dlq_url, [copy])
         if result.sender_fault:
             raise PublishError(f"the dead-letter queue refused the copy: {result.error_code}")

@@ -1,0 +1,38 @@
+"""A message is dead-lettered at once, however little room its queue leaves for the reason."""
+
+import json
+
+import pytest
+
+from claim_check.errors import PublishError
+from claim_check.limits import KIB
+from claim_check.testing.queue import size_of
+from claim_check.wire_format import ATTRIBUTE_DEAD_LETTERED, ORIGINAL_MESSAGE_ID
+from tests.harness import World
+
+REASON = {"errorCode", "at", "sourceQueue", "attempts", ORIGINAL_MESSAGE_ID}
+
+
+@pytest.mark.parametrize("fifo", [False, True])
+@pytest.mark.parametrize("limit", [KIB, 256 * KIB])
+@pytest.mark.parametrize("refused", ["entry", "call"])
+@pytest.mark.parametrize("room, noted", [(0, set()), (100, {ORIGINAL_MESSAGE_ID}), (500, REASON)])
+def test_the_copy_has_as_much_of_the_reason_as_fits(monkeypatch, fifo, limit, refused, room, noted):  # noqa: PLR0917 - its cases
+    world = World(fifo=fifo)
+    world.queue.create(world.dlq_url, max_message_bytes=limit)
+    send_batch = world.queue.send_batch
+
+    def refuse_the_call(queue_url, messages):
+        if size_of(messages[0]) > limit:
+            raise PublishError("SQS refused the messages: BatchRequestTooLong")
+        return send_batch(queue_url, messages)
+
+    if refused == "call":
+        monkeypatch.setattr(world.queue, "send_batch", refuse_the_call)
+    body = "x" * (limit - room)
+    world.send_body(body)
+    assert world.deliver() == []
+    (copy,) = world.queue.messages(world.dlq_url)
+    assert copy.message.body == body
+    reason = copy.message.attributes.get(ATTRIBUTE_DEAD_LETTERED)
+    assert set(json.loads(reason.value) if reason else {}) == noted
