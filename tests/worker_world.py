@@ -133,7 +133,8 @@ class Polled:
 
 
 def _is_idle(worker: Worker) -> bool:
-    return not worker._schedule._groups and worker._updates.wait_until_idle(0)  # groups add updates before they end
+    busy = worker._schedule._groups or worker._schedule.overdue
+    return not busy and worker._updates.wait_until_idle(0)  # groups add updates before they end
 
 
 @dataclass

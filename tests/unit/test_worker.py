@@ -909,7 +909,7 @@ def test_a_handler_that_ends_the_process_leaves_everything_as_it_is(world: World
 # --- Signs of life ----------------------------------------------------------------------------------------------------
 
 
-def test_a_worker_whose_lanes_are_all_busy_is_alive_until_their_time_is_up(world: World) -> None:
+def test_a_worker_whose_threads_are_all_busy_is_alive_and_receives_again_when_their_time_is_up(world: World) -> None:
     world.send()
     gate = Gate()
 
@@ -922,9 +922,10 @@ def test_a_worker_whose_lanes_are_all_busy_is_alive_until_their_time_is_up(world
     before = len(started.alive)
     started.worker.beat()
     assert len(started.alive) == before + 1
+    receives = world.faults.count("receive_batch")
     world.clock.advance(101)
     started.worker.beat()
-    assert len(started.alive) == before + 1
+    wait_for(lambda: world.faults.count("receive_batch") > receives, "another receive")
     gate.open()
     started.worker.stop()
     started.join()

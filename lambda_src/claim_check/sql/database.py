@@ -12,7 +12,7 @@ from operator import attrgetter
 from typing import TYPE_CHECKING, Any, Final, TypeAlias, TypeVar
 
 import psycopg
-from psycopg.pq import TransactionStatus
+from psycopg.pq import ConnStatus, TransactionStatus
 
 from claim_check.errors import ClaimCheckError, ReadRefused, Unavailable
 
@@ -29,6 +29,9 @@ CONFLICTS: Final = frozenset({"40001", "40P01"})
 
 _TEMPORARY: Final = ("08", "25006", "25P03", "25P04", "40", "531", "532", "533", "55P03", "57")
 """How codes of errors begin after which a retry can succeed. 25006: a failover made the server a reader."""
+
+_READ_ONLY_SETTINGS: Final = ("in_hot_standby", "default_transaction_read_only")
+"""A server reports them by itself, from version 14."""
 
 UNSTORABLE: Final = (psycopg.DataError, psycopg.errors.ProgramLimitExceeded)
 """The server cannot store a value; an index has a limit of 2.7 KB."""
@@ -177,6 +180,19 @@ def is_lost(error: psycopg.Error) -> bool:
 def is_temporary(error: psycopg.Error) -> bool:
     """Whether a retry can succeed."""
     return is_lost(error) or (error.sqlstate or "").startswith(_TEMPORARY)
+
+
+def is_outage(error: psycopg.Error, connection: Connection) -> bool:
+    """Whether the database is to blame for an error in a handler's transaction, so that the attempt does not count.
+
+    Some codes also have causes in the handler, such as too many parameters. Then the connection decides.
+    """
+    state = error.sqlstate
+    if state is None or state.startswith("08"):
+        return connection.pgconn.status != ConnStatus.OK
+    if state == "25006":
+        return any(connection.info.parameter_status(name) != "off" for name in _READ_ONLY_SETTINGS)
+    return is_temporary(error)
 
 
 def failure(error: psycopg.Error, refused: type[ClaimCheckError]) -> ClaimCheckError:

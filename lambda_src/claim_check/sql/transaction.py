@@ -13,15 +13,16 @@ import psycopg
 from psycopg.pq import TransactionStatus
 
 from claim_check.consume.commit import CommitUnavailable, TransactionConflict
+from claim_check.consume.leased_deadline import LeasedDeadline
 from claim_check.errors import CommitFailed, ConsumeError, DeadlineExceeded, InvalidSetting
-from claim_check.sql.database import CONFLICTS, code_of, is_temporary
+from claim_check.sql.database import CONFLICTS, code_of, is_outage
 from claim_check.sql.handler_connection import (
     CONSUMER_COMMITS,
     RETURNED,
     HandlerConnection,
     JoinedConnection,
-    TransactionState,
 )
+from claim_check.sql.transaction_state import TransactionState
 
 if TYPE_CHECKING:
     from claim_check.runtime import Deadline
@@ -65,6 +66,7 @@ class Transaction:
         self._connection: HandlerConnection | None = None
         self._taking = Lock()
         self._ended = False
+        self._connecting_failed = False
         self.staged = False
         """Whether messages are committed with it, which the relay is notified of."""
 
@@ -134,6 +136,8 @@ class Transaction:
         if not self.has_begun:
             return False
         connection = state.connection
+        if state.streamed:  # libpq would keep the mode of stream() for the first statement of a pipeline
+            connection.execute(b"")
         state.note_end()
         try:
             with connection.pipeline():  # one text with the values in it costs less, but the server would log payloads
@@ -154,8 +158,16 @@ class Transaction:
         if self._ended:
             raise InvalidSetting(RETURNED)
         if self._state is None:
-            connection = self._database.take()
-            self._state = TransactionState(connection, partial(self._begin, connection), dsql=self._database.dsql)
+            try:
+                connection = self._database.take()
+            except psycopg.Error:
+                self._connecting_failed = True
+                raise
+            begin = partial(self._begin, connection)
+            self._state = TransactionState(connection, begin, self._deadline, dsql=self._database.dsql)
+            if isinstance(self._deadline, LeasedDeadline) and not self._database.dsql:
+                self._deadline.keep_alive = self._keep_alive
+                self._state.before_streaming = partial(self._lift_idle_timeout, connection)
         return self._state
 
     def _begin(self, connection: Connection, level: psycopg.IsolationLevel | None) -> None:
@@ -163,14 +175,34 @@ class Transaction:
         self._end_reading()
         self._deadline.check()
         begin = f"BEGIN ISOLATION LEVEL {level.name.replace('_', ' ')}" if level else "BEGIN"
-        seconds = self._deadline.remaining()
-        if seconds < math.inf and not self._database.dsql:
-            whole = "transaction_timeout" if connection.info.server_version >= _TRANSACTION_TIMEOUT else _IDLE_TIMEOUT
-            begin += f"; SET LOCAL statement_timeout = {math.ceil(1000 * seconds)}"
-            # Sooner, so that a lock which somebody else holds is the reason, and no attempt is counted:
-            begin += f"; SET LOCAL lock_timeout = {math.ceil(900 * seconds)}"
-            begin += f"; SET LOCAL {whole} = {math.ceil(1000 * (seconds + _GRACE_SECONDS))}"
+        if self._deadline.remaining() < math.inf and not self._database.dsql:
+            for name, seconds in self._timeouts(connection).items():
+                begin += f"; {_set_timeout(name, seconds)}"
         connection.execute(begin.encode(), prepare=False)
+
+    def _timeouts(self, connection: Connection) -> dict[str, float]:
+        """Settings of the server in seconds, so that no lock outlasts the deadline, or the lease of a worker."""
+        seconds = self._deadline.remaining()
+        timeouts = {
+            "statement_timeout": seconds,
+            "lock_timeout": 0.9 * seconds,  # sooner, so that somebody else's lock is the reason, and costs no attempt
+        }
+        whole = "transaction_timeout" if connection.info.server_version >= _TRANSACTION_TIMEOUT else _IDLE_TIMEOUT
+        timeouts[whole] = seconds + _GRACE_SECONDS
+        if isinstance(self._deadline, LeasedDeadline):
+            timeouts[_IDLE_TIMEOUT] = min(self._deadline.lease_seconds, seconds + _GRACE_SECONDS)
+        return timeouts
+
+    def _keep_alive(self) -> None:
+        """Restart the idle timeout, unless the commit has the connection, or the next message."""
+        with self._taking:
+            if self._state is not None and not self._ended:
+                self._state.keep_alive()
+
+    def _lift_idle_timeout(self, connection: Connection) -> None:
+        """No heartbeat reaches the server while rows are read, although it may have sent all of them, and be idle."""
+        statement = _set_timeout(_IDLE_TIMEOUT, self._deadline.remaining() + _GRACE_SECONDS)
+        connection.execute(statement.encode(), prepare=False)
 
     def _explain(self, error: Exception) -> None:
         """Raise the library's error in place of one that is not the handler's, or that is not the worst."""
@@ -187,8 +219,12 @@ class Transaction:
             raise TransactionConflict(f"PostgreSQL: {code_of(cause)}") from cause
         if cause.sqlstate in _OVERDUE:
             raise DeadlineExceeded(f"PostgreSQL canceled a statement that took too long: {code_of(cause)}") from cause
-        if is_temporary(cause):
+        if self._is_outage(cause):
             raise CommitUnavailable(f"PostgreSQL: {code_of(cause)}") from cause
+
+    def _is_outage(self, error: psycopg.Error) -> bool:
+        """Without a connection of this transaction, an error is that of one which the handler has opened itself."""
+        return self._connecting_failed if self._state is None else is_outage(error, self._state.connection)
 
     def _close(self) -> None:
         if self._state is None:
@@ -200,6 +236,10 @@ class Transaction:
             except psycopg.Error:
                 connection.close()
         self._database.give_back(connection)
+
+
+def _set_timeout(name: str, seconds: float) -> str:
+    return f"SET LOCAL {name} = {max(1, math.ceil(1000 * seconds))}"  # 0 would turn it off
 
 
 @contextmanager

@@ -7,12 +7,14 @@ from __future__ import annotations
 
 import threading
 from collections.abc import Sequence
+from concurrent.futures import Future, wait
 from typing import TYPE_CHECKING, Final
 
 from claim_check.delivery import VisibilityChange
 from claim_check.errors import LostLease, Unavailable
 
 if TYPE_CHECKING:
+    from claim_check.consume.inbox import HeldLease
     from claim_check.delivery import MessageQueue
     from claim_check.runtime import Runtime
     from claim_check.worker.ordering import Record
@@ -24,6 +26,9 @@ RECEIVED_SECONDS: Final = 20
 """Longest visibility timeout of a receive, since the response to a canceled poll can be lost."""
 
 PATIENCE_SECONDS: Final = 1.0
+
+EXTENSION_SECONDS: Final = 2.0
+"""How long the other messages wait for the extension of one lease, whose row may be locked."""
 
 
 class Heartbeat:
@@ -87,11 +92,36 @@ class Heartbeat:
         if lease is None:
             return True
         try:
-            lease.extend(self._seconds)
+            self._extend(record, lease)
         except LostLease:
             record.deadline.close()
-        except Unavailable:
+        except Unavailable as error:
+            text = f"the lease was not extended: {error}"
+            self._runtime.telemetry.log("warning", text, errorCode=error.code, **record.log_fields)
             record.beats_at = 0.0  # try again at the next beat
             if self._runtime.now() >= lease.until:
                 record.deadline.close()
         return record.deadline.remaining() > 0
+
+    def _extend(self, record: Record, lease: HeldLease) -> None:
+        """Extend a lease and keep its transaction alive, in a thread that is left to itself if that takes long."""
+        if record.extending:
+            raise Unavailable("the database has not answered the previous request")
+        result = Future[None]()
+
+        def extend() -> None:
+            try:
+                record.deadline.keep_alive()
+                lease.extend(self._seconds)
+            except BaseException as error:  # noqa: BLE001 - handed to the thread that waits
+                record.extending = False
+                result.set_exception(error)
+            else:
+                record.extending = False
+                result.set_result(None)
+
+        record.extending = True
+        threading.Thread(target=extend, name="lease", daemon=True).start()
+        if not wait([result], timeout=EXTENSION_SECONDS).done:
+            raise Unavailable("the database has not answered in time")
+        result.result()

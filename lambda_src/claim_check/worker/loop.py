@@ -6,16 +6,19 @@ All are daemon threads, so a handler that never returns does not keep the proces
 
 from __future__ import annotations
 
+import math
 import threading
 import time
 from collections.abc import Callable, Sequence
 from functools import partial
+from itertools import count
 from queue import SimpleQueue
 from typing import TYPE_CHECKING, Final
 
 from claim_check.consume.batch import deferred_after
+from claim_check.consume.leased_deadline import LeasedDeadline
 from claim_check.consume.outcomes import Outcome
-from claim_check.errors import InvalidSetting, LostLease, Unavailable, WorkerStopped
+from claim_check.errors import DeadlineExceeded, ErrorCode, InvalidSetting, LostLease, Unavailable, WorkerStopped
 from claim_check.limits import (
     SQS_MAX_BATCH_ENTRIES,
     SQS_MAX_VISIBILITY_SECONDS,
@@ -24,7 +27,8 @@ from claim_check.limits import (
     WORKER_VISIBILITY_SECONDS,
 )
 from claim_check.metrics import Metric
-from claim_check.runtime import Deadline, Runtime, span
+from claim_check.retry import DEFAULT_BACKOFF
+from claim_check.runtime import Runtime, span
 from claim_check.worker.heartbeat import BEATS, Heartbeat
 from claim_check.worker.ordering import Batch, OrderingGroup, Record, Schedule
 from claim_check.worker.queue import Poller, QueueUpdates
@@ -36,6 +40,12 @@ if TYPE_CHECKING:
 DEFAULT_CONCURRENCY: Final = 10
 MIN_VISIBILITY_SECONDS: Final = 2
 MAX_VISIBILITY_SECONDS: Final = 3600
+
+MAX_OVERDUE_HANDLERS: Final = 100
+"""Handlers that have not returned in time keep their threads and their memory. With so many, the worker ends."""
+
+REPORT_SECONDS: Final = 300
+"""Time between the log lines about a message that is still being processed."""
 
 LINGER_SECONDS: Final = 0.1
 HANDLER_STOP_SECONDS: Final = 1.0
@@ -117,7 +127,8 @@ class Worker:
             pause=lambda seconds: pause(self._stopping, seconds),
             telemetry=runtime.telemetry,
         )
-        self._schedule = Schedule(concurrency)
+        self._schedule = Schedule(concurrency, runtime.monotonic)
+        self._thread_numbers = count()
         self._stop_requests: SimpleQueue[BaseException | None] = SimpleQueue()
         self._stopping = threading.Event()
         self._ended = threading.Event()
@@ -132,6 +143,7 @@ class Worker:
 
         Raises:
             ReceiveRefused: The queue refused the first receive.
+            DeadlineExceeded: So many handlers ignore their time limit that the worker has shut down.
             BaseException: A handler asked the process to end (`SystemExit`, `KeyboardInterrupt`): the queue was not
                 updated.
         """
@@ -139,8 +151,8 @@ class Worker:
         receiver = self._start("receiver", self._receive)
         updater = self._start("updater", self._updates.run)
         self._start("heartbeat", self._beat)
-        for number in range(self._concurrency):
-            self._start(f"handler-{number}", self._work)
+        for _ in range(self._concurrency):
+            self._start_handler_thread()
         error = self._stop_requests.get()
         self._stopping.set()
         if error is None:
@@ -159,9 +171,11 @@ class Worker:
         self._stop_requests.put(None)
 
     def beat(self) -> None:
-        """Extend leases and visibility timeouts, emit metrics, and report that the worker is alive."""
+        """Extend leases and visibility timeouts, look for stalls, emit metrics, and report that the worker is alive."""
         self._heartbeat.beat()
-        self._settle(self._schedule.give_up_overdue(), _RELEASED)
+        self._replace_overdue_handlers()
+        self._limit_isolation()
+        self._report_long_messages()
         self._telemetry.flush()
         if self._schedule.full and any(record.deadline.remaining() > 0 for record in self._schedule.at_work()):
             self._alive()
@@ -185,12 +199,48 @@ class Worker:
         thread.start()
         return thread
 
+    def _start_handler_thread(self) -> None:
+        self._start(f"handler-{next(self._thread_numbers)}", self._work)
+
     def _beat(self) -> None:
         while not self._ended.wait(self._heartbeat.received_seconds / BEATS / 2):
             try:
                 self.beat()
             except Exception as error:  # noqa: BLE001 - the next beat tries again
                 self._unexpected(error)
+
+    # --- Stalls -----------------------------------------------------------------------------------------------------
+
+    def _replace_overdue_handlers(self) -> None:
+        given_up = self._schedule.give_up_overdue()
+        for record, followers in given_up:
+            text = "the handler has not returned in time; another thread takes its place"
+            self._telemetry.log("error", text, errorCode=ErrorCode.DEADLINE_EXCEEDED, **record.log_fields)
+            self._telemetry.count(ErrorCode.DEADLINE_EXCEEDED)
+            self._settle(followers, _RELEASED)
+            self._start_handler_thread()
+        if given_up and (overdue := self._schedule.overdue) >= MAX_OVERDUE_HANDLERS:
+            fix = "Fix: restart the worker, and set timeouts for the calls of the handler"
+            self.stop()
+            self._stop_requests.put(DeadlineExceeded(f"{overdue} handlers have not returned in time. {fix}"))
+
+    def _limit_isolation(self) -> None:
+        for records in self._schedule.limit_isolation():
+            first = records[0]
+            seconds = DEFAULT_BACKOFF.delay(first.reading.delivery.receive_count, self._runtime.random())
+            text = "a possibly crashing message is returned to the queue, because another one is running"
+            self._telemetry.log("warning", text, delaySeconds=seconds, **first.log_fields)
+            self._settle(records, Outcome(Metric.DEFERRED, hide_seconds=seconds))
+
+    def _report_long_messages(self) -> None:
+        """Within its time limit, a handler that hangs looks like one that works."""
+        now = self._runtime.monotonic()
+        for record in self._schedule.at_work():
+            if record.reports_at <= now:
+                record.reports_at = now + REPORT_SECONDS
+                text = "the message is still being processed"
+                remaining = round(record.deadline.remaining())
+                self._telemetry.log("warning", text, remainingSeconds=remaining, **record.log_fields)
 
     # --- Receiving --------------------------------------------------------------------------------------------------
 
@@ -224,29 +274,38 @@ class Worker:
         self._settle(refused, _RELEASED)
 
     def _record(self, delivery: Delivery, batch: Batch) -> Record:
-        return Record(self._consumer.read(delivery), Deadline(self._runtime, self._longest), batch)
+        deadline = LeasedDeadline(self._runtime, self._longest, lease_seconds=self._visibility)
+        return Record(self._consumer.read(delivery), deadline, batch)
 
     # --- Handling ---------------------------------------------------------------------------------------------------
 
     def _work(self) -> None:
         while (group := self._schedule.take()) is not None:
-            self._run_group(group)
+            if not self._run_group(group):
+                return
 
-    def _run_group(self, group: OrderingGroup) -> None:
+    def _run_group(self, group: OrderingGroup) -> bool:
+        """Returns whether this thread is still needed."""
         while (record := self._schedule.advance(group)) is not None:
             outcome = self._process(record, alone=group.alone)
             if outcome.set_aside:
-                self._settle(self._schedule.set_aside(group), _RELEASED)
-                return
+                record.deadline.reset()
+                record.reports_at = math.inf
+                self._telemetry.log("warning", "a possibly crashing message waits to run alone", **record.log_fields)
+                waits, released = self._schedule.set_aside(group)
+                self._settle(released, _RELEASED)
+                return waits
             stops = self._consumer.fifo and not (outcome.acknowledged or outcome.group_continues)
             followers = self._schedule.drop_waiting(group) if stops else []
             self._settle([record], outcome)
             self._settle(followers, deferred_after(outcome))
         if self._consumer.fifo:
             self._updates.send_now()
+        return not group.given_up
 
     def _process(self, record: Record, *, alone: bool) -> Outcome:
         record.deadline.shorten(self._time_limit)
+        record.reports_at = self._runtime.monotonic() + REPORT_SECONDS
         try:
             with span("process", received=record.reading.delivery):
                 return self._consumer.processor.process(

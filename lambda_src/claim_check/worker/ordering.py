@@ -2,20 +2,28 @@
 
 from __future__ import annotations
 
+import math
 import threading
 from collections import deque
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from typing import TYPE_CHECKING, Final
 
+from claim_check.envelope import Envelope
 from claim_check.limits import SQS_MAX_BATCH_ENTRIES
 
 if TYPE_CHECKING:
     from claim_check.consume.inbox import HeldLease
+    from claim_check.consume.leased_deadline import LeasedDeadline
     from claim_check.consume.outcomes import Outcome, Reading
-    from claim_check.runtime import Deadline
 
 _FILL_SECONDS: Final = 0.02
 """How long a receive waits for room for ten messages, which cost the same as one."""
+
+DRAIN_SECONDS: Final = 5
+"""How long a possibly crashing message waits for running handlers to return. Then it runs beside them."""
+
+ISOLATION_SECONDS: Final = 10
+"""How long possibly crashing messages keep other messages from starting, including that wait."""
 
 
 class Batch:
@@ -39,14 +47,18 @@ class Record:
 
     Attributes:
         beats_at: When its heartbeat is due, on the monotonic clock.
+        extending: Whether a request to extend its lease is under way.
+        reports_at: When it is next reported as still being processed, on the monotonic clock.
     """
 
-    def __init__(self, reading: Reading, deadline: Deadline, batch: Batch) -> None:
+    def __init__(self, reading: Reading, deadline: LeasedDeadline, batch: Batch) -> None:
         self.reading = reading
         self.deadline = deadline
         self.batch = batch
         self.lease: HeldLease | None = None
         self.beats_at = 0.0
+        self.extending = False
+        self.reports_at = math.inf
         self._settled = False
         self._lock = threading.Lock()
 
@@ -54,6 +66,13 @@ class Record:
     def receipt_handle(self) -> str:
         """Identifies the receive to the queue."""
         return self.reading.delivery.receipt_handle
+
+    @property
+    def log_fields(self) -> dict[str, str | float | None]:
+        """Identify the message in a log line."""
+        delivery, content = self.reading.delivery, self.reading.content
+        of_event = content.log_fields if isinstance(content, Envelope) else {}
+        return {"queue": delivery.queue, "sqsMessageId": delivery.sqs_message_id, **of_event}
 
     def begin(self, lease: HeldLease) -> None:
         """Start the attempt; raises `DeadlineExceeded` if the message was given up in the meantime."""
@@ -71,12 +90,14 @@ class OrderingGroup:
     """Messages that run one after the other: a message group on FIFO, an identity on standard queues.
 
     Attributes:
-        alone: Whether it runs while no other does: its first message may crash the process.
+        alone: Whether its first message may crash the process, so that it runs with as few others as possible.
+        given_up: Whether its handler did not return in time, so that another thread has taken the place of its own.
     """
 
     def __init__(self, name: str) -> None:
         self.name = name
         self.alone = False
+        self.given_up = False
         self.current: Record | None = None
         self.waiting: deque[Record] = deque()
 
@@ -84,11 +105,14 @@ class OrderingGroup:
 class Schedule:
     """The ordering groups of a worker, at most so many at a time; each occupies one thread while it runs.
 
-    A group that was set aside waits until no other runs, and nothing new starts or is received before it has ended.
+    No message holds up those of other groups for long. Groups that were set aside run one at a time, and nothing else
+    starts or is received meanwhile, but for `ISOLATION_SECONDS` at most. A handler whose time is up occupies no place.
     """
 
-    def __init__(self, concurrency: int) -> None:
+    def __init__(self, concurrency: int, monotonic: Callable[[], float]) -> None:
         self._concurrency = concurrency
+        self._monotonic = monotonic
+        self._isolated_since: float | None = None
         self._groups: dict[str, OrderingGroup] = {}
         self._ready: deque[OrderingGroup] = deque()
         self._aside: deque[OrderingGroup] = deque()
@@ -121,7 +145,7 @@ class Schedule:
         with self._changed:
             for name, record in records:
                 group = self._groups.get(name)
-                if self._closed or (group is None and len(self._groups) + len(self._overdue) >= self._concurrency):
+                if self._closed or (group is None and len(self._groups) >= self._concurrency):
                     refused.append(record)
                     continue
                 if group is None:
@@ -148,39 +172,66 @@ class Schedule:
     def advance(self, group: OrderingGroup) -> Record | None:
         """The group's next message; None when it has none left, which ends it."""
         with self._changed:
+            if group.alone and group.current is not None:  # it has not crashed the process
+                group.alone = False
+                self._wake()
             group.current = group.waiting.popleft() if group.waiting else None
             if group.current is None and not self._has_returned(group):
                 del self._groups[group.name]
                 self._leave(group)
             return group.current
 
-    def give_up_overdue(self) -> list[Record]:
-        """Let others go on beside handlers that did not return in time: they may never do, and occupy only a thread.
+    def give_up_overdue(self) -> list[tuple[Record, list[Record]]]:
+        """Free the places of handlers that did not return in time: they may never do. Each needs a new thread.
 
-        Returns the messages behind them, in the order of each group. Once closed, none is given up: all are released.
+        Returns their messages, each with those behind it in order. Once closed, none is given up: all are released.
         """
         with self._changed:
             if self._closed:
                 return []
-            overdue = [one for one in self._running if one.current and one.current.deadline.remaining() <= 0]
-            for group in overdue:
-                del self._groups[group.name]
-                self._overdue.append(group)
-                self._leave(group)
-            return [record for group in overdue for record in self._drop(group)]
+            given_up = []
+            for group in list(self._running):
+                if group.current is not None and group.current.deadline.remaining() <= 0:
+                    group.given_up = True
+                    del self._groups[group.name]
+                    self._overdue.append(group)
+                    self._leave(group)
+                    given_up.append((group.current, self._drop(group)))
+            return given_up
 
-    def set_aside(self, group: OrderingGroup) -> list[Record]:
-        """Let a group begin again with its present message, alone. Returns its messages instead once closed."""
+    def set_aside(self, group: OrderingGroup) -> tuple[bool, list[Record]]:
+        """Let a group begin again with its present message, alone.
+
+        Returns whether it does, and otherwise its messages: it was given up, or the schedule is closed.
+        """
         with self._changed:
             if group.current is not None:
                 group.waiting.appendleft(group.current)
             group.current = None
             if self._has_returned(group):
-                return self._drop(group)
+                return False, self._drop(group)
             group.alone = True
+            if self._isolated_since is None:
+                self._isolated_since = self._monotonic()
             self._aside.append(group)
             self._leave(group)
-            return self._drop(group) if self._closed else []
+            return (False, self._drop(group)) if self._closed else (True, [])
+
+    def limit_isolation(self) -> list[list[Record]]:
+        """Let groups start whose wait has ended. Called periodically.
+
+        Returns the messages of each group that still waits for another possibly crashing message after the isolation.
+        """
+        with self._changed:
+            if self._isolated_since is None:
+                return []
+            removed = []
+            while self._aside and self._runs_alone() and not self._isolates():
+                group = self._aside.popleft()
+                del self._groups[group.name]
+                removed.append(self._drop(group))
+            self._wake()
+            return [records for records in removed if records]
 
     def drop_waiting(self, group: OrderingGroup) -> list[Record]:
         """Remove and return the messages behind the current one, in order."""
@@ -205,6 +256,12 @@ class Schedule:
             self._work.notify_all()
             self._changed.notify_all()
 
+    @property
+    def overdue(self) -> int:
+        """Handlers that were given up, and have not returned."""
+        with self._changed:
+            return len(self._overdue)
+
     def wait_until_idle(self, seconds: float) -> bool:
         """Wait until no group runs; whether that is so."""
         with self._changed:
@@ -218,32 +275,39 @@ class Schedule:
     # --- Inside -----------------------------------------------------------------------------------------------------
 
     def _room(self) -> int:
-        alone = self._aside or any(group.alone for group in self._running)
-        return 0 if alone else self._concurrency - len(self._groups) - len(self._overdue)
+        return 0 if self._isolates() else self._concurrency - len(self._groups)
 
     def _may_run(self) -> OrderingGroup | None:
-        if any(group.alone for group in self._running):
-            return None
-        if self._aside:
-            return None if self._running else self._aside[0]
-        return self._ready[0] if self._ready else None
+        if self._aside and not self._runs_alone() and not (self._running and self._isolates(DRAIN_SECONDS)):
+            return self._aside[0]
+        return self._ready[0] if self._ready and not self._isolates() else None
+
+    def _isolates(self, seconds: float = ISOLATION_SECONDS) -> bool:
+        """Whether there are possibly crashing messages, and the first was set aside less than so many seconds ago."""
+        return self._isolated_since is not None and self._monotonic() - self._isolated_since < seconds
+
+    def _runs_alone(self) -> bool:
+        return any(group.alone for group in self._running)
 
     def _has_returned(self, group: OrderingGroup) -> bool:
-        """Whether a group was given up; its thread is free again."""
-        if group not in self._overdue:
-            return False
-        self._overdue.remove(group)
-        self._changed.notify_all()
-        return True
+        """Whether a group was given up; it no longer counts as overdue."""
+        if group.given_up:
+            self._overdue.remove(group)
+        return group.given_up
 
     def _leave(self, group: OrderingGroup) -> None:
         if group in self._running:
             self._running.remove(group)
+        self._wake()
+
+    def _wake(self) -> None:
+        """Let the receiver look again, and while there are possibly crashing messages also the waiting threads."""
         self._changed.notify_all()
-        if group.alone:  # other groups can run again, or the next one that was set aside
-            self._work.notify_all()
-        elif self._aside and not self._running:
-            self._work.notify()
+        if self._isolated_since is None:
+            return
+        if not self._aside and not self._runs_alone():
+            self._isolated_since = None
+        self._work.notify_all()
 
     @staticmethod
     def _drop(group: OrderingGroup) -> list[Record]:

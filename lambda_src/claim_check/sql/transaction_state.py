@@ -1,0 +1,156 @@
+"""All writes of a handler are committed with its inbox row, or the attempt fails.
+
+The connections of the handler report what they do to one `TransactionState`, and the commit asks it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from contextlib import suppress
+from threading import Lock
+from typing import TYPE_CHECKING, Final
+
+import psycopg
+from psycopg.pq import TransactionStatus
+
+from claim_check.errors import CommitFailed
+
+if TYPE_CHECKING:
+    from claim_check.runtime import Deadline
+    from claim_check.sql.database import Connection
+
+_ROLLED_BACK: Final = (
+    "a rollback has undone writes of the handler, so nothing was committed. Fix: for SQLAlchemy, pass creator=tx.join; "
+    "to undo some writes, use a savepoint: with tx.connection.transaction()"
+)
+_ENDED_BY_STATEMENT: Final = (
+    "a statement COMMIT or ROLLBACK has ended the transaction, so writes may be committed without the record of the "
+    "event. Fix: remove the statement, and check these writes before you redrive the message"
+)
+_HAS_WRITTEN: Final = b"SELECT txid_current_if_assigned() IS NOT NULL"
+
+
+class TransactionState:
+    """What the connections of one handler have done with the transaction that they share.
+
+    Attributes:
+        connection: The process's own connection, which they all use.
+        lock: Held for each request of a handler.
+        before_streaming: Called before a statement whose rows the handler reads at its own pace.
+        streamed: There was such a statement.
+        pipeline: The one in whose block the handler is.
+        begun: A transaction was begun, and neither the consumer nor ``rollback()`` has ended it.
+        written: A command tag has reported a write since then.
+        possible_writes: Statements since then that may have written.
+        failure: Why the transaction must not be committed.
+        session_changed: The next message must not get the connection as it is.
+        returned: The handler has returned.
+    """
+
+    def __init__(
+        self,
+        connection: Connection,
+        begin: Callable[[psycopg.IsolationLevel | None], None],
+        deadline: Deadline,
+        *,
+        dsql: bool,
+    ) -> None:
+        """``begin`` begins a transaction, unless it may not."""
+        self.connection = connection
+        self.lock = Lock()
+        self.before_streaming: Callable[[], None] = lambda: None
+        self.streamed = False
+        self.pipeline: psycopg.Pipeline | None = None
+        self.begun = False
+        self.written = False
+        self.possible_writes = 0
+        self.failure: str | None = None
+        self.session_changed = False
+        self.returned = False
+        self._begin = begin
+        self._beginning = Lock()
+        self._deadline = deadline
+        self._dsql = dsql
+
+    @property
+    def status(self) -> TransactionStatus:
+        """As the server has last reported it."""
+        return self.connection.info.transaction_status
+
+    def begin_if_idle(self, level: psycopg.IsolationLevel | None) -> None:
+        """Begin a transaction if none is open."""
+        with self._beginning:
+            if self.returned or self.status is not TransactionStatus.IDLE:
+                return
+            self.check_not_ended()
+            self._begin(level)
+            self.begun = True
+
+    def begin_statement(self, level: psycopg.IsolationLevel | None) -> None:
+        """Count a statement, unless time is up: it would keep locks for which another worker may be waiting."""
+        self._deadline.check()
+        self.begin_if_idle(level)
+        self.possible_writes += 1
+
+    def keep_alive(self) -> None:
+        """Send an empty request if the transaction is idle. A lost connection is reported by the next statement."""
+        if not self.lock.acquire(blocking=False):
+            return
+        try:
+            if self.status not in {TransactionStatus.INTRANS, TransactionStatus.INERROR}:
+                return
+            with suppress(psycopg.Error):
+                if not self.connection.pgconn.pipeline_status:
+                    self.connection.execute(b"")
+                elif self.pipeline is not None and not self.pipeline.result_queue:
+                    psycopg.Pipeline(self.connection).sync()
+        finally:
+            self.lock.release()
+
+    def roll_back(self, rollback: Callable[[], None]) -> None:
+        """Roll back. If that undoes writes, the commit fails: an error here would hide the one of the handler."""
+        self.check_not_ended()
+        undoes_writes = self._has_writes()
+        rollback()
+        self.note_end()
+        if undoes_writes:
+            self.failure = _ROLLED_BACK
+
+    def note_end(self) -> None:
+        """Expect that the transaction ends; the next statement begins another."""
+        self.begun = False
+        self.written = False
+        self.possible_writes = 0
+
+    def check_not_ended(self) -> None:
+        """Raise `CommitFailed` if a statement has ended the transaction."""
+        if self.begun and self.status is TransactionStatus.IDLE:
+            error = CommitFailed(_ENDED_BY_STATEMENT)
+            error.permanent = True  # type: ignore[misc]  # each further attempt would commit these writes again
+            raise error
+
+    def check_complete(self) -> None:
+        """Raise `CommitFailed` unless a commit would contain all writes of the handler."""
+        self.check_not_ended()
+        if self.failure is not None:
+            raise CommitFailed(self.failure)
+        if self.status is TransactionStatus.INERROR:
+            raise CommitFailed(
+                "a statement had failed, and the handler went on. Fix: do not catch its error, or execute it in a "
+                "savepoint: with tx.connection.transaction()"
+            )
+        if self.status is TransactionStatus.ACTIVE:
+            raise CommitFailed(
+                "a statement still runs. Fix: wait for threads, and read the rows of stream() to the end"
+            )
+
+    def _has_writes(self) -> bool:
+        """Only the server knows whether a function has written. If it cannot be asked, the answer is yes."""
+        if self.written or not self.possible_writes:
+            return self.written
+        if self._dsql:  # it cannot be asked, and libraries call functions whenever they connect
+            return False
+        with self.lock:
+            if self.status is not TransactionStatus.INTRANS or self.connection.pgconn.pipeline_status:
+                return True
+            return self.connection.execute(_HAS_WRITTEN).fetchone() == (True,)

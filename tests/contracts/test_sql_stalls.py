@@ -1,0 +1,232 @@
+"""A worker holds locks of PostgreSQL only while it is alive, and only an outage of the database costs no attempt."""
+
+import threading
+from contextlib import contextmanager, nullcontext, suppress
+
+import psycopg
+import pytest
+
+from claim_check.errors import DeadlineExceeded, ErrorCode, InfrastructureUnavailable
+from claim_check.sql import Database, PostgresInbox
+from tests.harness import World
+from tests.worker_world import PATIENCE_SECONDS, Gate, make_worker, wait_for
+
+pytestmark = [pytest.mark.integration, pytest.mark.usefixtures("patient_worker")]
+
+LOCK = "UPDATE account SET balance = balance + 1"
+ACTIVITY = b"SELECT state_change FROM pg_stat_activity WHERE pid = %s AND state LIKE 'idle in transaction%%'"
+
+
+@pytest.fixture(scope="module", autouse=True)
+def tables(database):
+    database.execute(b"CREATE TABLE account (balance int)")
+    database.execute(b"INSERT INTO account VALUES (0)")
+
+
+@pytest.fixture
+def world(database):
+    database.execute(b"TRUNCATE claim_check.inbox")
+    database.execute(b"UPDATE account SET balance = 0")
+    return World()
+
+
+def row_of(world, database, sent):
+    (row,) = PostgresInbox(database).rows([world.key(sent.envelope)]).values()
+    return row
+
+
+@contextmanager
+def running(world, database, handle, **options):
+    consumer = {"table": PostgresInbox(database), "access": "none"}
+    started = make_worker(world, handle, ends=False, consumer=consumer, **options).start()
+    try:
+        yield started.worker
+    finally:
+        started.worker.stop()
+        started.join()
+
+
+# --- Locks ------------------------------------------------------------------------------------------------------------
+
+
+def test_the_server_releases_the_locks_of_a_worker_without_a_heartbeat(world, database):
+    world.send()
+    frozen = Gate()
+
+    def handle(message, tx):
+        if message.last_error is None:
+            tx.connection.execute(LOCK)
+            frozen.wait()
+
+    with running(world, database, handle, visibility_seconds=2):
+        frozen.reached()
+        wait_for(lambda: database.execute(b"SELECT 1 FROM account FOR UPDATE SKIP LOCKED"), "the lock is released")
+        frozen.open()
+        wait_for(lambda: "Retried" in world.telemetry.counts, "the attempt fails")
+    assert database.execute(b"SELECT balance FROM account") == [(0,)]
+
+
+@contextmanager
+def after_an_error(connection):
+    with suppress(KeyError), connection.transaction():
+        with suppress(psycopg.DataError):
+            connection.execute("SELECT 1 / 0")
+        yield
+        raise KeyError
+
+
+@pytest.mark.parametrize("block", [nullcontext, lambda connection: connection.pipeline(), after_an_error])
+def test_each_heartbeat_restarts_the_timeout_of_the_server(world, database, block):
+    sent = world.send()
+    working = Gate()
+    processes = []
+
+    def handle(_, tx):
+        tx.connection.execute(LOCK)
+        processes.append(tx.connection.info.backend_pid)
+        with block(tx.connection):
+            working.wait()
+
+    with running(world, database, handle) as worker:
+        working.reached()
+        for seconds in (10, 20, 20):
+            ((idle_since,),) = database.execute(ACTIVITY, processes)
+            world.clock.advance(seconds)
+            worker.beat()
+            assert database.execute(ACTIVITY, processes)[0][0] > idle_since
+        working.open()
+        wait_for(lambda: row_of(world, database, sent).state == "COMPLETED", "it is completed")
+    assert database.execute(b"SELECT balance FROM account") == [(1,)]
+
+
+def test_heartbeats_do_not_disturb_the_statements_of_a_handler(world, database):
+    sent = world.send()
+
+    def handle(_, tx):
+        for number in range(100):
+            with tx.connection.pipeline() if number % 2 else tx.connection.transaction():
+                assert tx.connection.execute("SELECT %s::int", [number]).fetchone() == (number,)
+            assert len(list(tx.connection.cursor().stream("SELECT generate_series(1, 3)"))) == 3
+            tx.connection.execute(LOCK)
+
+    with running(world, database, handle) as worker:
+        while not world.telemetry.counts.keys() & {"Processed", "Retried"}:
+            for record in worker._schedule.at_work():
+                record.deadline.keep_alive()
+    assert row_of(world, database, sent).state == "COMPLETED"
+    assert database.execute(b"SELECT balance FROM account") == [(100,)]
+
+
+def read_a_stream(cursor, wait):
+    for _ in cursor.stream("SELECT 1"):
+        wait()
+
+
+def read_a_copy(cursor, wait):
+    with cursor.copy("COPY account TO STDOUT") as copy:
+        for _ in copy.rows():
+            wait()
+
+
+@pytest.mark.parametrize("read", [read_a_stream, read_a_copy])
+def test_a_handler_may_read_rows_for_longer_than_its_lease(world, database, read):
+    """The server has sent all rows, and is idle, but no heartbeat can reach it before they are read."""
+    sent = world.send()
+    recently_active = b"SELECT FROM pg_stat_activity WHERE pid = %s AND state_change > now() - interval '2.2 s'"
+
+    def handle(_, tx):
+        process = [tx.connection.info.backend_pid]
+        read(tx.connection.cursor(), lambda: wait_for(lambda: not database.execute(recently_active, process), "time"))
+
+    with running(world, database, handle, visibility_seconds=2):
+        wait_for(lambda: world.telemetry.counts.keys() & {"Processed", "Retried"}, "the attempt ends")
+    assert row_of(world, database, sent).state == "COMPLETED"
+    assert world.telemetry.events("error") == []
+
+
+def test_a_handler_without_time_cannot_keep_its_locks_with_further_statements(world, database):
+    def handle(_, tx):
+        connection = tx.connection
+        connection.execute(LOCK)
+        world.clock.advance(60)
+        with pytest.raises(DeadlineExceeded):
+            connection.execute(LOCK)
+
+    sent = world.send()
+    world.deliver(world.consumer(handle, table=PostgresInbox(database)), remaining=60)
+    assert row_of(world, database, sent).last_code == ErrorCode.DEADLINE_EXCEEDED
+
+
+def test_forty_handlers_have_forty_transactions_at_once(world, database):
+    together = threading.Barrier(40)
+
+    def handle(_, tx):
+        tx.connection.execute("SELECT 1")
+        together.wait(PATIENCE_SECONDS)
+
+    for _ in range(40):
+        world.send()
+    with running(world, database, handle, concurrency=40):
+        wait_for(lambda: not world.queued(), "all are processed")
+    database.close()
+    assert world.telemetry.counts["Processed"] == 40
+
+
+# --- Outages ----------------------------------------------------------------------------------------------------------
+
+
+def too_many_parameters(connection):
+    connection.execute(f"SELECT 1 WHERE 1 IN ({', '.join(['%s'] * 66_000)})", [1] * 66_000)
+
+
+def too_few_parameters(connection):
+    psycopg.RawCursor(connection).execute("SELECT $1::int, $2::int", [1])
+
+
+def aborted_pipeline(connection):
+    with connection.pipeline():
+        with suppress(psycopg.DataError):
+            connection.execute("SELECT 1 / 0").fetchone()
+        connection.execute("SELECT 1").fetchone()
+
+
+def read_only(connection):
+    connection.execute("SET TRANSACTION READ ONLY")
+    connection.execute(LOCK)
+
+
+def another_database(connection):
+    psycopg.connect(connection.info.dsn, host=connection.info.host, dbname="missing")
+
+
+@pytest.mark.parametrize(
+    "mistake", [too_many_parameters, too_few_parameters, aborted_pipeline, read_only, another_database]
+)
+def test_an_error_of_the_handler_is_an_attempt(world, database, mistake):
+    sent = world.send()
+    with suppress(InfrastructureUnavailable):
+        world.deliver(world.consumer(lambda _, tx: mistake(tx.connection), table=PostgresInbox(database)))
+    row = row_of(world, database, sent)
+    assert (row.attempts, row.last_code) == (1, ErrorCode.HANDLER_FAILED)
+
+
+def test_a_server_that_only_reads_costs_no_attempt(world, database):
+    def handle(_, tx):
+        tx.connection.execute("SET LOCAL default_transaction_read_only = on")
+        tx.connection.execute("SAVEPOINT keeps_the_setting")
+        read_only(tx.connection)
+
+    sent = world.send()
+    with pytest.raises(InfrastructureUnavailable):
+        world.deliver(world.consumer(handle, table=PostgresInbox(database)))
+    assert row_of(world, database, sent).attempts == 0
+
+
+def test_a_refused_connection_costs_no_attempt(world, database, postgres_server):
+    refusing = Database(lambda: psycopg.connect(postgres_server.url, dbname="missing"))
+    table = PostgresInbox(database)
+    table.transaction = PostgresInbox(refusing).transaction
+    sent = world.send()
+    with pytest.raises(InfrastructureUnavailable):
+        world.deliver(world.consumer(lambda _, tx: tx.connection, table=table))
+    assert row_of(world, database, sent).attempts == 0

@@ -1,0 +1,231 @@
+"""One message cannot stall the others, and a stall is always reported."""
+
+import threading
+from collections import Counter
+from contextlib import contextmanager
+
+import pytest
+
+from claim_check.errors import DeadlineExceeded, ErrorCode
+from claim_check.metrics import Metric
+from tests.harness import World, documents
+from tests.worker_world import VISIBILITY_SECONDS, Gate, make_worker, wait_for
+
+pytestmark = pytest.mark.usefixtures("patient_worker")
+
+
+@pytest.fixture
+def world():
+    return World()
+
+
+def interrupted(world, **options):
+    """A message of a worker that was killed."""
+    sent = world.send(**options)
+    world.seed_row(sent, "IN_PROGRESS", lease_until=world.clock.now() - 1)
+    return sent
+
+
+class _Handler:
+    """Waits at its gate with the given messages."""
+
+    def __init__(self, *long):
+        self.gate = Gate()
+        self.long = {sent.envelope.message_id for sent in long}
+        self.calls = Counter()
+        self.remaining = {}
+
+    def __call__(self, message, tx):
+        self.calls[message.message_id] += 1
+        self.remaining[message.message_id] = message.remaining_seconds()
+        if message.message_id in self.long:
+            self.gate.wait()
+        documents(message, tx)
+
+
+@contextmanager
+def running(world, handler, **options):
+    started = make_worker(world, handler, ends=False, **options).start()
+    try:
+        yield started.worker
+    finally:
+        handler.gate.open()
+        started.worker.stop()
+        started.join()
+
+
+def beat(world, worker, seconds):
+    world.clock.advance(seconds)
+    worker.beat()
+
+
+def wait_until_processed(world, messages):
+    wait_for(lambda: all(world.effects(sent) == 1 for sent in messages), "the messages are processed")
+
+
+def logged(world, text):
+    """The SQS message ids of the lines that contain a text."""
+    return [line.fields["sqsMessageId"] for line in list(world.telemetry.lines) if text in line.event]
+
+
+# --- Possibly crashing messages ---------------------------------------------------------------------------------------
+
+
+def test_a_possibly_crashing_message_does_not_wait_for_a_long_job(world):
+    long = world.send()
+    handler = _Handler(long)
+    with running(world, handler, concurrency=10, time_limit_seconds=100) as worker:
+        handler.gate.reached()
+        crashing = interrupted(world)
+        wait_for(lambda: worker._schedule._aside, "it is set aside")
+        others = [world.send() for _ in range(31)]
+        beat(world, worker, 5)
+        wait_until_processed(world, [crashing, *others])
+        assert world.effects(long) == 0
+    assert logged(world, "waits to run alone") == [crashing.sqs_message_id]
+    assert handler.remaining[crashing.envelope.message_id] == 100  # its wait did not count
+
+
+def test_a_long_possibly_crashing_message_holds_up_the_others_for_ten_seconds(world):
+    handler = _Handler(interrupted(world))
+    with running(world, handler, concurrency=4) as worker:
+        handler.gate.reached()
+        beat(world, worker, 9)
+        assert worker._schedule.full
+        others = [world.send() for _ in range(12)]
+        beat(world, worker, 1)
+        wait_until_processed(world, others)
+
+
+@pytest.mark.parametrize("fifo", [False, True])
+def test_possibly_crashing_messages_never_run_together_and_wait_in_the_queue(fifo):
+    """Together, one of them would use up the attempts of all. In the worker, they would occupy its threads."""
+    world = World(fifo=fifo)
+    crashing = [interrupted(world, group=name) for name in "abc"]
+    handler = _Handler(*crashing)
+    with running(world, handler, concurrency=3) as worker:
+        handler.gate.reached()
+        beat(world, worker, 10)
+        wait_for(lambda: worker.beat() or len(logged(world, "returned to the queue")) == 2, "the other two leave")
+        wait_until_processed(world, [world.send(group=name) for name in "defg"])
+        assert handler.calls.total() == 1 + 4
+        assert world.telemetry.counts[Metric.DEFERRED] == 2
+        handler.gate.open()
+        wait_for(lambda: len(world.queued()) == 2 and worker._updates.wait_until_idle(0), "the first one is deleted")
+        world.clock.advance(2)
+        wait_until_processed(world, crashing)
+    assert [world.row(sent).attempts for sent in crashing] == [2, 2, 2]
+
+
+def test_the_messages_behind_a_possibly_crashing_one_do_not_run_alone():
+    world = World(fifo=True)
+    interrupted(world, group="a")
+    handler = _Handler(world.send(group="a"))
+    with running(world, handler, concurrency=2):
+        handler.gate.reached()
+        wait_until_processed(world, [world.send(group="b")])
+
+
+# --- Handlers that do not return --------------------------------------------------------------------------------------
+
+
+def test_hanging_handlers_are_reported_and_replaced_until_their_messages_are_dead_lettered(world):
+    hanging = [world.send(), world.send()]
+    handler = _Handler(*hanging)
+    with running(world, handler, concurrency=2, time_limit_seconds=5) as worker:
+        handler.gate.reached(2)
+        beat(world, worker, 5)
+        assert sorted(logged(world, "has not returned")) == sorted(sent.sqs_message_id for sent in hanging)
+        assert world.telemetry.counts[ErrorCode.DEADLINE_EXCEEDED] == 2
+        wait_until_processed(world, [world.send() for _ in range(5)])
+
+        def both_are_dead_lettered():
+            if len(worker._schedule._overdue) < handler.calls.total() - 5 or not worker._schedule._groups:
+                beat(world, worker, 5)
+            return len(world.dead_lettered()) == 2
+
+        wait_for(both_are_dead_lettered, "their attempts are used up")
+        wait_until_processed(world, [world.send() for _ in range(5)])
+
+
+def test_a_thread_that_was_replaced_ends_when_its_handler_returns(world):
+    world.send()
+    gate = Gate()
+    threads = []
+
+    def handle(*_):
+        threads.append(threading.current_thread())
+        gate.wait()
+
+    handle.gate = gate
+    with running(world, handle, time_limit_seconds=5) as worker:
+        gate.reached()
+        beat(world, worker, 5)
+        gate.open()
+        wait_for(lambda: not threads[0].is_alive(), "the thread ends")
+        assert not worker._schedule._overdue
+
+
+def test_a_worker_with_too_many_hanging_handlers_ends_with_an_error(world, monkeypatch):
+    monkeypatch.setattr("claim_check.worker.loop.MAX_OVERDUE_HANDLERS", 2)
+    handler = _Handler(world.send(), world.send())
+    started = make_worker(world, handler, ends=False, concurrency=2, time_limit_seconds=5).start()
+    handler.gate.reached(2)
+    beat(world, started.worker, 5)
+    with pytest.raises(DeadlineExceeded, match=r"2 handlers have not returned.*Fix: "):
+        started.join()
+    handler.gate.open()
+
+
+def test_a_long_job_is_reported_every_five_minutes(world):
+    long = world.send()
+    handler = _Handler(long)
+    with running(world, handler) as worker:
+        handler.gate.reached()
+        for _ in range(65):
+            beat(world, worker, 10)
+        assert logged(world, "is still being processed") == [long.sqs_message_id] * 2
+
+
+# --- Other limits -----------------------------------------------------------------------------------------------------
+
+
+def test_a_lease_that_cannot_be_extended_holds_up_no_other_heartbeat(world, monkeypatch):
+    """Its inbox row may be locked."""
+    monkeypatch.setattr("claim_check.worker.heartbeat.EXTENSION_SECONDS", 0.01)
+    blocked, other = world.send(), world.send()
+    handler = _Handler(blocked, other)
+    locked = Gate()
+    replace = world.table.replace
+    requests = []
+
+    def replace_unless_locked(row, **options):
+        if row.key == world.key(blocked.envelope):
+            requests.append(row)
+            locked.wait()
+        return replace(row, **options)
+
+    monkeypatch.setattr(world.table, "replace", replace_unless_locked)
+    with running(world, handler, concurrency=2) as worker:
+        handler.gate.reached(2)
+        for seconds in (15, 20):
+            beat(world, worker, seconds)
+            wait_for(lambda: world.row(other).lease_until == world.clock.now() + VISIBILITY_SECONDS, "it is extended")
+            assert world.hidden(other.sqs_message_id) == VISIBILITY_SECONDS
+            wait_for(lambda: sum(record.extending for record in worker._schedule.at_work()) == 1, "only one is left")
+        locked.reached()
+        assert len(requests) == 1
+        assert blocked.sqs_message_id in logged(world, "lease was not extended")
+        locked.open()
+
+
+def test_a_message_that_waits_behind_others_has_its_whole_time_limit():
+    world = World(fifo=True)
+    head, tail = world.send(), world.send()
+    handler = _Handler(head)
+    with running(world, handler, concurrency=2, time_limit_seconds=30) as worker:
+        handler.gate.reached()
+        beat(world, worker, 15)
+        handler.gate.open()
+        wait_until_processed(world, [head, tail])
+    assert handler.remaining[tail.envelope.message_id] == 30
