@@ -100,6 +100,7 @@ def _own_clients() -> None:
 def patient_worker(monkeypatch: pytest.MonkeyPatch) -> None:
     """Workers that beat when the test says so, and whose stop takes as long as this machine needs."""
     monkeypatch.setattr("claim_check.worker.loop.BEATS", 1e-3)
+    monkeypatch.setattr("claim_check.worker.heartbeat.EXTENSION_SECONDS", PATIENCE_SECONDS)
     for step in ("RELEASE", "POLL", "SETTLE"):
         monkeypatch.setattr(f"claim_check.worker.loop.{step}_SECONDS", PATIENCE_SECONDS)
 
