@@ -308,10 +308,10 @@ def test_visibility_is_never_extended_past_twelve_hours_in_total(world: World) -
     def handle(message: Message, tx: Transaction) -> None:
         received = world.clock.now()
         world.clock.advance(10)
-        started.worker.beat()
+        started.worker._heartbeat.beat()
         while message.remaining_seconds() > 0:
             world.clock.advance(1200)
-            started.worker.beat()
+            started.worker._heartbeat.beat()
             hidden.append(world.hidden(sent.sqs_message_id) + world.clock.now() - received)
         worked.append(world.clock.now() - received)
         documents(message, tx)
@@ -329,7 +329,7 @@ def test_a_handler_past_its_time_limit_is_extended_no_more(world: World) -> None
 
     def handle(message: Message, tx: Transaction) -> None:
         world.clock.advance(31)
-        started.worker.beat()
+        started.worker._heartbeat.beat()
         assert not world.queue.visibility_changes
         assert not world.faults.count("replace")
         documents(message, tx)
@@ -346,11 +346,11 @@ def test_a_lost_lease_ends_the_heartbeat_and_closes_the_deadline(world: World) -
     def handle(message: Message, tx: Transaction) -> None:
         world.seed_row(sent, "IN_PROGRESS", owner="another", lease_until=world.clock.now() + 100)
         world.clock.advance(8)
-        started.worker.beat()
+        started.worker._heartbeat.beat()
         left.append(message.remaining_seconds())
         assert not world.queue.visibility_changes
         world.clock.advance(8)
-        started.worker.beat()
+        started.worker._heartbeat.beat()
         documents(message, tx)
 
     started = make_worker(world, handle, ends=False)
@@ -373,7 +373,7 @@ def test_a_heartbeat_that_fails_until_the_lease_has_ended_closes_the_deadline(wo
         world.faults.fail("replace", OUTAGE, times=4)
         for _ in range(4):
             world.clock.advance(20)
-            started.worker.beat()
+            started.worker._heartbeat.beat()
             left.append(message.remaining_seconds())
         other = make_worker(world)  # the table is back, and somebody else takes over
         world.clock.advance(VISIBILITY_SECONDS)
