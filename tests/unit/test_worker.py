@@ -308,10 +308,10 @@ def test_visibility_is_never_extended_past_twelve_hours_in_total(world: World) -
     def handle(message: Message, tx: Transaction) -> None:
         received = world.clock.now()
         world.clock.advance(10)
-        started.worker.beat()
+        started.worker._heartbeat.beat()
         while message.remaining_seconds() > 0:
             world.clock.advance(1200)
-            started.worker.beat()
+            started.worker._heartbeat.beat()
             hidden.append(world.hidden(sent.sqs_message_id) + world.clock.now() - received)
         worked.append(world.clock.now() - received)
         documents(message, tx)
@@ -329,7 +329,7 @@ def test_a_handler_past_its_time_limit_is_extended_no_more(world: World) -> None
 
     def handle(message: Message, tx: Transaction) -> None:
         world.clock.advance(31)
-        started.worker.beat()
+        started.worker._heartbeat.beat()
         assert not world.queue.visibility_changes
         assert not world.faults.count("replace")
         documents(message, tx)
@@ -346,11 +346,11 @@ def test_a_lost_lease_ends_the_heartbeat_and_closes_the_deadline(world: World) -
     def handle(message: Message, tx: Transaction) -> None:
         world.seed_row(sent, "IN_PROGRESS", owner="another", lease_until=world.clock.now() + 100)
         world.clock.advance(8)
-        started.worker.beat()
+        started.worker._heartbeat.beat()
         left.append(message.remaining_seconds())
         assert not world.queue.visibility_changes
         world.clock.advance(8)
-        started.worker.beat()
+        started.worker._heartbeat.beat()
         documents(message, tx)
 
     started = make_worker(world, handle, ends=False)
@@ -373,7 +373,7 @@ def test_a_heartbeat_that_fails_until_the_lease_has_ended_closes_the_deadline(wo
         world.faults.fail("replace", OUTAGE, times=4)
         for _ in range(4):
             world.clock.advance(20)
-            started.worker.beat()
+            started.worker._heartbeat.beat()
             left.append(message.remaining_seconds())
         other = make_worker(world)  # the table is back, and somebody else takes over
         world.clock.advance(VISIBILITY_SECONDS)
@@ -909,7 +909,7 @@ def test_a_handler_that_ends_the_process_leaves_everything_as_it_is(world: World
 # --- Signs of life ----------------------------------------------------------------------------------------------------
 
 
-def test_a_worker_whose_lanes_are_all_busy_is_alive_until_their_time_is_up(world: World) -> None:
+def test_a_worker_whose_threads_are_all_busy_is_alive_and_receives_again_when_their_time_is_up(world: World) -> None:
     world.send()
     gate = Gate()
 
@@ -922,9 +922,10 @@ def test_a_worker_whose_lanes_are_all_busy_is_alive_until_their_time_is_up(world
     before = len(started.alive)
     started.worker.beat()
     assert len(started.alive) == before + 1
+    receives = world.faults.count("receive_batch")
     world.clock.advance(101)
     started.worker.beat()
-    assert len(started.alive) == before + 1
+    wait_for(lambda: world.faults.count("receive_batch") > receives, "another receive")
     gate.open()
     started.worker.stop()
     started.join()

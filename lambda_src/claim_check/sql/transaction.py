@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import math
-import re
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from functools import partial
@@ -14,8 +13,16 @@ import psycopg
 from psycopg.pq import TransactionStatus
 
 from claim_check.consume.commit import CommitUnavailable, TransactionConflict
+from claim_check.consume.leased_deadline import LeasedDeadline
 from claim_check.errors import CommitFailed, ConsumeError, DeadlineExceeded, InvalidSetting
-from claim_check.sql.database import CONFLICTS, code_of, is_temporary
+from claim_check.sql.database import CONFLICTS, code_of, is_outage
+from claim_check.sql.handler_connection import (
+    CONSUMER_COMMITS,
+    RETURNED,
+    HandlerConnection,
+    JoinedConnection,
+)
+from claim_check.sql.transaction_state import TransactionState
 
 if TYPE_CHECKING:
     from claim_check.runtime import Deadline
@@ -36,82 +43,6 @@ _NOTIFY: Final = f"SELECT pg_notify('{CHANNEL}', '')".encode()
 _GRACE_SECONDS: Final = 5
 """The server ends the transaction of a process that was frozen, or vanished, so long after its deadline."""
 
-_RETURNED: Final = "the handler has returned, so this write would be lost. Fix: wait for threads and tasks"
-_COMMITS: Final = "the consumer commits the transaction. Fix: leave out commit(), autocommit and 'with connection'"
-
-
-_LASTING: Final = frozenset({"SET", "LISTEN", "CREATE TABLE"})
-"""Tags of statements whose effects the next message could see: settings, a role, temporary tables."""
-
-_PASSING: Final = re.compile(r"SET\s+(LOCAL|TRANSACTION)\b|ON\s+COMMIT\s+DROP", re.IGNORECASE)
-"""In their text, if the effects end with the transaction."""
-
-
-class _HandlerCursor(psycopg.Cursor[Any]):
-    """Notes when a handler changes the session."""
-
-    def execute(self, query: Any, *arguments: Any, **options: Any) -> Any:  # noqa: ANN401 - as psycopg defines them
-        super().execute(query, *arguments, **options)
-        if self.statusmessage in _LASTING and not _PASSING.search(str(query)):
-            connection: Any = self.connection
-            connection.session_changed = True
-        return self
-
-
-class _HandlerConnection(psycopg.Connection[tuple[Any, ...]]):
-    """A connection as a handler has it: settings like its row factory end with the transaction.
-
-    Its first statement begins the transaction, also after a rollback. Only the consumer commits.
-    """
-
-    def __init__(self, connection: Connection, begin: Callable[[psycopg.IsolationLevel | None], None]) -> None:
-        """Share a connection; ``begin`` begins a transaction, unless it may not."""
-        super().__init__(connection.pgconn)
-        self.prepare_threshold = None
-        self.cursor_factory = _HandlerCursor
-        self.session_changed = False
-        self.ended = False
-        self._begin = begin
-        self._beginning = Lock()
-
-    def cursor(self, *arguments: Any, **options: Any) -> Any:  # noqa: ANN401 - as psycopg defines them
-        self._begin_if_idle()
-        return super().cursor(*arguments, **options)
-
-    def transaction(self, *arguments: Any, **options: Any) -> Any:  # noqa: ANN401 - as psycopg defines them
-        """A savepoint; psycopg would commit if no transaction had begun."""
-        self._begin_if_idle()
-        return super().transaction(*arguments, **options)
-
-    def pipeline(self) -> Any:  # noqa: ANN401 - as psycopg defines it
-        """A pipeline within the transaction, which cannot begin in one."""
-        self._begin_if_idle()
-        return super().pipeline()
-
-    def wait(self, *arguments: Any, **options: Any) -> Any:  # noqa: ANN401 - as psycopg defines them
-        """Every request passes here. The next message may have the connection already."""
-        if self.ended:
-            raise InvalidSetting(_RETURNED)
-        return super().wait(*arguments, **options)
-
-    def commit(self) -> None:
-        raise InvalidSetting(_COMMITS)
-
-    def set_autocommit(self, value: bool) -> None:  # noqa: FBT001 - as psycopg defines it
-        if value:
-            raise InvalidSetting(_COMMITS)
-
-    def close(self) -> None:
-        """Nothing: the process keeps the connection."""
-
-    def __del__(self, *_: object) -> None:
-        """Nothing, for the same reason."""
-
-    def _begin_if_idle(self) -> None:
-        with self._beginning:
-            if not self.ended and self.pgconn.transaction_status == TransactionStatus.IDLE:
-                self._begin(self.isolation_level)
-
 
 class Transaction:
     """A transaction that is committed together with the inbox row of the event, or not at all.
@@ -123,48 +54,66 @@ class Transaction:
             tx.connection.execute("INSERT INTO report (id, total) VALUES (%s, %s)", [report["id"], report["total"]])
     """
 
-    def __init__(self, database: Database, deadline: Deadline, end_reading: Callable[[], None]) -> None:
-        """Created by the consumer."""
+    def __init__(
+        self, database: Database, deadline: Deadline, end_reading: Callable[[], None], *, of_handler: bool = False
+    ) -> None:
+        """Created by the consumer, or by an outbox."""
         self._database = database
         self._deadline = deadline
         self._end_reading = end_reading
-        self._taken: Connection | None = None
-        self._connection: _HandlerConnection | None = None
+        self._of_handler = of_handler
+        self._state: TransactionState | None = None
+        self._connection: HandlerConnection | None = None
         self._taking = Lock()
         self._ended = False
+        self._connecting_failed = False
         self.staged = False
         """Whether messages are committed with it, which the relay is notified of."""
 
     @property
     def connection(self) -> Connection:
-        """A psycopg connection. The first statement begins the transaction; read the payload before it.
+        """A psycopg connection. The first statement begins the transaction.
 
-        Do not commit. ``with tx.connection.transaction():`` makes a savepoint.
+        Do not commit or roll back. ``with tx.connection.transaction():`` makes a savepoint.
 
         Raises:
             ValueError: The handler has returned.
             DeadlineExceeded: Time is up.
         """
-        self._deadline.check()
         with self._taking:
-            if self._ended:
-                raise InvalidSetting(_RETURNED)
+            state = self._take()
             if self._connection is None:
-                self._taken = self._database.take()
-                self._connection = _HandlerConnection(self._taken, partial(self._begin, self._taken))
+                self._connection = HandlerConnection(state)
             return self._connection
+
+    def join(self) -> Connection:
+        """A connection in this transaction for a library that commits and rolls back by itself, such as SQLAlchemy.
+
+        ::
+
+            engine = sqlalchemy.create_engine("postgresql+psycopg://", creator=tx.join)
+
+        Its ``commit()`` leaves the writes to the consumer's commit. Its ``rollback()`` does nothing, unless the
+        connection has written since its last ``commit()``: then the attempt fails.
+
+        Raises:
+            ValueError: The handler has returned.
+            DeadlineExceeded: Time is up.
+        """
+        with self._taking:
+            return JoinedConnection(self._take())
 
     @property
     def has_begun(self) -> bool:
         """Whether a statement was executed."""
-        return self._taken is not None and self._taken.info.transaction_status is not TransactionStatus.IDLE
+        return self._state is not None and self._state.status is not TransactionStatus.IDLE
 
     def end(self) -> Transaction:
         """Itself, once the handler has returned; later writes raise."""
         with self._taking:
             self._ended = True
-            if self._connection is not None:
-                self._connection.ended = True
+            if self._state is not None:
+                self._state.returned = True
         return self
 
     def refusal(self, _: int) -> ConsumeError:
@@ -172,59 +121,131 @@ class Transaction:
         return CommitFailed("PostgreSQL refused the commit: a deferred constraint is violated")
 
     def commit(self, statement: bytes = b"", values: Mapping[str, Any] | None = None) -> bool:
-        """Execute a last statement and commit, in one round trip; False if no transaction is open.
+        """Execute a last statement and commit, in one round trip; False if nothing was written. Not for handlers.
 
         Raises:
-            CommitFailed: The handler has left it unfinished.
+            CommitFailed: The commit would not contain all writes.
             psycopg.Error: Nothing was committed, or the connection was lost: then it is unknown.
         """
-        if self._taken is None or (status := self._taken.info.transaction_status) is TransactionStatus.IDLE:
+        if self._of_handler and not self._ended:
+            raise InvalidSetting(CONSUMER_COMMITS)
+        state = self._state
+        if state is None:
             return False
-        if status is TransactionStatus.INERROR:
-            raise CommitFailed(
-                "a statement had failed, and the handler went on. Fix: do not catch its error, or execute it in a "
-                "savepoint: with tx.connection.transaction()"
-            )
-        if status is TransactionStatus.ACTIVE:
-            raise CommitFailed(
-                "a statement still runs. Fix: wait for threads, and read the rows of stream() to the end"
-            )
-        with self._taken.pipeline():  # one text with the values in it costs less, but the server would log payloads
-            if statement:
-                self._taken.execute(statement, values)
-            self._taken.execute(b"COMMIT")  # commit() would wait for an answer of its own
+        state.check_complete()
+        if not self.has_begun:
+            return False
+        connection = state.connection
+        if state.streamed:  # libpq would keep the mode of stream() for the first statement of a pipeline
+            connection.execute(b"")
+        state.note_end()
+        try:
+            with connection.pipeline():  # one text with the values in it costs less, but the server would log payloads
+                if statement:
+                    connection.execute(statement, values)
+                connection.execute(b"COMMIT")  # commit() would wait for an answer of its own
+        except psycopg.Error as error:
+            state.failure = f"PostgreSQL refused the commit: {code_of(error)}"
+            raise
         if self.staged and not self._database.dsql:  # afterwards: a commit with a notification locks out all others
             with suppress(psycopg.Error):  # the relay also looks by itself
-                self._taken.execute(_NOTIFY)
+                connection.execute(_NOTIFY)
         return True
+
+    def _take(self) -> TransactionState:
+        """Take a connection of the process when the first one is asked for."""
+        self._deadline.check()
+        if self._ended:
+            raise InvalidSetting(RETURNED)
+        if self._state is None:
+            try:
+                connection = self._database.take()
+            except psycopg.Error:
+                self._connecting_failed = True
+                raise
+            begin = partial(self._begin, connection)
+            self._state = TransactionState(connection, begin, self._deadline, dsql=self._database.dsql)
+            if isinstance(self._deadline, LeasedDeadline) and not self._database.dsql:
+                self._deadline.keep_alive = self._keep_alive
+                self._state.before_streaming = partial(self._lift_idle_timeout, connection)
+        return self._state
 
     def _begin(self, connection: Connection, level: psycopg.IsolationLevel | None) -> None:
         """Verify the payload before anything is locked, then begin in one round trip; nothing outlasts the deadline."""
         self._end_reading()
         self._deadline.check()
         begin = f"BEGIN ISOLATION LEVEL {level.name.replace('_', ' ')}" if level else "BEGIN"
-        seconds = self._deadline.remaining()
-        if seconds < math.inf and not self._database.dsql:
-            whole = "transaction_timeout" if connection.info.server_version >= _TRANSACTION_TIMEOUT else _IDLE_TIMEOUT
-            begin += f"; SET LOCAL statement_timeout = {math.ceil(1000 * seconds)}"
-            # Sooner, so that a lock which somebody else holds is the reason, and no attempt is counted:
-            begin += f"; SET LOCAL lock_timeout = {math.ceil(900 * seconds)}"
-            begin += f"; SET LOCAL {whole} = {math.ceil(1000 * (seconds + _GRACE_SECONDS))}"
+        if self._deadline.remaining() < math.inf and not self._database.dsql:
+            for name, seconds in self._timeouts(connection).items():
+                begin += f"; {_set_timeout(name, seconds)}"
         connection.execute(begin.encode(), prepare=False)
 
-    def _close(self) -> None:
-        if self._taken is None:
+    def _timeouts(self, connection: Connection) -> dict[str, float]:
+        """Settings of the server in seconds, so that no lock outlasts the deadline, or the lease of a worker."""
+        seconds = self._deadline.remaining()
+        timeouts = {
+            "statement_timeout": seconds,
+            "lock_timeout": 0.9 * seconds,  # sooner, so that somebody else's lock is the reason, and costs no attempt
+        }
+        whole = "transaction_timeout" if connection.info.server_version >= _TRANSACTION_TIMEOUT else _IDLE_TIMEOUT
+        timeouts[whole] = seconds + _GRACE_SECONDS
+        if isinstance(self._deadline, LeasedDeadline):
+            timeouts[_IDLE_TIMEOUT] = min(self._deadline.lease_seconds, seconds + _GRACE_SECONDS)
+        return timeouts
+
+    def _keep_alive(self) -> None:
+        """Restart the idle timeout, unless the commit has the connection, or the next message."""
+        with self._taking:
+            if self._state is not None and not self._ended:
+                self._state.keep_alive()
+
+    def _lift_idle_timeout(self, connection: Connection) -> None:
+        """No heartbeat reaches the server while rows are read, although it may have sent all of them, and be idle."""
+        statement = _set_timeout(_IDLE_TIMEOUT, self._deadline.remaining() + _GRACE_SECONDS)
+        connection.execute(statement.encode(), prepare=False)
+
+    def _explain(self, error: Exception) -> None:
+        """Raise the library's error in place of one that is not the handler's, or that is not the worst."""
+        if self._state is not None:
+            self._state.check_not_ended()
+        if isinstance(error, ConsumeError):
             return
-        if self._connection and self._connection.session_changed and not self.has_begun:  # a rollback undoes it, too
+        cause: BaseException | None = error
+        while cause is not None and not isinstance(cause, psycopg.Error):  # SQLAlchemy wraps the error
+            cause = cause.__cause__
+        if cause is None:
+            return
+        if cause.sqlstate in CONFLICTS:
+            raise TransactionConflict(f"PostgreSQL: {code_of(cause)}") from cause
+        if cause.sqlstate in _OVERDUE:
+            raise DeadlineExceeded(f"PostgreSQL canceled a statement that took too long: {code_of(cause)}") from cause
+        if self._is_outage(cause):
+            raise CommitUnavailable(f"PostgreSQL: {code_of(cause)}") from cause
+
+    def _is_outage(self, error: psycopg.Error) -> bool:
+        """Without a connection of this transaction, an error is that of one which the handler has opened itself."""
+        return self._connecting_failed if self._state is None else is_outage(error, self._state.connection)
+
+    def _close(self) -> None:
+        if self._state is None:
+            return
+        connection = self._state.connection
+        if self._state.session_changed and not self.has_begun:  # a rollback undoes it, too
             try:
-                self._taken.execute(b"DISCARD ALL")
+                connection.execute(b"DISCARD ALL")
             except psycopg.Error:
-                self._taken.close()
-        self._database.give_back(self._taken)
+                connection.close()
+        self._database.give_back(connection)
+
+
+def _set_timeout(name: str, seconds: float) -> str:
+    return f"SET LOCAL {name} = {max(1, math.ceil(1000 * seconds))}"  # 0 would turn it off
 
 
 @contextmanager
-def transaction(database: Database, deadline: Deadline, end_reading: Callable[[], None]) -> Iterator[Transaction]:
+def transaction(
+    database: Database, deadline: Deadline, end_reading: Callable[[], None], *, of_handler: bool = False
+) -> Iterator[Transaction]:
     """A transaction that is rolled back when the block ends, unless it was committed.
 
     Raises:
@@ -232,27 +253,11 @@ def transaction(database: Database, deadline: Deadline, end_reading: Callable[[]
         CommitUnavailable: The server did not answer.
         DeadlineExceeded: A statement took longer than the time that was left.
     """
-    tx = Transaction(database, deadline, end_reading)
+    tx = Transaction(database, deadline, end_reading, of_handler=of_handler)
     try:
         yield tx
-    except ConsumeError:
-        raise
     except Exception as error:
-        cause: BaseException | None = error
-        while cause is not None and not isinstance(cause, psycopg.Error):  # SQLAlchemy wraps the error
-            cause = cause.__cause__
-        if cause is not None:
-            _translate(cause)
+        tx._explain(error)  # noqa: SLF001 - its own
         raise
     finally:
         tx.end()._close()  # noqa: SLF001 - its own
-
-
-def _translate(error: psycopg.Error) -> None:
-    """Raise the library's error for a failure that is not the handler's."""
-    if error.sqlstate in CONFLICTS:
-        raise TransactionConflict(f"PostgreSQL: {code_of(error)}") from error
-    if error.sqlstate in _OVERDUE:
-        raise DeadlineExceeded(f"PostgreSQL canceled a statement that took too long: {code_of(error)}") from error
-    if is_temporary(error):
-        raise CommitUnavailable(f"PostgreSQL: {code_of(error)}") from error
