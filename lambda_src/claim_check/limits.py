@@ -53,6 +53,9 @@ S3_MAX_OBJECT_BYTES: Final = S3_MAX_PARTS * S3_MAX_PART_BYTES
 LAMBDA_MAX_REQUEST_BYTES: Final = 6 * MIB
 """Largest synchronous invocation request and response of Lambda."""
 
+LAMBDA_MAX_CODE_BYTES: Final = 250 * MIB
+"""Unzipped size of a function's code, with its layers."""
+
 LAMBDA_MAX_MEMORY_MIB: Final = 10_240
 
 LAMBDA_MIN_TEMP_MIB: Final = 512

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+from decimal import Decimal
 from functools import cache
 from typing import Any, Final
 
@@ -32,9 +33,9 @@ def handle(message: Message, tx: Transaction) -> None:
 
 def add_order(message: Message, tx: Transaction) -> None:
     """Write the total of an order."""
-    order = message.json()
+    order = message.json(parse_float=Decimal)
     total = sum(item["price"] * item["count"] for item in order["items"])
-    tx.put(_documents(), _row(message) | {"total": round(total, 2)})
+    tx.put(_documents(), _row(message) | {"total": total})
 
 
 def add_file(message: Message, tx: Transaction) -> None:

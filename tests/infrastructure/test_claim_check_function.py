@@ -371,3 +371,17 @@ def test_all_mistakes_come_at_once() -> None:
     with pytest.raises(InvalidSettingsError) as caught:
         ClaimCheckFunction(cdk.Stack(), "Wrong", handler="x", function_options=options)
     assert [mistake.argument for mistake in caught.value.mistakes] == ["handler", "runtime"]
+
+
+@pytest.mark.parametrize("excess, warnings", [(0, 0), (1, 1)])
+def test_code_that_lambda_would_refuse_is_reported(excess, warnings, tmp_path, monkeypatch):
+    asset = tmp_path / "asset"
+    (asset / "package").mkdir(parents=True)
+    with (asset / "package" / "large.so").open("wb") as file:
+        file.truncate(250 * 2**20 + excess)
+    made = Bundle(asset, "0" * 64, has_byte_code=True)
+    monkeypatch.setattr("claim_check_cdk.shared.claim_check_function.bundle", lambda **_: made)
+    stack = cdk.Stack(cdk.App(), "Stack")
+    ClaimCheckFunction(stack, "Function", requirements_lock=tmp_path / "requirements.lock")
+    found = assertions.Annotations.from_stack(stack).find_warning("*", assertions.Match.string_like_regexp("250 MiB"))
+    assert len(found) == warnings

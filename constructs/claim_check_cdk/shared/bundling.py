@@ -52,6 +52,10 @@ class Bundle:
     digest: str
     has_byte_code: bool
 
+    def size(self) -> int:
+        """Bytes of its files."""
+        return sum(file.stat().st_size for file in self.path.rglob("*") if file.is_file())
+
 
 def bundle(
     *,

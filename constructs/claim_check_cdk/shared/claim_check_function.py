@@ -16,6 +16,7 @@ from aws_cdk import aws_logs as logs
 from aws_cdk import aws_sqs as sqs
 from constructs import Construct
 
+from claim_check.limits import LAMBDA_MAX_CODE_BYTES, MIB
 from claim_check.settings import SETTING_PREFIX, OutboxSettings
 from claim_check_cdk.shared.acknowledgements import ALL_RESOURCES, acknowledge
 from claim_check_cdk.shared.bundling import Bundle, bundle, has_function
@@ -193,6 +194,13 @@ class ClaimCheckFunction(Construct):
             cdk.Annotations.of(cdk.Stack.of(self)).add_info(
                 f"The Lambda asset has no .pyc files, since {runtime.name} is not installed and was not downloaded: "
                 f"each cold start compiles the sources. Fix: uv python install {runtime.name.removeprefix('python')}."
+            )
+        if lock is not None and (size := made.size()) > LAMBDA_MAX_CODE_BYTES:
+            cdk.Annotations.of(self).add_warning_v2(
+                "claim-check:asset-size",
+                f"The code of this function has {size // MIB} MiB, and AWS refuses more than "
+                f"{LAMBDA_MAX_CODE_BYTES // MIB} MiB. Fix: remove packages from requirements_lock (for Parquet, use "
+                "pyarrow without pandas), or pass a function with a container image to add_consumer().",
             )
         return made
 

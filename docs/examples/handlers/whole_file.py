@@ -2,6 +2,7 @@
 
 import csv
 import zipfile
+from decimal import Decimal
 
 from claim_check import Message, Table, Transaction
 
@@ -9,7 +10,7 @@ FILES = Table("files", partition_key="id")
 
 
 def add_prices(message: Message, tx: Transaction) -> None:
-    total = sum(line["price"] for line in message.json())
+    total = sum(line["price"] for line in message.json(parse_float=Decimal))
     tx.put(FILES, {"id": message.message_id, "total": total})
 
 

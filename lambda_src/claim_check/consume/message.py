@@ -159,14 +159,18 @@ class Message:
         """
         return self._readable().text(encoding, errors=errors)
 
-    def json(self) -> Any:  # noqa: ANN401 - any JSON
+    def json(self, *, parse_float: Callable[[str], Any] | None = None) -> Any:  # noqa: ANN401 - any JSON
         """The whole payload as JSON. Waits for memory like `read`.
+
+        Args:
+            parse_float: As for `json.loads`. Pass ``Decimal`` for money: a float keeps about 15 digits, and sums of
+                floats are not exact.
 
         Raises:
             InvalidPayload: It is not valid JSON. For an error of syntax, it is also a `json.JSONDecodeError`.
             PayloadTooLarge: The parsed values would not fit into the function's memory.
         """
-        return self._readable().json()
+        return self._readable().json(parse_float=parse_float)
 
     def parse(self, model: type[_Model]) -> _Model:
         """The whole payload as JSON that pydantic 2 has validated. Waits for memory like `read`.

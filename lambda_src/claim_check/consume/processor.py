@@ -222,8 +222,9 @@ class Processor:
             last_error=lease.row.last_message,
             derive=partial(self._payloads.derive, envelope),
         )
+        last_attempt = lease.row.attempts >= self._settings.max_attempts
         with self._inbox.transaction(deadline, message.end_reading) as transaction:
-            with verified(payload), span("handler"), handling(task.delivery, transaction):
+            with verified(payload, last_attempt=last_attempt), span("handler"), handling(task.delivery, transaction):
                 handler(message, transaction)
             self._log_step(task, "handled")
             writes, at = transaction.end(), self._runtime.now()

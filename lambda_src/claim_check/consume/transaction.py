@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
-from typing import TYPE_CHECKING, Any, Final, Literal, Protocol, TypeAlias
+from typing import TYPE_CHECKING, Any, Final, Literal, NoReturn, Protocol, TypeAlias
 
 from claim_check.consume import items
 from claim_check.errors import CommitFailed, ConsumeError, TransactionLimit
@@ -55,7 +55,7 @@ class TableWrite:
 INBOX_ROW_BYTES: Final = 16 * 1024
 """Kept free for the inbox row, which is part of every transaction."""
 
-_FIX: Final = "Fix: stage the rest in chunks under the event's id before the commit, and flip a pointer in it"
+_FIX: Final = "Fix: write fewer items, store the records in S3 with message.derive(), or use PostgreSQL as the store"
 
 
 @dataclass(frozen=True, slots=True)
@@ -115,6 +115,15 @@ class Transaction:
         self._refusals: list[ConsumeError | None] = []
         self._items: set[tuple[Any, ...]] = set()
         self._bytes = INBOX_ROW_BYTES
+
+    if not TYPE_CHECKING:  # or type checkers would accept every name
+
+        def __getattr__(self, name: str) -> NoReturn:
+            """Explain the attributes that only the transaction of PostgreSQL has."""
+            hint = ""
+            if name in {"connection", "join"}:
+                hint = ": it writes to DynamoDB. Fix: pass store= to the pipeline, and database= to testing.run"
+            raise AttributeError(f"{type(self).__name__!r} object has no attribute {name!r}{hint}")
 
     @property
     def writes(self) -> tuple[TableWrite, ...]:

@@ -8,6 +8,7 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Callable, Iterator, Mapping
+from decimal import Decimal
 from functools import lru_cache
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
@@ -34,13 +35,17 @@ _DICT_BYTES: Final = 190
 _LIST_BYTES: Final = 90
 _VALUE_BYTES: Final = 40
 _STRING_BYTES: Final = 30
-"""What CPython needs for each parsed value, and additionally for a string, without its characters."""
+_DECIMAL_BYTES: Final = 80
+"""What CPython needs for each parsed value, and additionally for a string (without its characters) or a Decimal."""
 
 _MODEL_BYTES: Final = 600
 """What pydantic adds to each object: its own parsed form, the model, and the set of the names of its fields."""
 
 _ASTRAL: Final = re.compile(rb"[\xf0-\xf4]")
 """First byte in UTF-8 of a character that makes Python store four bytes for each character of the string."""
+
+_LONG_NUMBER: Final = re.compile(r"(?:^|[\[:,\s])-?(?=[\d.]{17})\d+[.eE]", re.ASCII)
+"""A fraction with more digits than every float keeps."""
 
 _ERRORS_SHOWN: Final = 3
 
@@ -59,11 +64,12 @@ def read_text(payload: Payload, encoding: str | None, errors: str) -> str:
     return text.decode(content, text.encoding_of(content, payload.content_type, encoding), errors)
 
 
-def read_json(payload: Payload) -> Any:  # noqa: ANN401 - any JSON
+def read_json(payload: Payload, parse_float: Callable[[str], Any] | None) -> Any:  # noqa: ANN401 - any JSON
     """The payload as JSON."""
-    document = _json_text(_read(payload, _JSON_FACTORS, _json_memory), payload.content_type)
+    memory_of = _json_memory if parse_float is None else _exact_json_memory
+    document = _json_text(_read(payload, _JSON_FACTORS, memory_of), payload.content_type)
     try:
-        return json.loads(document)
+        return json.loads(document, parse_float=parse_float)
     except json.JSONDecodeError as error:
         raise InvalidJson(error.msg, error.doc, error.pos) from None
     except RecursionError:
@@ -83,9 +89,13 @@ def read_model(payload: Payload, model: type[_Model]) -> _Model:
     adapter: TypeAdapter[_Model] = _adapter(model)  # type: ignore[arg-type]  # types are hashable
     document = _json_text(_read(payload, _MODEL_FACTORS, _model_memory), payload.content_type)
     try:
-        return adapter.validate_json(document)
+        result = adapter.validate_json(document)
+        if _has_decimals(adapter) and _LONG_NUMBER.search(document):  # pydantic reads each number as a float first
+            del result
+            result = adapter.validate_python(json.loads(document, parse_float=_exact_number), strict=False)
     except ValidationError as error:
         raise InvalidPayload(_describe(error, adapter)) from error
+    return result
 
 
 def _read(payload: Payload, factors: tuple[int, int], memory_of: Callable[[bytes], int]) -> bytes:
@@ -119,6 +129,10 @@ def _json_memory(content: bytes) -> int:
     return _text_memory(content) + parsed
 
 
+def _exact_json_memory(content: bytes) -> int:
+    return _json_memory(content) + content.count(b".") * _DECIMAL_BYTES
+
+
 def _model_memory(content: bytes) -> int:
     return _json_memory(content) + content.count(b"{") * _MODEL_BYTES
 
@@ -139,6 +153,17 @@ def _adapter(model: Any) -> TypeAdapter[Any]:  # noqa: ANN401 - any type that py
     from pydantic import TypeAdapter  # noqa: PLC0415 - optional
 
     return TypeAdapter(model)
+
+
+@lru_cache(maxsize=256)
+def _has_decimals(adapter: TypeAdapter[Any]) -> bool:
+    return "decimal" in _names_in(adapter.core_schema)
+
+
+def _exact_number(digits: str) -> float | Decimal:
+    """A float, unless it would lose digits."""
+    number = float(digits)
+    return number if Decimal(repr(number)) == Decimal(digits) else Decimal(digits)
 
 
 def _describe(error: ValidationError, adapter: TypeAdapter[Any]) -> str:

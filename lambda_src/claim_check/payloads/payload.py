@@ -11,11 +11,11 @@ import shutil
 import tempfile
 import threading
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import IO, Final
 
-from claim_check.errors import PayloadTooLarge, PermanentError, Unavailable
+from claim_check.errors import ConsumeError, DeadlineExceeded, PayloadTooLarge, PermanentError, Unavailable
 from claim_check.limits import SMALL_PAYLOAD_BYTES
 from claim_check.payloads.download import CHUNK_BYTES, Download
 from claim_check.payloads.room import Amount, Room, StartOver
@@ -236,11 +236,11 @@ class Payload:
 
 
 @contextmanager
-def verified(payload: Payload | None) -> Iterator[None]:
+def verified(payload: Payload | None, *, last_attempt: bool = False) -> Iterator[None]:
     """Run a block on a payload: what it leaves unread is read and verified when it ends.
 
-    If a read failed, its error replaces the block's. If the block raises a permanent error, the rest of the payload is
-    verified first, since wrong bytes may be the cause.
+    If a read failed, its error replaces the block's. If the block raises a permanent error, or an unexpected one in
+    the last attempt, the rest of the payload is verified first, since wrong bytes may be the cause.
     """
     if payload is None:
         yield
@@ -253,6 +253,9 @@ def verified(payload: Payload | None) -> Iterator[None]:
             raise payload.failure from error
         if isinstance(error, PermanentError) and not isinstance(error, PayloadTooLarge):
             payload.finish()
+        elif last_attempt and not isinstance(error, ConsumeError):
+            with suppress(DeadlineExceeded, Unavailable):  # the handler's error says more
+                payload.finish()
         raise
     finally:
         payload.close()

@@ -100,9 +100,9 @@ class VerifiedStream(io.BufferedReader):
         """The whole payload as text, like `Message.text`."""
         return parsing.read_text(self._payload, encoding, errors)
 
-    def json(self) -> Any:  # noqa: ANN401 - any JSON
+    def json(self, *, parse_float: Callable[[str], Any] | None = None) -> Any:  # noqa: ANN401 - any JSON
         """The whole payload as JSON, like `Message.json`."""
-        return parsing.read_json(self._payload)
+        return parsing.read_json(self._payload, parse_float)
 
     def parse(self, model: type[_Model]) -> _Model:
         """The whole payload as a model of pydantic, like `Message.parse`."""

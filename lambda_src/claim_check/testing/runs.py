@@ -138,13 +138,13 @@ def run_batch(
     return world.result(writes)
 
 
-def run_ingest(apply_put: ApplyPut, apply_delete: ApplyDelete, *changes: tuple[str, bytes | None]) -> Result:
+def run_ingest(apply_put: ApplyPut, apply_delete: ApplyDelete, *changes: tuple[str, bytes | Path | None]) -> Result:
     """Write and remove objects of a bucket, and deliver the notification of each change to the handlers of an ingest.
 
     Args:
         apply_put: Your handler of created and overwritten objects.
         apply_delete: Your handler of removed objects.
-        changes: The key of an object and its new content, or None to remove it.
+        changes: The key of an object and its new content (bytes or the path of a file), or None to remove it.
     """
     world, ledger = World(), InMemoryLedger()
     objects = InMemoryObjects(world.clock)
@@ -171,7 +171,8 @@ def run_ingest(apply_put: ApplyPut, apply_delete: ApplyDelete, *changes: tuple[s
     for number, (key, content) in enumerate(changes, 1):
         objects.delete(BUCKET, key)
         if content is not None:
-            objects._write(BUCKET, key, content, guess_content_type(Path(key)), {})  # noqa: SLF001 - as any client does
+            data = content.read_bytes() if isinstance(content, Path) else content
+            objects._write(BUCKET, key, data, guess_content_type(Path(key)), {})  # noqa: SLF001 - as any client does
         record = {
             "eventSource": "aws:s3",
             "eventName": "ObjectRemoved:Delete" if content is None else "ObjectCreated:Put",

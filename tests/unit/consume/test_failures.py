@@ -90,3 +90,7 @@ def test_a_code_of_the_handler_is_never_a_mark_of_the_library(world, code):
     sent = world.send()
     world.deliver(world.consumer(raising(type("Own", (ConsumeError,), {"code": code})())))
     assert world.row(sent).last_code == "HandlerFailed"
+
+
+def test_a_handler_for_postgresql_without_a_database_gets_a_hint():
+    assert "database= to testing.run" in str(run(lambda _, tx: tx.connection, max_attempts=1).error)

@@ -2,6 +2,7 @@
 
 import hashlib
 import json
+from decimal import Decimal
 
 import pytest
 
@@ -60,10 +61,10 @@ def test_what_is_no_table_is_dead_lettered_with_line_and_cause(content, cause):
     assert cause in str(ingested.error)
 
 
-def test_the_total_of_an_order_is_stored_in_whole_cents():
+def test_the_total_of_an_order_is_exact():
     order = json.dumps({"items": [{"price": 0.1, "count": 3}, {"price": 2.5, "count": 1}, {"price": 0.1, "count": 1}]})
     (row,) = run(documents.handle, order.encode(), event_type=documents.ORDER_UPLOADED).rows("documents")
-    assert row["total"] == 2.9
+    assert row["total"] == Decimal("2.9")
 
 
 def test_a_large_order_needs_no_setting(tmp_path):

@@ -4,7 +4,9 @@ import json
 import sys
 import tracemalloc
 from dataclasses import dataclass
+from datetime import date
 from decimal import Decimal
+from typing import Any
 
 import pytest
 from pydantic import BaseModel, ConfigDict, Field, field_validator
@@ -206,3 +208,19 @@ def test_the_estimate_for_json_is_near_what_python_allocates(shape):
     finally:
         tracemalloc.stop()
     assert 0.7 < _json_memory(content) / peak < 1.7
+
+
+def test_money_keeps_its_digits():
+    class Payment(BaseModel):
+        model_config = ConfigDict(strict=True)
+
+        total: Decimal
+        rate: float
+        day: date
+        note: Any
+
+    content = b'{"total": 12345678901234567.89, "rate": 0.1234567890123456789, "day": "2026-07-06", "note": 2.5}'
+    ((document, payment),) = results_of(lambda m: (m.json(parse_float=Decimal), m.parse(Payment)), content)
+    assert document["total"] == payment.total == Decimal("12345678901234567.89")
+    assert (payment.rate, payment.day, type(payment.note)) == (0.12345678901234568, date(2026, 7, 6), float)
+    assert results_of(lambda m: m.parse(Decimal), b"1.123456789012345678") == [Decimal("1.123456789012345678")]

@@ -1,5 +1,6 @@
 """A payload behaves like a file, and no reader can make a write out of bytes that were not verified."""
 
+import gzip
 import hashlib
 import io
 import tempfile
@@ -233,3 +234,21 @@ def test_a_stream_that_outlives_its_block_says_so():
         pass
     with pytest.raises(ValueError, match="before its handler or its 'with' block ends"):
         stream.json()
+
+
+@pytest.mark.parametrize("tampered, code", [(True, ErrorCode.CHECKSUM_MISMATCH), (False, ErrorCode.HANDLER_FAILED)])
+def test_wrong_bytes_that_make_a_reader_fail_midway_are_not_blamed_on_the_handler(world, tampered, code):
+    sent = world.send(world.envelope(LARGE))
+    if tampered:
+        world.objects.corrupt(BUCKET, sent.envelope.payload.key, damaged(LARGE))
+    world.settle(lambda: world.consumer(lambda message, _: gzip.open(message.open()).read(), max_attempts=2))  # noqa: SIM115 - it fails
+    assert world.dead_lettered() == [(sent.sqs_message_id, code)]
+
+
+def test_the_testing_kit_takes_paths(tmp_path):
+    path = tmp_path / "a.json"
+    path.write_text("[1]")
+    results = []
+    run(lambda message, _: results.append(message.json()), path)
+    run_ingest(lambda _, stream, __: results.append(stream.json()), lambda *_: None, ("a.json", path))
+    assert results == [[1], [1]]
