@@ -9,6 +9,7 @@ from typing import Final
 from aws_cdk.assertions import Template
 
 from claim_check.settings import ConsumerSettings
+from claim_check.webhooks.handler import HISTORY_SECONDS
 from claim_check_cdk import ArchiveOptions, ClaimCheckPipeline, DlqMonitor
 from tests.infrastructure.kit import Properties, make_stack, resources
 
@@ -41,6 +42,7 @@ def test_the_table_has_the_retention_of_the_constructs() -> None:
         "archived": max(rule.get("ExpirationInDays", 0) for rule in archive),
         "inbox": int(variables[ConsumerSettings.variable("inbox_ttl_seconds")]) // DAY,
         "logs": logs,
+        "responses": HISTORY_SECONDS // DAY,
     }
     rows = re.findall(r"^\| ([\w-]+).*\| (\d+) days?[^|]*\|$", PAGE.read_text(), re.MULTILINE)
     assert {name: int(days) for name, days in rows} == expected | {"backups": 35}

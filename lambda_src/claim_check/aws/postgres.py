@@ -19,7 +19,6 @@ from claim_check.sql import Connection, Database
 
 _OPTIONS: Final[dict[str, Any]] = {
     "autocommit": True,
-    "prepare_threshold": None,  # RDS Proxy and PgBouncer share connections only without prepared statements
     "application_name": "claim-check",
     "connect_timeout": 5,
     "keepalives_idle": 30,

@@ -75,7 +75,10 @@ class Database:
             self._process, self._idle = os.getpid(), []
         with suppress(IndexError):
             return self._idle.pop()
-        return self._connect()
+        connection = self._connect()
+        # RDS Proxy and PgBouncer share connections only without prepared statements, and DISCARD ALL removes them.
+        connection.prepare_threshold = None
+        return connection
 
     def give_back(self, connection: Connection) -> None:
         """Keep a connection, unless it is broken or a statement still runs; an open transaction is rolled back."""
