@@ -145,7 +145,10 @@ def test_a_handler_has_no_other_way_to_commit(deliver, commit):
     assert "the consumer commits the transaction. Fix:" in row.last_message
 
 
-@pytest.mark.parametrize("end, committed", [("COMMIT", ["plain"]), ("ROLLBACK", [])])
+@pytest.mark.parametrize(
+    "end, committed",
+    [("COMMIT", ["plain"]), ("ROLLBACK", []), ("COMMIT; BEGIN", ["plain"]), ("ROLLBACK AND CHAIN", [])],
+)
 @pytest.mark.parametrize("then", [lambda _: None, lambda tx: tx.connection.execute(INSERT), lambda _: 1 / 0])
 def test_an_end_that_was_not_prevented_is_dead_lettered_at_once(deliver, end, committed, then):
     """Each further attempt would commit the same writes again."""
@@ -304,3 +307,38 @@ def test_an_engine_on_the_plain_connection_loses_no_write_unnoticed(deliver, wri
     row, uploads = deliver(steps)
     assert_failed(row, "creator=tx.join")
     assert uploads == []
+
+
+def test_a_handler_can_name_its_transaction(deliver):
+    def steps(tx):
+        tx.connection.execute("SET LOCAL application_name = 'billing'")
+        tx.connection.execute(INSERT)
+
+    row, uploads = deliver(steps)
+    assert (row.state, uploads) == ("COMPLETED", ["plain"])
+
+
+def test_a_savepoint_that_a_session_leaves_open_does_not_lose_the_writes_of_others(deliver):
+    def steps(tx):
+        with Session(sa.create_engine("postgresql+psycopg://", creator=tx.join)) as session:
+            session.begin_nested()
+            session.execute(sa.text("SELECT 1"))
+            tx.connection.execute(INSERT)
+
+    row, uploads = deliver(steps)
+    assert_failed(row, "was rolled back or closed with writes")
+    assert uploads == []
+
+
+def test_a_savepoint_of_the_recipe_undoes_the_writes_of_others_and_its_session_needs_no_flush(deliver):
+    recipe = load("postgres/session.py")
+
+    def steps(tx):
+        with recipe.session_in(tx) as session:
+            with suppress(ZeroDivisionError), session.begin_nested():
+                tx.connection.execute(INSERT)
+                raise ZeroDivisionError
+            session.add(recipe.Upload(id="added", bytes=1))
+
+    row, uploads = deliver(steps)
+    assert (row.state, uploads) == ("COMPLETED", ["added"])

@@ -12,6 +12,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from pathlib import Path
 from typing import Any
+from unittest.mock import Mock
 
 import psycopg
 import pytest
@@ -128,7 +129,7 @@ def test_parts_that_the_url_does_not_have_come_from_the_secret(
 
     found: dict[str, Any] = {}
     monkeypatch.setattr(postgres, "make_client", lambda *_: Secrets())
-    monkeypatch.setattr(psycopg.Connection, "connect", lambda **options: found.update(options))
+    monkeypatch.setattr(psycopg.Connection, "connect", lambda **options: found.update(options) or Mock())
     database(f"postgresql:{url}").take()
     assert {name: value for name, value in found.items() if name not in postgres._OPTIONS} == expected
 
@@ -152,7 +153,7 @@ def test_an_iam_token_is_for_the_decoded_name_of_the_user(monkeypatch: pytest.Mo
 
     found: dict[str, Any] = {}
     monkeypatch.setattr(postgres, "make_client", lambda *_: Tokens())
-    monkeypatch.setattr(psycopg.Connection, "connect", lambda **options: found.update(options))
+    monkeypatch.setattr(psycopg.Connection, "connect", lambda **options: found.update(options) or Mock())
     database("postgresql://u%40corp@h/db?auth=iam").take()
     assert found["password"] == "('h', 5432, 'u@corp')"
 

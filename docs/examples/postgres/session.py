@@ -1,7 +1,10 @@
 """A handler that writes with a session of SQLAlchemy."""
 
+from collections.abc import Iterator
+from contextlib import contextmanager
+
 import sqlalchemy as sa
-from sqlalchemy.orm import DeclarativeBase, Mapped, Session, mapped_column
+from sqlalchemy.orm import DeclarativeBase, Mapped, Session, SessionTransaction, mapped_column
 
 from claim_check import Message
 from claim_check.sql import Transaction
@@ -16,9 +19,21 @@ class Upload(Base):
     bytes: Mapped[int]
 
 
+@contextmanager
+def session_in(tx: Transaction) -> Iterator[Session]:
+    """A session whose writes are sent when the block ends. The consumer commits them."""
+    with Session(sa.create_engine("postgresql+psycopg://", creator=tx.join)) as session:
+        sa.event.listen(session, "after_transaction_create", send_savepoint)
+        yield session
+        session.commit()
+
+
+def send_savepoint(session: Session, transaction: SessionTransaction) -> None:
+    """Without this, begin_nested() would not cover writes of tx.connection and the outbox that come first in it."""
+    if transaction.nested:
+        session.connection()
+
+
 def handle(message: Message, tx: Transaction) -> None:
-    upload = Upload(id=message.message_id, bytes=len(message.read()))
-    engine = sa.create_engine("postgresql+psycopg://", creator=tx.join)
-    with Session(engine) as session:
-        session.add(upload)
-        session.commit()  # sends the statements; the consumer commits
+    with session_in(tx) as session:
+        session.add(Upload(id=message.message_id, bytes=len(message.read())))

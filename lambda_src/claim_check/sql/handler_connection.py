@@ -141,7 +141,7 @@ class HandlerConnection(psycopg.Connection[tuple[Any, ...]]):
 
     def note_write(self) -> None:
         """Record that a statement has written."""
-        self._state.written = True
+        self._state.writes += 1
 
     def note_streaming(self) -> None:
         """Record that the next statement occupies the connection until the handler has read its rows."""
@@ -166,14 +166,24 @@ class JoinedConnection(HandlerConnection):
     """A connection for a library that commits and rolls back by itself. Neither reaches the server."""
 
     _uncommitted = False
+    _writes_at_savepoint: int | None = None
 
     def commit(self) -> None:
         self._uncommitted = False
+        self._writes_at_savepoint = None
 
     def rollback(self) -> None:
         """Libraries roll back whenever they connect or close, which must not undo the writes of others."""
         if self._uncommitted and not self._state.returned:
             self._state.failure = _NOT_COMMITTED
+
+    def note_result(self, text: str, tag: str | None) -> None:
+        """A rollback to a savepoint also undoes the writes of others. Only a commit shows that it is meant."""
+        super().note_result(text, tag)
+        if tag == "SAVEPOINT" and self._writes_at_savepoint is None:
+            self._writes_at_savepoint = self._state.writes
+        elif tag == "ROLLBACK" and self._writes_at_savepoint not in {None, self._state.writes}:
+            self._uncommitted = True
 
     def note_write(self) -> None:
         super().note_write()

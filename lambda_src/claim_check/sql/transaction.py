@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 import psycopg
 from psycopg.pq import TransactionStatus
+from psycopg.sql import Literal
 
 from claim_check.consume.commit import CommitUnavailable, TransactionConflict
 from claim_check.consume.leased_deadline import LeasedDeadline
@@ -178,6 +179,9 @@ class Transaction:
         if self._deadline.remaining() < math.inf and not self._database.dsql:
             for name, seconds in self._timeouts(connection).items():
                 begin += f"; {_set_timeout(name, seconds)}"
+        if self._of_handler and not self._database.dsql:  # shows `TransactionState` when this transaction has ended
+            name = f"{connection.info.parameter_status('application_name') or ''} (handler)"
+            begin += f"; SET LOCAL application_name = {Literal(name).as_string(connection)}"
         connection.execute(begin.encode(), prepare=False)
 
     def _timeouts(self, connection: Connection) -> dict[str, float]:

@@ -40,7 +40,7 @@ class TransactionState:
         streamed: There was such a statement.
         pipeline: The one in whose block the handler is.
         begun: A transaction was begun, and neither the consumer nor ``rollback()`` has ended it.
-        written: A command tag has reported a write since then.
+        writes: Command tags that have reported a write since then.
         possible_writes: Statements since then that may have written.
         failure: Why the transaction must not be committed.
         session_changed: The next message must not get the connection as it is.
@@ -62,11 +62,12 @@ class TransactionState:
         self.streamed = False
         self.pipeline: psycopg.Pipeline | None = None
         self.begun = False
-        self.written = False
+        self.writes = 0
         self.possible_writes = 0
         self.failure: str | None = None
         self.session_changed = False
         self.returned = False
+        self._name_outside: str | None = None
         self._begin = begin
         self._beginning = Lock()
         self._deadline = deadline
@@ -80,10 +81,14 @@ class TransactionState:
     def begin_if_idle(self, level: psycopg.IsolationLevel | None) -> None:
         """Begin a transaction if none is open."""
         with self._beginning:
-            if self.returned or self.status is not TransactionStatus.IDLE:
+            if self.returned:
                 return
             self.check_not_ended()
+            if self.status is not TransactionStatus.IDLE:
+                return
+            name = self._application_name()
             self._begin(level)
+            self._name_outside = None if self._application_name() == name else name
             self.begun = True
 
     def begin_statement(self, level: psycopg.IsolationLevel | None) -> None:
@@ -119,12 +124,12 @@ class TransactionState:
     def note_end(self) -> None:
         """Expect that the transaction ends; the next statement begins another."""
         self.begun = False
-        self.written = False
+        self.writes = 0
         self.possible_writes = 0
 
     def check_not_ended(self) -> None:
         """Raise `CommitFailed` if a statement has ended the transaction."""
-        if self.begun and self.status is TransactionStatus.IDLE:
+        if self.begun and (self.status is TransactionStatus.IDLE or self._is_another_transaction()):
             error = CommitFailed(_ENDED_BY_STATEMENT)
             error.permanent = True  # type: ignore[misc]  # each further attempt would commit these writes again
             raise error
@@ -144,10 +149,19 @@ class TransactionState:
                 "a statement still runs. Fix: wait for threads, and read the rows of stream() to the end"
             )
 
+    def _is_another_transaction(self) -> bool:
+        """Whether one statement has ended ours and begun another: the server reports that our name has ended, too."""
+        if self._name_outside is None or self.status is not TransactionStatus.INTRANS:
+            return False
+        return self._application_name() == self._name_outside
+
+    def _application_name(self) -> str | None:
+        return self.connection.info.parameter_status("application_name")
+
     def _has_writes(self) -> bool:
         """Only the server knows whether a function has written. If it cannot be asked, the answer is yes."""
-        if self.written or not self.possible_writes:
-            return self.written
+        if self.writes or not self.possible_writes:
+            return self.writes > 0
         if self._dsql:  # it cannot be asked, and libraries call functions whenever they connect
             return False
         with self.lock:

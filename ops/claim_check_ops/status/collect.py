@@ -81,7 +81,7 @@ _LOCKS: Final = b"""
     FROM pg_stat_activity AS waiting
     CROSS JOIN unnest(pg_blocking_pids(waiting.pid)) AS blocking (pid)
     JOIN pg_stat_activity AS holder ON holder.pid = blocking.pid
-    WHERE waiting.datname = current_database() AND waiting.application_name = 'claim-check'
+    WHERE waiting.datname = current_database() AND starts_with(waiting.application_name, 'claim-check')
         AND waiting.query_start < now() - %s * interval '1 second' AND cardinality(pg_blocking_pids(holder.pid)) = 0
     GROUP BY 1, 2, 3 ORDER BY 4 DESC, 1
 """
