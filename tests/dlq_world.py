@@ -76,6 +76,7 @@ class DescribedQueues(QueueTags):
         attributes = {
             "QueueArn": ARN + QueueUrl.rpartition("/")[2],
             "MessageRetentionPeriod": str(DLQ_SECONDS if QueueUrl == self.world.dlq_url else SOURCE_SECONDS),
+            "MaximumMessageSize": str(self.world.queue._queue(QueueUrl).max_message_bytes),
             "ApproximateNumberOfMessages": str(len(messages) - hidden),
             "ApproximateNumberOfMessagesNotVisible": str(hidden),
         }

@@ -12,6 +12,7 @@ from claim_check.aws.failures import code_of, kind_of
 from claim_check.aws.session import shared
 from claim_check.delivery import is_fifo
 from claim_check.errors import ReadRefused, Unavailable
+from claim_check.limits import SQS_MAX_MESSAGE_BYTES
 
 if TYPE_CHECKING:
     from mypy_boto3_sqs import SQSClient
@@ -31,6 +32,7 @@ class Queue:
     url: str
     arn: str
     retention_seconds: int
+    max_message_bytes: int = SQS_MAX_MESSAGE_BYTES
     visible: int = 0
     in_flight: int = 0
     delayed: int = 0
@@ -79,6 +81,7 @@ def get_queue(sqs: SQSClient, url: str) -> Queue:
         url=url,
         arn=attributes["QueueArn"],
         retention_seconds=int(attributes["MessageRetentionPeriod"]),
+        max_message_bytes=int(attributes.get("MaximumMessageSize", SQS_MAX_MESSAGE_BYTES)),
         visible=int(attributes.get("ApproximateNumberOfMessages", 0)),
         in_flight=int(attributes.get("ApproximateNumberOfMessagesNotVisible", 0)),
         delayed=int(attributes.get("ApproximateNumberOfMessagesDelayed", 0)),

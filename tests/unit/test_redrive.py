@@ -13,11 +13,11 @@ import pytest
 from claim_check.consume.message import Message
 from claim_check.consume.transaction import Transaction
 from claim_check.dead_letters.archive import ArchivedMessage
-from claim_check.dead_letters.messages import redrive_deduplication_id
-from claim_check.delivery import MessageAttribute
+from claim_check.dead_letters.messages import redrive_deduplication_id, redriven_copy
+from claim_check.delivery import Delivery, MessageAttribute
 from claim_check.envelope import Claim, encode
 from claim_check.errors import AccessDenied, ErrorCode, PermanentError, PublishError, Unavailable
-from claim_check.limits import SQS_MAX_MESSAGE_BYTES
+from claim_check.limits import KIB, SQS_MAX_MESSAGE_BYTES
 from claim_check.metrics import Metric
 from claim_check.settings import ForeignMessages
 from claim_check.wire_format import ATTRIBUTE_PAYLOAD_SIZE, ATTRIBUTE_REDRIVE
@@ -98,18 +98,25 @@ def test_a_message_with_ten_attributes_that_sqs_moved_gives_one_up(world: DlqWor
     assert json.loads(str(copy.message.attributes["redrive"].value))["droppedAttributes"] == ["a8"]
 
 
-def fill(world: DlqWorld) -> None:
-    """Make the first dead-lettered message as large as SQS allows."""
+@pytest.fixture(params=[SQS_MAX_MESSAGE_BYTES, 256 * KIB])
+def limit(request: pytest.FixtureRequest, world: DlqWorld) -> int:
+    """The largest message that the source queue takes."""
+    world.queue.create(world.queue_url, max_message_bytes=request.param, dlq=world.dlq_url)
+    return request.param
+
+
+def fill(world: DlqWorld, limit: int) -> None:
+    """Make the first dead-lettered message as large as its queue allows."""
     full = world.queue.messages(world.dlq_url)[0]
     body = json.loads(full.message.body) | {"unknown": ""}
-    missing = SQS_MAX_MESSAGE_BYTES - replace(full.message, body=json.dumps(body)).size
+    missing = limit - replace(full.message, body=json.dumps(body)).size
     full.message = replace(full.message, body=json.dumps(body | {"unknown": "x" * missing}))
 
 
-def test_the_largest_message_is_sent_back_with_its_ids_only(world: DlqWorld) -> None:
+def test_the_largest_message_is_sent_back_with_its_ids_only(world: DlqWorld, limit: int) -> None:
     """The attribute of a redrive is longer than the reason that it replaces."""
     sent = world.dead(3)
-    fill(world)
+    fill(world, limit)
     assert world.redriver(settle_seconds=0.0, canary_seconds=None).run().succeeded
     noted = [json.loads(str(one.message.attributes[ATTRIBUTE_REDRIVE].value)) for one in world.queued()]
     first = sent[0].sqs_message_id
@@ -119,21 +126,30 @@ def test_the_largest_message_is_sent_back_with_its_ids_only(world: DlqWorld) -> 
     assert [world.effects(one) for one in sent] == [1] * 3
 
 
-def test_a_message_without_room_for_any_attribute_is_sent_back_as_it_is(world: DlqWorld) -> None:
+def test_a_copy_with_its_ids_only_is_still_a_rerun() -> None:
+    """Otherwise its handler could not stage its event again."""
+    delivery = Delivery(sqs_message_id="1", receipt_handle="", body="x" * 900)
+    copy = redriven_copy(delivery, reason="Completed", run="run-1", now=0, fifo=False, rerun=True, max_bytes=KIB)
+    noted = json.loads(copy.attributes[ATTRIBUTE_REDRIVE].value)
+    assert noted == {"round": 1, "originalMessageId": "1", "firstMessageId": "1", "rerun": True}
+
+
+def test_a_message_without_room_for_any_attribute_is_sent_back_as_it_is(world: DlqWorld, limit: int) -> None:
     (sent,) = world.dead()
     full = world.queue.messages(world.dlq_url)[0]
     full.message = replace(full.message, attributes={})
-    fill(world)
+    fill(world, limit)
     assert world.redrive_with(to="documents").succeeded
     assert (world.effects(sent), world.dead_ids()) == (1, [])
 
 
-def test_a_message_whose_identity_does_not_fit_into_its_copy_stays(world: DlqWorld) -> None:
+def test_a_message_whose_identity_does_not_fit_into_its_copy_stays(world: DlqWorld, limit: int) -> None:
     """A second copy, sent after a lost answer, would be another event."""
     world.foreign = ForeignMessages(tenant_id="t-1", event_type="Legacy", allow_unverified=True)
-    stays = world.put_dead("x" * SQS_MAX_MESSAGE_BYTES)
+    stays = world.put_dead("x" * limit)
     report = world.redriver(settle_seconds=0.0, canary_seconds=None, to="documents").run()
     assert [(one.message.id, one.code) for one in report.stayed] == [(stays, "SendRefused")]
+    assert "StartMessageMoveTask" in report.stayed[0].text
     assert world.dead_ids() == [stays]
 
 

@@ -8,6 +8,7 @@ from dataclasses import replace
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any, Final
 
+from claim_check.consume.rerun import REDRIVE_RERUN
 from claim_check.delivery import MessageAttribute, OutgoingMessage, is_fifo
 from claim_check.envelope import format_time
 from claim_check.errors import PublishError, Unavailable
@@ -32,20 +33,18 @@ _ALWAYS_FITS_BYTES: Final = 1 * KIB
 """The least MaximumMessageSize of a queue."""
 
 _DROPPED: Final = "droppedAttributes"
-_IDS: Final = frozenset({ORIGINAL_MESSAGE_ID, FIRST_MESSAGE_ID, REDRIVE_ROUND, _DROPPED})
+_IDS: Final = frozenset({ORIGINAL_MESSAGE_ID, FIRST_MESSAGE_ID, REDRIVE_ROUND, REDRIVE_RERUN, _DROPPED})
 
 
-def copied_attributes(delivery: Delivery, added: str, content: Mapping[str, Any]) -> dict[str, MessageAttribute]:
-    """The attributes of a copy for a queue with the largest message size; see `attribute_choices`."""
-    return attribute_choices(delivery, added, content)[0]
-
-
-def attribute_choices(delivery: Delivery, added: str, content: Mapping[str, Any]) -> list[dict[str, MessageAttribute]]:
+def attribute_choices(
+    delivery: Delivery, added: str, content: Mapping[str, Any], *, max_bytes: int = SQS_MAX_MESSAGE_BYTES
+) -> list[dict[str, MessageAttribute]]:
     """The attributes of a copy: those of the message, with one that is added as JSON in place of `deadLettered`.
 
     A message of another sender can have ten attributes already. The last by name is then dropped, and recorded in the
-    added one. The size limit of a queue is not known, so the choices get smaller: the added attribute is complete, has
-    only the ids, or is left out. Those that no queue would take are omitted.
+    added one. The choices get smaller, for a sender that does not know the size limit of its queue: the added attribute
+    is complete, has only the ids, or is left out. Those that make the copy larger than ``max_bytes`` are omitted, but
+    never the last.
     """
     kept = {name: value for name, value in delivery.attributes.items() if name not in {added, ATTRIBUTE_DEAD_LETTERED}}
     excess = max(0, len(kept) - SQS_MAX_ATTRIBUTES + 1)
@@ -57,7 +56,7 @@ def attribute_choices(delivery: Delivery, added: str, content: Mapping[str, Any]
     for fields in (content, {name: value for name, value in content.items() if name in _IDS}):
         text = json.dumps(fields, separators=(",", ":"))
         attributes = {**copied, added: MessageAttribute(data_type="String", value=text)}
-        if OutgoingMessage(body=delivery.body, attributes=attributes).size <= SQS_MAX_MESSAGE_BYTES:
+        if OutgoingMessage(body=delivery.body, attributes=attributes).size <= max_bytes:
             choices.append(attributes)
     return [*choices, kept]
 

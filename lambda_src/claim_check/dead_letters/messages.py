@@ -8,10 +8,11 @@ from dataclasses import dataclass
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Final
 
-from claim_check.consume.dead_lettering import copied_attributes
+from claim_check.consume.dead_lettering import attribute_choices
 from claim_check.consume.rerun import REDRIVE_RERUN, is_rerun
 from claim_check.delivery import OutgoingMessage, is_sqs_id
 from claim_check.envelope import format_time
+from claim_check.limits import SQS_MAX_MESSAGE_BYTES
 from claim_check.wire_format import (
     ATTRIBUTE_DEAD_LETTERED,
     ATTRIBUTE_REDRIVE,
@@ -60,12 +61,20 @@ def original_message_id(delivery: Delivery) -> str:
 
 
 def redriven_copy(
-    delivery: Delivery, *, reason: str, run: str, now: float, fifo: bool, rerun: bool = False
+    delivery: Delivery,
+    *,
+    reason: str,
+    run: str,
+    now: float,
+    fifo: bool,
+    rerun: bool = False,
+    max_bytes: int = SQS_MAX_MESSAGE_BYTES,
 ) -> OutgoingMessage:
     """The copy of a dead-lettered message that a redrive sends.
 
     Body, attributes, trace header and group are the original's; the attribute `redrive` takes the place of
-    `deadLettered`, so that there are never more attributes than before.
+    `deadLettered`, so that there are never more attributes than before. It is shortened or left out if the copy would
+    exceed ``max_bytes``, the size limit of its queue.
     """
     number = delivery.redrive_round + 1
     redrive = {
@@ -80,7 +89,7 @@ def redriven_copy(
         redrive[REDRIVE_RERUN] = True
     return OutgoingMessage(
         body=delivery.body,
-        attributes=copied_attributes(delivery, ATTRIBUTE_REDRIVE, redrive),
+        attributes=attribute_choices(delivery, ATTRIBUTE_REDRIVE, redrive, max_bytes=max_bytes)[0],
         group_id=delivery.group_id,
         deduplication_id=redrive_deduplication_id(delivery.sqs_message_id, number) if fifo else None,
         trace_header=delivery.trace_header,

@@ -254,9 +254,15 @@ class Redrive:
                 self._check_copies()
 
     def _copy_of(self, one: Planned) -> OutgoingMessage:
-        message, run, now = one.message, self._report.run, self._runtime.now()
+        queue = _queue(one)
         return redriven_copy(
-            message.delivery, reason=message.reason, run=run, now=now, fifo=_queue(one).fifo, rerun=self._reruns
+            one.message.delivery,
+            reason=one.message.reason,
+            run=self._report.run,
+            now=self._runtime.now(),
+            fifo=queue.fifo,
+            rerun=self._reruns,
+            max_bytes=queue.max_message_bytes,
         )
 
     def _send(self, ones: Sequence[Planned]) -> list[Moved]:
