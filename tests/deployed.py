@@ -8,6 +8,7 @@ from typing import Final
 from typer.testing import CliRunner
 
 from claim_check.aws.session import shared
+from claim_check_ops.aws import event_source_mappings, listed
 from claim_check_ops.cli import app
 from claim_check_ops.local import EmbeddedAws
 from tests.cloudformation import DeployedStack, deploy_assembly
@@ -30,11 +31,11 @@ def deploy(aws: EmbeddedAws, assembly: Path) -> dict[str, DeployedStack]:
         What was deployed, by the name of the stack.
     """
     stacks = deploy_assembly(aws, assembly)
-    for mapping in aws.lambda_.list_event_source_mappings()["EventSourceMappings"]:
+    for mapping in event_source_mappings(aws.lambda_):
         if ":sqs:" in mapping["EventSourceArn"]:
             aws.lambda_.update_event_source_mapping(UUID=mapping["UUID"], ScalingConfig={"MaximumConcurrency": 2})
     events = aws.client("events")
-    for rule in events.list_rules()["Rules"]:
+    for rule in listed(events, "list_rules", "Rules"):
         if rule.get("ScheduleExpression"):
             events.disable_rule(Name=rule["Name"])
     for page in aws.lambda_.get_paginator("list_functions").paginate():

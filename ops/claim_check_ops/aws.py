@@ -25,6 +25,16 @@ def client(service: str) -> Any:  # noqa: ANN401 - boto3 makes client classes at
     return shared().client(service)
 
 
+def listed(service: Any, operation: str, field: str, **request: object) -> list[Any]:  # noqa: ANN401 - any client
+    """The items in a field of all pages of an answer."""
+    return [item for page in service.get_paginator(operation).paginate(**request) for item in page.get(field, [])]
+
+
+def event_source_mappings(lambda_: Any) -> list[Any]:  # noqa: ANN401 - a client of Lambda
+    """All event source mappings of this account and Region."""
+    return listed(lambda_, "list_event_source_mappings", "EventSourceMappings")
+
+
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Queue:
     """A queue. The numbers of messages are approximate."""

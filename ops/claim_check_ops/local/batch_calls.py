@@ -10,6 +10,7 @@ import json
 from collections.abc import Mapping
 from typing import Any, Final
 
+from claim_check_ops.aws import listed
 from claim_check_ops.local.embedded_aws import EmbeddedAws
 
 BATCH_CALLS: Final = {
@@ -23,7 +24,7 @@ BATCH_CALLS: Final = {
 
 def with_batch_calls(document: Mapping[str, Any]) -> dict[str, Any]:
     """A policy document in which each action on single messages stands for its batch call, too."""
-    return {**document, "Statement": [_widened(statement) for statement in _listed(document["Statement"])]}
+    return {**document, "Statement": [_widened(statement) for statement in _as_list(document["Statement"])]}
 
 
 def allow_batch_calls(aws: EmbeddedAws) -> None:
@@ -31,25 +32,25 @@ def allow_batch_calls(aws: EmbeddedAws) -> None:
     if not aws.enforce_iam:
         return
     iam = aws.iam
-    for page in iam.get_paginator("list_roles").paginate():
-        for role in (one["RoleName"] for one in page["Roles"]):
-            for name in iam.list_role_policies(RoleName=role)["PolicyNames"]:
-                document = iam.get_role_policy(RoleName=role, PolicyName=name)["PolicyDocument"]
-                wanted = with_batch_calls(document)
-                if wanted != document:
-                    iam.put_role_policy(RoleName=role, PolicyName=name, PolicyDocument=json.dumps(wanted))
+    for role in listed(iam, "list_roles", "Roles"):
+        role_name = role["RoleName"]
+        for name in listed(iam, "list_role_policies", "PolicyNames", RoleName=role_name):
+            document = iam.get_role_policy(RoleName=role_name, PolicyName=name)["PolicyDocument"]
+            wanted = with_batch_calls(document)
+            if wanted != document:
+                iam.put_role_policy(RoleName=role_name, PolicyName=name, PolicyDocument=json.dumps(wanted))
 
 
 def _widened(statement: Mapping[str, Any]) -> dict[str, Any]:
     """Likewise with ARNs of secrets: in MiniStack, ``Ref`` of a secret is its name."""
-    actions, changed = _listed(statement.get("Action", [])), dict(statement)
+    actions, changed = _as_list(statement.get("Action", [])), dict(statement)
     if batches := [BATCH_CALLS[action] for action in actions if action in BATCH_CALLS]:
         changed["Action"] = list(dict.fromkeys([*actions, *batches]))
     if any(action.startswith("secretsmanager:") for action in actions):
-        secrets = _listed(statement["Resource"])
+        secrets = _as_list(statement["Resource"])
         changed["Resource"] = [one if ":" in one else f"arn:aws:secretsmanager:*:*:secret:{one}*" for one in secrets]
     return changed
 
 
-def _listed(value: Any) -> list[Any]:  # noqa: ANN401 - a policy holds one of something, or a list
+def _as_list(value: Any) -> list[Any]:  # noqa: ANN401 - a policy holds one of something, or a list
     return value if isinstance(value, list) else [value]

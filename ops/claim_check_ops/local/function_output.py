@@ -12,6 +12,8 @@ from typing import TYPE_CHECKING, Any, Final
 
 from botocore.exceptions import BotoCoreError, ClientError
 
+from claim_check_ops.aws import event_source_mappings
+
 if TYPE_CHECKING:
     from claim_check_ops.local.embedded_aws import EmbeddedAws
 
@@ -53,7 +55,7 @@ class FunctionOutput:
 
     def new_lines(self) -> Iterator[str]:
         """The errors and the plain output since the last call. A message's repeated traceback is shown once."""
-        mappings = self._aws.lambda_.list_event_source_mappings()["EventSourceMappings"]
+        mappings = event_source_mappings(self._aws.lambda_)
         for function in sorted({mapping["FunctionArn"].split(":")[6] for mapping in mappings}):
             earlier = self._seen.get(function, Counter())
             current = Counter[str]()

@@ -14,7 +14,7 @@ from botocore.exceptions import BotoCoreError, ClientError
 from claim_check.aws.session import shared
 from claim_check.errors import ClaimCheckError
 from claim_check.metrics import METRIC_DIMENSION, METRIC_NAMESPACE, Metric
-from claim_check_ops.aws import find_queue
+from claim_check_ops.aws import event_source_mappings, find_queue
 from claim_check_ops.local.embedded_aws import EmbeddedAws, metric_documents
 
 _EVERY_SECONDS: Final = 5
@@ -60,7 +60,7 @@ class QueueMetrics:
     def emit(self) -> None:
         """Emit what has happened since the last call."""
         aws, queues, errors, loops = self._aws, list[Any](), list[Any](), list[Any]()
-        for mapping in aws.lambda_.list_event_source_mappings()["EventSourceMappings"]:
+        for mapping in event_source_mappings(aws.lambda_):
             arn, function = mapping["EventSourceArn"], mapping["FunctionArn"].split(":")[6]
             if ":sqs:" not in arn or not (queue := find_queue(aws.sqs, arn.rpartition(":")[2])):
                 continue

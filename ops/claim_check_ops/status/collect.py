@@ -108,11 +108,7 @@ def look(
         {
             "account": lambda: aws.client("sts").get_caller_identity()["Account"],
             "alarms": partial(alarms, cloudwatch),
-            "event source mappings": lambda: [
-                one
-                for page in aws.client("lambda").get_paginator("list_event_source_mappings").paginate()
-                for one in page["EventSourceMappings"]
-            ],
+            "event source mappings": lambda: aws.event_source_mappings(aws.client("lambda")),
         }
     )
     mappings, in_alarm = answers.get("event source mappings"), answers.get("alarms", {})

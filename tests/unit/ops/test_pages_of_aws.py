@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from datetime import UTC, datetime, timedelta
+from unittest.mock import Mock
 
 import boto3
 import pytest
@@ -10,6 +11,9 @@ from botocore.stub import Stubber
 
 from claim_check_ops import aws
 from claim_check_ops.dlq.role import ConsumerRole
+from claim_check_ops.local.batch_calls import allow_batch_calls
+from claim_check_ops.local.function_output import FunctionOutput
+from claim_check_ops.local.monitoring import QueueMetrics
 from claim_check_ops.status.collect import unread_queues
 from claim_check_ops.status.metrics import SENT, metrics
 from tests.harness import World
@@ -56,3 +60,43 @@ def test_all_queues_are_listed(stubbed):
     """SQS ends after 1,000 queues unless the request has a limit."""
     pages = ({"NextToken": "1"}, {"MaxResults": 1000}), ({}, {"MaxResults": 1000, "NextToken": "1"})
     assert unread_queues(stubbed("sqs", "list_queues", *pages), None, set()) == []
+
+
+@pytest.fixture
+def emulator(stubbed):
+    """Its only function is on the second page of the event source mappings."""
+    mapping = {
+        "EventSourceArn": "arn:aws:sqs:us-east-1:000000000000:orders",
+        "FunctionArn": "arn:aws:lambda:us-east-1:000000000000:function:handle-orders",
+    }
+    pages = {"EventSourceMappings": [], "NextMarker": "m"}, ({"EventSourceMappings": [mapping]}, {"Marker": "m"})
+    return Mock(lambda_=stubbed("lambda", "list_event_source_mappings", *pages), lambda_logs=lambda name: [name])
+
+
+def test_the_output_of_all_functions_is_shown(emulator):
+    assert list(FunctionOutput(emulator).new_lines()) == ["handle-orders"]
+
+
+def test_the_queues_of_all_functions_get_metrics(emulator):
+    emulator.sqs.get_queue_url.return_value = {"QueueUrl": "http://127.0.0.1/000000000000/orders"}
+    emulator.sqs.get_queue_attributes.return_value = {"Attributes": {"QueueArn": "arn", "MessageRetentionPeriod": "60"}}
+    emulator.cloudwatch.get_paginator.return_value.paginate.return_value = []
+    QueueMetrics(emulator).emit()
+    data = [datum for call in emulator.cloudwatch.put_metric_data.mock_calls for datum in call.kwargs["MetricData"]]
+    assert {datum["Dimensions"][0]["Value"] for datum in data} == {"orders", "handle-orders"}
+
+
+def test_all_policies_of_a_role_allow_batch_calls():
+    iam = boto3.client("iam", "us-east-1", aws_access_key_id="test", aws_secret_access_key="test")
+    role = {"Path": "/", "RoleName": "r", "RoleId": "i" * 16, "Arn": "a" * 20, "CreateDate": datetime.now(UTC)}
+    policy = {"RoleName": "r", "PolicyName": "second"}
+    document = '{"Statement": [{"Action": "sqs:SendMessage"}]}'
+    widened = '{"Statement": [{"Action": ["sqs:SendMessage", "sqs:SendMessageBatch"]}]}'
+    with Stubber(iam) as stubber:
+        stubber.add_response("list_roles", {"Roles": [role]})
+        stubber.add_response("list_role_policies", {"PolicyNames": [], "IsTruncated": True, "Marker": "m"})
+        stubber.add_response("list_role_policies", {"PolicyNames": ["second"]}, {"RoleName": "r", "Marker": "m"})
+        stubber.add_response("get_role_policy", {**policy, "PolicyDocument": document})
+        stubber.add_response("put_role_policy", {}, {**policy, "PolicyDocument": widened})
+        allow_batch_calls(Mock(iam=iam, enforce_iam=True))
+        stubber.assert_no_pending_responses()
