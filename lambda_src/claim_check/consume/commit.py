@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from typing import Final, TypeVar
 
 from claim_check.errors import CommitFailed, ConsumeError, Unavailable
@@ -30,7 +30,9 @@ class TransactionConflict(CommitUnavailable):
     """Another transaction changed the same rows: the attempt can begin anew at once."""
 
 
-def commit(write: Callable[[], _Answer], deadline: Deadline, runtime: Runtime) -> _Answer:
+def commit(
+    write: Callable[[], _Answer], deadline: Deadline, runtime: Runtime, **log_fields: str | float | None
+) -> _Answer:
     """Commit, repeating the same request through conflicts and throttles while there is time.
 
     Raises:
@@ -43,10 +45,16 @@ def commit(write: Callable[[], _Answer], deadline: Deadline, runtime: Runtime) -
         with span("commit"):
             return write()
 
-    return repeat(traced, Unavailable, deadline, runtime)
+    return repeat(traced, Unavailable, deadline, runtime, **log_fields)
 
 
-def repeat(call: Callable[[], _Answer], temporary: type[ConsumeError], deadline: Deadline, runtime: Runtime) -> _Answer:
+def repeat(
+    call: Callable[[], _Answer],
+    temporary: type[ConsumeError],
+    deadline: Deadline,
+    runtime: Runtime,
+    **log_fields: str | float | None,
+) -> _Answer:
     """Call a function, and again while it raises ``temporary`` and there is time; then raise `CommitUnavailable`."""
     failures = 0
     while True:
@@ -57,13 +65,17 @@ def repeat(call: Callable[[], _Answer], temporary: type[ConsumeError], deadline:
             pause = _COMMIT_BACKOFF.pause(failures, runtime.random())
             if deadline.remaining() <= pause:
                 raise CommitUnavailable(str(error)) from None
-            _report(error, failures, runtime.telemetry)
+            _report(error, failures, runtime.telemetry, log_fields)
             runtime.sleep(pause)
 
 
-def _report(error: ConsumeError, failures: int, telemetry: Telemetry) -> None:
+def _report(
+    error: ConsumeError, failures: int, telemetry: Telemetry, log_fields: Mapping[str, str | float | None]
+) -> None:
     """A worker can repeat a commit for hours before the attempt fails."""
     if failures.bit_count() == 1 or failures % _LOG_EVERY == 0:
-        telemetry.log("warning", f"the commit is repeated: {error}", errorCode=error.code, attempts=failures)
+        telemetry.log(
+            "warning", f"the commit is repeated: {error}", errorCode=error.code, attempts=failures, **log_fields
+        )
     if failures >= _COUNTED_FROM:
         telemetry.count(error.code)

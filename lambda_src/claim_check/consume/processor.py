@@ -191,7 +191,7 @@ class Processor:
         try:
             if task.on_lease is not None:
                 task.on_lease(held)
-            handle = partial(repeat, run, TransactionConflict, task.deadline, self._runtime)
+            handle = partial(repeat, run, TransactionConflict, task.deadline, self._runtime, **task.log_fields)
             handle_payload(handle, permit, self._telemetry, **task.log_fields)
         except LostLease as error:
             return self._lost(task, error)
@@ -228,7 +228,8 @@ class Processor:
             self._log_step(task, "handled")
             writes, at = transaction.end(), self._runtime.now()
             kept = kept_message(envelope, lease.row)
-            refused = commit(lambda: self._inbox.complete(lease, writes, at=at, message=kept), deadline, self._runtime)
+            complete = partial(self._inbox.complete, lease, writes, at=at, message=kept)
+            refused = commit(complete, deadline, self._runtime, **task.log_fields)
             if refused is not None:
                 raise transaction.refusal(refused)
         self._log_step(task, "committed")

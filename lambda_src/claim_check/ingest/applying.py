@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from contextlib import ExitStack
 from dataclasses import dataclass, replace
+from functools import partial
 from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
 from claim_check.consume.calling import synchronous
@@ -251,7 +252,8 @@ class Applier:
             pad=self._settings.pad,
         )
         seen, writes = None if step.row is None else step.row.revision, transaction.end()
-        refused = commit(lambda: self._ledger.write(row, seen=seen, writes=writes), step.deadline, self._runtime)
+        write = partial(self._ledger.write, row, seen=seen, writes=writes)
+        refused = commit(write, step.deadline, self._runtime, payloadKeyHash=step.event.key.hash)
         if isinstance(refused, WriteRefused):
             raise transaction.refusal(refused.index)
         ours = refused is None or (refused.row is not None and refused.row.revision == row.revision)

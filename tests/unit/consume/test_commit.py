@@ -2,8 +2,11 @@
 
 import pytest
 
+from claim_check.consume.commit import TransactionConflict
 from claim_check.errors import ErrorCode, Unavailable
+from claim_check.object_keys import key_hash
 from tests.harness import World
+from tests.ingest_world import IngestWorld
 
 THROTTLED = Unavailable("DynamoDB throttles the table")
 
@@ -22,6 +25,26 @@ def test_a_throttled_commit_is_logged_less_and_less_often_but_never_falls_silent
     assert [line.fields["attempts"] for line in lines] == [1, 2, 4, 8, 16, 32, 64, 128, 192]
     assert {line.event for line in lines} == {f"the commit is repeated: {THROTTLED}"}
     assert {line.fields["errorCode"] for line in lines} == {ErrorCode.UNAVAILABLE}
+
+
+@pytest.mark.parametrize("error", [THROTTLED, TransactionConflict("deadlock")], ids=["commit", "handler"])
+def test_the_line_names_the_message(error):
+    world = World()
+    sent = world.send()
+    world.faults.fail("complete", error)
+    assert world.deliver(remaining=900) == []
+    (line,) = (line for line in world.telemetry.lines if line.level == "warning")
+    named = [line.fields.get(name) for name in ("sqsMessageId", "messageId", "tenantId")]
+    assert named == [sent.sqs_message_id, sent.envelope.message_id, sent.envelope.tenant_id]
+
+
+def test_the_line_of_an_ingester_names_the_object():
+    world = IngestWorld()
+    record = world.bucket.put("report.csv", b"content")
+    world.faults.fail("write_row", THROTTLED)
+    assert world.handle(record).acknowledged
+    (line,) = (line for line in world.telemetry.lines if line.level == "warning")
+    assert line.fields.get("payloadKeyHash") == key_hash("report.csv")
 
 
 @pytest.mark.parametrize("times, counted", [(3, 0), (4, 1), (20, 17)])
