@@ -10,7 +10,7 @@ from __future__ import annotations
 import base64
 import logging
 import re
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from datetime import UTC, datetime
 from email.utils import parsedate_to_datetime
 from http import HTTPStatus
@@ -62,6 +62,7 @@ _FIXES: Final = {
     "NoSuchBucket": "check the bucket's name and Region",
     "ParamValidationError": "check the bucket's name",
 }
+_CUT_OFF: Final = "S3: the answer was cut off"
 _READ_RIGHTS: Final = "s3:GetObject, s3:GetObjectVersion, s3:ListBucket"
 _TAG_RIGHTS: Final = "s3:GetObjectTagging, s3:PutObjectTagging, s3:DeleteObjectTagging"
 _OPTIONAL_SIGNED: Final = {"x-amz-sdk-checksum-algorithm": "SHA256"}
@@ -125,11 +126,13 @@ class S3ObjectStore:
 
     def _head(self, place: dict[str, Any]) -> StoredObject:
         try:
-            return _stored(self._client.head_object(**place))
+            return _stored(_whole(self._client.head_object, place))
         except ClientError as error:
             if code_of(error) != str(HTTPStatus.BAD_REQUEST.value):
                 raise
-        answer = self._client.get_object(**place)  # its error says what is bad: the version id, or our credentials
+        answer = _whole(
+            self._client.get_object, place
+        )  # its error says what is bad: the version id, or our credentials
         answer["Body"].close()
         return _stored(answer)
 
@@ -152,7 +155,7 @@ class S3ObjectStore:
 
     def _get(self, **request: Any) -> Mapping[str, Any]:  # noqa: ANN401 - of boto3
         try:
-            return self._client.get_object(**request)
+            return _whole(self._client.get_object, request)
         except (ClientError, BotoCoreError) as error:
             raise _read_error(error) from error
 
@@ -370,6 +373,25 @@ def _listed(entry: Mapping[str, Any]) -> ListedObject:
         etag=entry["ETag"].strip('"'),
         last_modified=entry["LastModified"],
     )
+
+
+def _whole(call: Callable[..., Mapping[str, Any]], request: Mapping[str, Any]) -> Mapping[str, Any]:
+    """The answer to a GET or HEAD. If a connection is closed within the headers, botocore parses what has arrived.
+
+    Raises:
+        Unavailable: The answer has no length, or ends in a date.
+    """
+    try:
+        answer = call(**request)
+    except ValueError as error:
+        if not str(error).startswith("Invalid timestamp"):  # others, such as a malformed key, would not pass
+            raise
+        raise Unavailable(_CUT_OFF) from error
+    if "ContentLength" not in answer:
+        if "Body" in answer:
+            answer["Body"].close()
+        raise Unavailable(_CUT_OFF)
+    return answer
 
 
 def _stored(answer: Mapping[str, Any]) -> StoredObject:
