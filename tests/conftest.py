@@ -9,8 +9,10 @@ import signal
 import tempfile
 import uuid
 from collections.abc import Callable, Iterator
+from contextlib import closing
 from pathlib import Path
 from typing import TYPE_CHECKING
+from urllib.parse import urlsplit
 
 import botocore.session
 import pytest
@@ -136,19 +138,34 @@ def postgres_server() -> Iterator["EmbeddedPostgres"]:
         yield server
 
 
-@pytest.fixture(scope="module")
-def database(postgres_server: "EmbeddedPostgres") -> Iterator["Database"]:
-    """A new database with the tables of the library."""
+def _create_database(server: "EmbeddedPostgres") -> str:
+    """A new database with the tables of the library; returns its URL."""
     from claim_check.sql import Connection, Database  # noqa: PLC0415 - as above
     from claim_check.sql.migrations import migrate  # noqa: PLC0415 - as above
 
     name = f"test_{uuid.uuid4().hex}"
-    with Connection.connect(postgres_server.url, autocommit=True) as connection:
+    with Connection.connect(server.url, autocommit=True) as connection:
         connection.execute(f"CREATE DATABASE {name}".encode())
-    made = Database(lambda: Connection.connect(postgres_server.url, dbname=name, autocommit=True))
-    assert migrate(made) == 1
-    yield made
-    made.close()
+    url = urlsplit(server.url)._replace(path=f"/{name}").geturl()
+    with closing(Database(lambda: Connection.connect(url, autocommit=True))) as created:
+        assert migrate(created) == 1
+    return url
+
+
+@pytest.fixture(scope="module")
+def database(postgres_server: "EmbeddedPostgres") -> Iterator["Database"]:
+    """A new database with the tables of the library."""
+    from claim_check.sql import Connection, Database  # noqa: PLC0415 - as above
+
+    url = _create_database(postgres_server)
+    with closing(Database(lambda: Connection.connect(url, autocommit=True))) as made:
+        yield made
+
+
+@pytest.fixture(params=["dynamodb", "postgres"])
+def store_url(request: pytest.FixtureRequest) -> str | None:
+    """The URL of a new database for one test; None for DynamoDB."""
+    return None if request.param == "dynamodb" else _create_database(request.getfixturevalue("postgres_server"))
 
 
 @pytest.fixture(scope="session")

@@ -1,49 +1,52 @@
 """A command that deletes or changes touches exactly what was named.
 
 Two pipelines share their inbox, bucket and dead-letter queue, and in PostgreSQL their outbox table. Their names, and
-those of tenants and events, resemble each other. Each command runs with a random selection: all that it names must have
-changed, and nothing else. A history follows from its seed alone.
+those of tenants and events, resemble each other. Each command, and the redrive of the browser, runs with a random
+selection: all that it names must have changed, and nothing else. A history follows from its seed alone.
 """
 
 from __future__ import annotations
 
+import html
 import json
+import os
 import random
+import re
 import shlex
-import uuid
 from collections import Counter
+from contextlib import contextmanager
 from datetime import UTC, datetime
 from itertools import product
 from typing import NamedTuple
 from unittest.mock import patch
+from urllib.parse import urljoin
 
 import pytest
+import urllib3
 
 from claim_check import Event, PermanentError, RetryLater
 from claim_check.aws import wiring
 from claim_check.aws.postgres import database
-from claim_check.aws.session import Clients
+from claim_check.aws.session import shared
 from claim_check.delivery import from_api
 from claim_check.object_keys import id_hash
 from claim_check.outbox.rows import OutboxRow
 from claim_check.runtime import Runtime
-from claim_check.settings import ConsumerSettings, ProducerSettings, RelaySettings
-from claim_check.sql.migrations import migrate
+from claim_check.settings import ConsumerSettings
 from claim_check_ops import deployments
-from claim_check_ops.aws import get_queue
 from claim_check_ops.dlq.redrive import Redrive
-from tests.contracts.conftest import create_table
+from claim_check_ops.ui.server import serve
+from demo.waiting import wait_until
 from tests.deployed import run_command
 from tests.effort import effort
+from tests.support.shared_pipelines import PIPELINES, SharedPipelines, identity_of, row_key
 
 pytestmark = [pytest.mark.integration, pytest.mark.slow]
 
-PIPELINES = ("orders", "orders-eu")
 TENANTS = ("acme", "acme-eu", "-")
 IDS = ("1001", "10011", "100", "1")
 OUTCOMES = ("completed", "retrying", "refused", "declined")
 DEAD = ("refused", "declined")
-TTL_SECONDS = 60 * 86_400
 
 
 class Item(NamedTuple):
@@ -59,49 +62,20 @@ class Declined(PermanentError):
     """Another error with the same code."""
 
 
-class Account:
+class Account(SharedPipelines):
     """The two pipelines, with events in all states."""
 
     def __init__(self, aws, url, seed):
         """Create and fill them; without the URL of a database their tables are in DynamoDB."""
-        self.aws = aws
+        super().__init__(aws, url)
         self.random = random.Random(seed)  # noqa: S311 - a history, no secret
-        self.clients = Clients(aws.session)
-        self.bucket = f"exact-{uuid.uuid4().hex[:12]}"
-        aws.s3.create_bucket(Bucket=self.bucket)
-        self.dlq = aws.sqs.create_queue(QueueName=f"{self.bucket}-dlq")["QueueUrl"]
-        self.table = url or create_table(self.clients)
-        self.outboxes = {name: url or create_table(self.clients) for name in PIPELINES}
-        policy = json.dumps({"deadLetterTargetArn": get_queue(aws.sqs, self.dlq).arn, "maxReceiveCount": 999})
-        self.queues = {
-            name: aws.sqs.create_queue(QueueName=f"{self.bucket}-{name}", Attributes={"RedrivePolicy": policy})[
-                "QueueUrl"
-            ]
-            for name in PIPELINES
-        }
         self.outcomes = {}
         for pipeline in PIPELINES:
             self._fill(pipeline)
 
-    def publishing(self, pipeline):
-        """Settings of its producer."""
-        queue_url = self.queues[pipeline]
-        return ProducerSettings(bucket=self.bucket, queue_url=queue_url, before_send_seconds=3600, inline="never")
-
-    def variables(self, pipeline):
-        """Settings of its function."""
-        producer = vars(self.publishing(pipeline))
-        consumer = {"dlq_url": self.dlq, "inbox_table": self.table, "inbox_ttl_seconds": TTL_SECONDS}
-        relay = {"table": self.outboxes[pipeline], "destinations": {pipeline: {"producer": producer}}}
-        return {
-            **ProducerSettings.to_environment(**producer),
-            **ConsumerSettings.to_environment(consumer=pipeline, **consumer),
-            **RelaySettings.to_environment(name=pipeline, ttl_seconds=TTL_SECONDS, **relay),
-        }
-
     def _fill(self, pipeline):
         """Each event has another id as its content. The last id is published to the first pipeline only."""
-        producer = wiring.producer(self.publishing(pipeline), clients=self.clients, runtime=Runtime())
+        producer = self.producer(pipeline)
         outbox = wiring.outbox_table(self.outboxes[pipeline], self.clients)
         events = list(product(TENANTS, IDS if pipeline == PIPELINES[0] else IDS[:-1]))
         outcomes = [OUTCOMES[index % len(OUTCOMES)] for index in range(len(events))]
@@ -111,7 +85,7 @@ class Account:
             content = IDS[(IDS.index(event) + 1) % len(IDS)].encode()
             producer.publish(Event("Placed", tenant_id=tenant, message_id=event, payload=content))
             row = OutboxRow(
-                key=f"{pipeline}#{tenant}#{id_hash(event)}",
+                key=row_key(pipeline, tenant, event),
                 state="FAILED",
                 destination=pipeline,
                 tenant_id=tenant,
@@ -138,7 +112,7 @@ class Account:
         settings = ConsumerSettings.from_environment(self.variables(pipeline))
         consumer = wiring.consumer(settings, handler=handle, clients=self.clients, runtime=Runtime())
         queue = self.queues[pipeline].rpartition("/")[2]
-        for message in self._receive(self.queues[pipeline]):
+        for message in self.receive(self.queues[pipeline]):
             consumer.handle([from_api(message, queue=queue)], remaining_seconds=60)
             self.aws.sqs.delete_message(QueueUrl=self.queues[pipeline], ReceiptHandle=message["ReceiptHandle"])
 
@@ -146,30 +120,18 @@ class Account:
         """A block in which its consumer works whenever a redrive waits."""
         return patch.object(Redrive, "_wait", lambda *_: self.consume(pipeline))
 
-    def _receive(self, url, *, release=False):
-        options = {"MaxNumberOfMessages": 10, "MessageAttributeNames": ["All"], "MessageSystemAttributeNames": ["All"]}
-        messages = []
-        while batch := self.aws.sqs.receive_message(QueueUrl=url, VisibilityTimeout=600, **options).get("Messages"):
-            messages += batch
-        for message in messages if release else ():
-            handle = message["ReceiptHandle"]
-            self.aws.sqs.change_message_visibility(QueueUrl=url, ReceiptHandle=handle, VisibilityTimeout=0)
-        return messages
-
     def stored(self):
         """All rows, messages and objects."""
         found = {}
         inbox = wiring.inbox_table(self.table, self.clients)
         for pipeline in PIPELINES:
-            keys = {f"{pipeline}#{tenant}#{id_hash(event)}": (tenant, event) for tenant, event in product(TENANTS, IDS)}
+            keys = {row_key(pipeline, tenant, event): (tenant, event) for tenant, event in product(TENANTS, IDS)}
             outbox = wiring.outbox_table(self.outboxes[pipeline], self.clients)
             for kind, store in (("inbox", inbox), ("outbox", outbox)):
                 found |= {Item(kind, pipeline, *keys[key]): row for key, row in store.rows(list(keys)).items()}
-            for message in self._receive(self.queues[pipeline], release=True):
+            for message in self.receive(self.queues[pipeline], release=True):
                 found.setdefault(Item("queued", pipeline, *identity_of(message)), set()).add(message["MessageId"])
-        for message in self._receive(self.dlq, release=True):
-            source = json.loads(message["MessageAttributes"]["deadLettered"]["StringValue"])["sourceQueue"]
-            found[Item("dead", source.removeprefix(f"{self.bucket}-"), *identity_of(message))] = message["Body"]
+        found |= {Item("dead", *identity): message["Body"] for identity, message in self.dead_lettered()}
         events = {id_hash(event): event for event in IDS}
         for stored in self.aws.s3.list_objects_v2(Bucket=self.bucket).get("Contents", []):
             _, _, tenant, _, hashed, _ = stored["Key"].split("/")
@@ -180,14 +142,28 @@ class Account:
         """Run a command that finds the functions of both pipelines."""
         return run_command(self.aws, *arguments)
 
+    def changed_since(self, before):
+        """The items that were added, changed or removed."""
+        after = self.stored()
+        return {item for item in before.keys() | after.keys() if before.get(item) != after.get(item)}
+
     def check(self, expected, *arguments, code=0):
         """Run a command; exactly these items change."""
         before = self.stored()
         done = self.run(*arguments)
-        after = self.stored()
-        changed = {item for item in before.keys() | after.keys() if before.get(item) != after.get(item)}
+        changed = self.changed_since(before)
         assert (changed, done.returncode) == (expected, code), f"{arguments}: {done.stdout}{done.stderr}"
         return done
+
+    @contextmanager
+    def pages(self):
+        """Serve the pages of `claim-check ui`; yields their address."""
+        shared.cache_clear()
+        try:
+            with patch.dict(os.environ, self.aws.process_environment(), clear=True), serve(browser=False) as address:
+                yield address
+        finally:
+            shared.cache_clear()
 
     def events(self, kind, pipeline, *outcomes):
         """Tenants and ids of the events that have such an item, and one of these outcomes if any is given."""
@@ -201,11 +177,6 @@ class Account:
         options = [f"--{name}={value}" for name, value in (("tenant", tenant), ("id", event)) if value]
         selected = [found for found in events if tenant in {None, found[0]} and event in {None, found[1]}]
         return options, selected, tenant is None and len(selected) > 1
-
-
-def identity_of(message):
-    body = json.loads(message["Body"])
-    return body["tenantId"], body["messageId"]
 
 
 def items(kinds, pipeline, events):
@@ -241,6 +212,45 @@ def redrive_a_group(account, pipeline):
         account.check(items(("dead", "queued"), pipeline, events), *command)
 
 
+def visit(address, method="GET"):
+    """The address at which a request ends, and its page."""
+    origin = urljoin(address, "/").rstrip("/")
+    with urllib3.PoolManager(headers={"Origin": origin}) as http:
+        answer = http.request(method, address)
+    assert answer.status == 200, answer.data
+    return urljoin(address, answer.url), answer.data.decode()
+
+
+def target(address, page, name):
+    """Where the only link or form to a page with this name leads."""
+    (path,) = re.findall(rf'(?:href|action)="([^"]*/{name}\?[^"]*)"', page)
+    return urljoin(address, html.unescape(path))
+
+
+def redrive_in_the_browser(account, pipeline):
+    """From the page of the consumer through the preview of a group. Its handler is fixed, so that the canary passes."""
+    account.aws.sqs.purge_queue(QueueUrl=account.queues[pipeline])  # what a redrive has sent
+    outcomes = {account.outcomes[pipeline, *event] for event in account.events("dead", pipeline)}
+    before = account.stored()
+    with account.pages() as address, account.consuming(pipeline):
+        _, page = visit(f"{address}consumer?function={pipeline}")
+        sections = page.split("<section>")[1:]
+        groups = {"declined" if "Declined" in section else "refused": section for section in sections}
+        assert (groups.keys(), len(sections)) == (outcomes, len(outcomes))
+        if not groups:
+            return
+        outcome = account.random.choice(sorted(groups))
+        events = account.events("dead", pipeline, outcome)
+        _, preview = visit(target(address, groups[outcome], "preview"))
+        assert account.changed_since(before) == set()
+
+        account.outcomes |= {(pipeline, *event): "completed" for event in events}
+        progress, _ = visit(target(address, preview, "redrive"), "POST")
+        wait_until(lambda: "The redrive is running" not in visit(progress)[1], what="the redrive")
+        assert account.changed_since(before) == items(("dead", "inbox"), pipeline, events)
+        assert "The redrive has succeeded" in visit(progress)[1]
+
+
 def rerun(account, pipeline):
     events = account.events("inbox", pipeline, "completed")
     account.aws.sqs.purge_queue(QueueUrl=account.queues[pipeline])  # what a redrive has sent
@@ -251,7 +261,7 @@ def rerun(account, pipeline):
 
 def skip(account, pipeline):
     tenant, event = account.random.choice(account.events("inbox", pipeline, "retrying"))
-    key = f"{pipeline}#{tenant}#{id_hash(event)}"
+    key = row_key(pipeline, tenant, event)
     (other,) = set(PIPELINES) - {pipeline}
     account.check(set(), "inbox", "skip", key, "--consumer", other, "--go", code=2)
     expected = {Item("inbox", pipeline, tenant, event)}
@@ -261,7 +271,7 @@ def skip(account, pipeline):
 def decide(account, pipeline):
     events = account.events("outbox", pipeline)
     retried = account.random.choice(events)
-    key = f"{pipeline}#{retried[0]}#{id_hash(retried[1])}"
+    key = row_key(pipeline, *retried)
     (other,) = set(PIPELINES) - {pipeline}
     account.check(set(), "outbox", "discard", key, "--outbox", other, code=1)
     account.check(items(["outbox"], pipeline, [retried]), "outbox", "retry", key, "--outbox", pipeline)
@@ -286,19 +296,6 @@ def erase(account, stack, tenant, event):
     account.check(named - others - needed, "erase", *options, "--go", code=code)
 
 
-@pytest.fixture(params=["dynamodb", "postgres"])
-def url(request):
-    """The URL of a new database; None for DynamoDB."""
-    if request.param == "dynamodb":
-        return None
-    server = request.getfixturevalue("postgres_server")
-    name = f"test_{uuid.uuid4().hex}"
-    database(server.url).execute(f"CREATE DATABASE {name}".encode())
-    url = server.url.replace("/postgres?", f"/{name}?")
-    migrate(database(url))
-    return url
-
-
 def deployed(embedded_aws, monkeypatch, url, seed):
     """An account in which each pipeline is a stack with one function."""
     account = Account(embedded_aws, url, seed)
@@ -309,10 +306,12 @@ def deployed(embedded_aws, monkeypatch, url, seed):
 
 
 @pytest.mark.parametrize("seed", range(effort(20, sample=1)))
-def test_each_command_changes_what_it_names_and_nothing_else(embedded_aws, monkeypatch, tmp_path, url, seed):
+def test_each_command_changes_what_it_names_and_nothing_else(embedded_aws, monkeypatch, tmp_path, store_url, seed):
     monkeypatch.chdir(tmp_path)
-    account = deployed(embedded_aws, monkeypatch, url, f"{seed} {url is None}")
-    for command in [*account.random.sample([delete, redrive, redrive_a_group, rerun, decide], 5), skip]:
+    account = deployed(embedded_aws, monkeypatch, store_url, f"{seed} {store_url is None}")
+    commands = [delete, redrive, redrive_a_group, redrive_in_the_browser, rerun, decide]
+    account.random.shuffle(commands)
+    for command in [*commands, skip]:
         command(account, account.random.choice(PIPELINES))
     first, second, third = account.random.sample(TENANTS, 3)
     erase(account, account.random.choice(PIPELINES), first, None)
@@ -321,8 +320,8 @@ def test_each_command_changes_what_it_names_and_nothing_else(embedded_aws, monke
     erase(account, None, first, None)
 
 
-def test_an_erasure_leaves_rows_of_a_consumer_that_it_does_not_know_and_says_so(embedded_aws, monkeypatch, url):
-    account = deployed(embedded_aws, monkeypatch, url, 0)
+def test_an_erasure_leaves_rows_of_a_consumer_that_it_does_not_know_and_says_so(embedded_aws, monkeypatch, store_url):
+    account = deployed(embedded_aws, monkeypatch, store_url, 0)
     before = account.stored()
     done = run_command(embedded_aws, "erase", "--tenant=acme", "--go", "--json", **account.variables("orders"))
     after = account.stored()
@@ -335,10 +334,10 @@ def test_an_erasure_leaves_rows_of_a_consumer_that_it_does_not_know_and_says_so(
     assert done.returncode == 1
 
 
-@pytest.mark.parametrize("url", ["postgres"], indirect=True)
-def test_the_status_counts_each_outbox_alone_and_reports_rows_of_none(embedded_aws, monkeypatch, url):
-    account = deployed(embedded_aws, monkeypatch, url, 0)
-    database(url).execute(b"UPDATE claim_check.outbox SET destination = 'gone' WHERE message_id = '1'")
+@pytest.mark.parametrize("store_url", ["postgres"], indirect=True)
+def test_the_status_counts_each_outbox_alone_and_reports_rows_of_none(embedded_aws, monkeypatch, store_url):
+    account = deployed(embedded_aws, monkeypatch, store_url, 0)
+    database(store_url).execute(b"UPDATE claim_check.outbox SET destination = 'gone' WHERE message_id = '1'")
     components = json.loads(account.run("status", "--json").stdout)["components"]
     outboxes = {found["name"]: found["dead"] for found in components if found["kind"] == "outbox"}
     assert outboxes == {"orders": 9, "orders-eu": 9, "destination gone": 3}
