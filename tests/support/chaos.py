@@ -1,0 +1,166 @@
+"""What goes wrong in the tests with real processes: kills, cut connections, and a database that crashes."""
+
+from __future__ import annotations
+
+import os
+import selectors
+import signal
+import socket
+import socketserver
+import struct
+import threading
+import time
+from contextlib import suppress
+from multiprocessing import get_context
+from random import Random
+from urllib.parse import urlsplit
+
+import psycopg
+
+from claim_check.errors import Unavailable
+from demo.waiting import wait_until
+
+PATIENCE_SECONDS = 1800.0
+OTHERS = b"FROM pg_stat_activity WHERE datname = current_database() AND pid <> pg_backend_pid()"
+
+_CHUNK_BYTES = 256 * 1024
+_RESET_ON_CLOSE = struct.pack("ii", 1, 0)
+
+
+def start_process(function, *arguments):
+    """Call a function in a new process. The modules that take long to import are imported once for all of them."""
+    context = get_context("forkserver")
+    context.set_forkserver_preload(["claim_check.sql", "claim_check_ops.cli", function.__module__])
+    process = context.Process(target=function, args=arguments, daemon=True)
+    process.start()
+    return process
+
+
+class Processes:
+    """Processes that run until they are killed; each is then replaced."""
+
+    def __init__(self, starts, *, seed):
+        """Call each of the functions, which start a process."""
+        self._starts = list(starts)
+        self._running = [start() for start in self._starts]
+        self._random = Random(seed)  # noqa: S311 - no secret
+
+    def kill_one(self):
+        """Any of them, whatever it does."""
+        self.check_running()
+        index = self._random.randrange(len(self._running))
+        self._running[index].kill()
+        self._running[index].join()
+        self._running[index] = self._starts[index]()
+
+    def check_running(self):
+        """No fault may end a process."""
+        assert [process.exitcode for process in self._running] == [None] * len(self._running)
+
+    def close(self):
+        """Kill all."""
+        for process in self._running:
+            process.kill()
+            process.join()
+
+
+class DatabaseFaults:
+    """What can happen to the server of a database."""
+
+    def __init__(self, database):
+        """Use connections of this database."""
+        self._database = database
+
+    def execute(self, statement):
+        """Execute a statement as soon as the server answers again; returns its rows."""
+
+        def attempt():
+            with suppress(Unavailable, psycopg.OperationalError):
+                return [self._database.execute(statement)]
+            return None
+
+        return wait_until(attempt, what="the database", timeout=PATIENCE_SECONDS, interval=0.05)[0]
+
+    def cut_a_connection(self):
+        """Any of them, whatever it does."""
+        self.execute(b"SELECT pg_terminate_backend(pid) " + OTHERS + b" ORDER BY random() LIMIT 1")
+
+    def crash(self):
+        """PostgreSQL restarts when one of its processes is killed, and recovers what was committed."""
+        for (pid,) in self.execute(b"SELECT pid " + OTHERS + b" LIMIT 1"):
+            with suppress(ProcessLookupError):  # its client has just been killed
+                os.kill(pid, signal.SIGKILL)
+
+    def fail_over(self):
+        """New connections lead to a server that only reads, for a moment."""
+        ((name,),) = self.execute(b"SELECT current_database()")
+        for state in ("on", "off"):
+            change = f"ALTER DATABASE {name} SET default_transaction_read_only = {state}"
+            self.execute(f"BEGIN READ WRITE; {change}; COMMIT".encode())
+            self.execute(b"SELECT pg_terminate_backend(pid) " + OTHERS)
+            time.sleep(0.1)
+
+
+class UnreliableNetwork(socketserver.ThreadingTCPServer):
+    """A proxy on loopback that resets connections to the emulator: in a request, or after it has taken effect.
+
+    Attributes:
+        cuts: Number of connections that were cut.
+    """
+
+    daemon_threads = True
+    request_queue_size = 128
+
+    def __init__(self, endpoint_url, *, cuts_one_in, seed):
+        """Serve until it is closed, and cut one in so many pieces of data."""
+        super().__init__(("127.0.0.1", 0), socketserver.BaseRequestHandler)
+        self.url = f"http://127.0.0.1:{self.server_address[1]}"
+        self.cuts = 0
+        self._endpoint = urlsplit(endpoint_url)
+        self._cuts_one_in = cuts_one_in
+        self._random = Random(seed)  # noqa: S311 - no secret
+        self._outage_ends = 0.0
+        self._lock = threading.Lock()
+        threading.Thread(target=self.serve_forever, daemon=True).start()
+
+    def lose_answers(self):
+        """Lose all answers for so long that the SDK's own retries are often used up."""
+        self._outage_ends = time.monotonic() + 1.5
+
+    def close(self):
+        """Accept no more connections."""
+        self.shutdown()
+        self.server_close()
+
+    def finish_request(self, request, _client_address):
+        """Forward one connection until either side closes it, or it is cut."""
+        address = self._endpoint.hostname, self._endpoint.port
+        with suppress(OSError), socket.create_connection(address) as server, selectors.DefaultSelector() as selector:
+            for source, target, kind in ((request, server, "request"), (server, request, "answer")):
+                target.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+                selector.register(source, selectors.EVENT_READ, (target, kind))
+            while all(self._forward(ready.fileobj, *ready.data) for ready, _ in selector.select()):
+                pass
+
+    def shutdown_request(self, request):
+        """Close at once: an orderly shutdown would precede the reset."""
+        request.close()
+
+    def _forward(self, source, target, kind):
+        """Returns whether the connection continues."""
+        data = source.recv(_CHUNK_BYTES)
+        if not data:
+            return False
+        with self._lock:
+            if kind == "answer" and time.monotonic() < self._outage_ends:
+                passed = 0
+            elif self._random.randrange(self._cuts_one_in) == 0:
+                passed = self._random.randrange(len(data))
+            else:
+                passed = len(data)
+            if passed < len(data):
+                self.cuts += 1
+        target.sendall(data[:passed])
+        if passed < len(data):
+            target.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, _RESET_ON_CLOSE)
+        return passed == len(data)
