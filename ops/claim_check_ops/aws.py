@@ -12,6 +12,7 @@ from claim_check.aws.failures import code_of, kind_of
 from claim_check.aws.session import shared
 from claim_check.delivery import is_fifo
 from claim_check.errors import ReadRefused, Unavailable
+from claim_check.limits import SQS_MAX_MESSAGE_BYTES
 
 if TYPE_CHECKING:
     from mypy_boto3_sqs import SQSClient
@@ -24,6 +25,16 @@ def client(service: str) -> Any:  # noqa: ANN401 - boto3 makes client classes at
     return shared().client(service)
 
 
+def listed(service: Any, operation: str, field: str, **request: object) -> list[Any]:  # noqa: ANN401 - any client
+    """The items in a field of all pages of an answer."""
+    return [item for page in service.get_paginator(operation).paginate(**request) for item in page.get(field, [])]
+
+
+def event_source_mappings(lambda_: Any) -> list[Any]:  # noqa: ANN401 - a client of Lambda
+    """All event source mappings of this account and Region."""
+    return listed(lambda_, "list_event_source_mappings", "EventSourceMappings")
+
+
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Queue:
     """A queue. The numbers of messages are approximate."""
@@ -31,6 +42,7 @@ class Queue:
     url: str
     arn: str
     retention_seconds: int
+    max_message_bytes: int = SQS_MAX_MESSAGE_BYTES
     visible: int = 0
     in_flight: int = 0
     delayed: int = 0
@@ -79,6 +91,7 @@ def get_queue(sqs: SQSClient, url: str) -> Queue:
         url=url,
         arn=attributes["QueueArn"],
         retention_seconds=int(attributes["MessageRetentionPeriod"]),
+        max_message_bytes=int(attributes.get("MaximumMessageSize", SQS_MAX_MESSAGE_BYTES)),
         visible=int(attributes.get("ApproximateNumberOfMessages", 0)),
         in_flight=int(attributes.get("ApproximateNumberOfMessagesNotVisible", 0)),
         delayed=int(attributes.get("ApproximateNumberOfMessagesDelayed", 0)),
