@@ -95,14 +95,15 @@ class _Client:
     def __init__(self, objects: int) -> None:
         self._objects = objects
 
-    def list_objects_v2(self, *, StartAfter: str = "", **_: Any) -> dict[str, Any]:  # noqa: N803, ANN401 - boto3's names
-        first = int(StartAfter) + 1 if StartAfter else 0
+    def list_objects_v2(self, *, StartAfter: str = "", ContinuationToken: str = "", **_: Any) -> dict[str, Any]:  # noqa: N803, ANN401 - boto3's names
+        after = ContinuationToken or StartAfter
+        first = int(after) + 1 if after else 0
         last = min(first + _PAGE, self._objects)
         found = [
             {"Key": _key(number), "Size": 0, "ETag": f'"{_ETAG}"', "LastModified": _WRITTEN}
             for number in range(first, last)
         ]
-        return {"Contents": found, "IsTruncated": last < self._objects}
+        return {"Contents": found, "IsTruncated": last < self._objects, "NextContinuationToken": _key(last - 1)}
 
     def query(self, *, Limit: int, **request: Any) -> dict[str, Any]:  # noqa: N803, ANN401 - boto3's names
         shard = request["ExpressionAttributeValues"][":pk"]["S"]

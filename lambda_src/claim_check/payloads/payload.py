@@ -88,9 +88,13 @@ class Payload:
 
     def read_from(self, position: int) -> bytes:
         """Read to the end. The caller has reserved the memory."""
+        piece = self.read_at(position, CHUNK_BYTES)
+        if position + len(piece) >= self.length:
+            return piece
         content = io.BytesIO()  # hands its buffer over without a copy
-        while piece := self.read_at(position + content.tell(), CHUNK_BYTES):
+        while piece:
             content.write(piece)
+            piece = self.read_at(position + content.tell(), CHUNK_BYTES)
         return content.getvalue()
 
     def check_memory(self, size: int) -> None:

@@ -136,9 +136,14 @@ def _buffer_size(payload: Payload) -> int:
 class _Cursor(io.RawIOBase):
     """The position of one reader. Seeking only moves it, so finding the size of a payload costs nothing."""
 
+    closed: bool = False  # read for each line, and much faster than the property of the base class
+
     def __init__(self, payload: Payload) -> None:
         self._payload = payload
         self._position = 0
+
+    def close(self) -> None:
+        self.closed = True
 
     def readable(self) -> bool:
         return True
