@@ -218,6 +218,13 @@ def camel_case(values: Mapping[str, Any]) -> dict[str, Any]:
     return {name[0] + name.title().replace("_", "")[1:]: value for name, value in values.items()}
 
 
+def counted(number: int, one: str, many: str | None = None) -> str:
+    """A number with words that agree with it: ``counted(n, "row")``, ``counted(n, "row was", "rows were")``."""
+    if number == 1:
+        return f"1 {one}"
+    return f"{number:,} {many or one + 's'}"
+
+
 def iso(moment: float) -> str:
     """An epoch second as RFC 3339, in whole seconds."""
     return format_time(datetime.fromtimestamp(int(moment), UTC))
