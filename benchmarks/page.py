@@ -19,7 +19,7 @@ _INTRODUCTION: Final = """\
 # Benchmarks
 
 These figures compare the library with what you could use instead. They were measured on one machine, not in an AWS \
-account. For the price and the limits of your own workload, use [`claim-check plan`](explanation/scaling.md).
+account. For the price and the limits of your own workload, use [`claim-check plan`](deploy/cost-and-scale.md).
 
 A figure named *A : B* is A divided by B, both measured in the same run. For time, memory, and cost, a ratio below 1 \
 favors A. For a rate, a ratio above 1 does. Ratios of times vary between runs, so read 0.9 to 1.1 as equal. A goal \
@@ -41,7 +41,7 @@ sides.
 The stand-ins show how many calls each side makes, which of them overlap, and how much CPU time and memory it needs. \
 They do not show throttling, slow outliers, or the smaller share of a processor that a small Lambda function has. \
 Behind a proxy, or if a library traces boto3, \
-[all calls go through boto3](explanation/decisions.md#frequent-calls-bypass-the-clients-of-boto3), and the library \
+[all calls go through boto3](internals/decisions.md#frequent-calls-bypass-the-clients-of-boto3), and the library \
 needs more CPU time than shown here: for a message, more than Powertools.
 
 `make bench` also runs regression checks, which are not on this page. Their code is in `benchmarks/figures`."""

@@ -1,4 +1,4 @@
-"""Writes the table of `docs/how-to/deploy-to-an-account.md`: what each stack creates, and what it costs when idle.
+"""Writes the table of `docs/deploy/deploy.md`: what each stack creates, and what it costs when idle.
 
     python docs/generate_costs.py
 
@@ -25,7 +25,7 @@ from claim_check_cdk.shared.postgres_store import DATABASE_CONTEXT
 from claim_check_ops.plan.assumptions import AWS, IDLE_RECEIVES_PER_SECOND, MONTH_SECONDS
 
 ROOT: Final = Path(__file__).resolve().parents[1]
-PAGE: Final = ROOT / "docs" / "how-to" / "deploy-to-an-account.md"
+PAGE: Final = ROOT / "docs" / "deploy" / "deploy.md"
 USD: Final = AWS["usd"]
 
 Properties = Mapping[str, Any]

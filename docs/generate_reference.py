@@ -37,7 +37,7 @@ from claim_check_ops.cli import app as command
 ROOT: Final = Path(__file__).resolve().parents[1]
 REFERENCE: Final = ROOT / "docs" / "reference"
 
-PRINTED: Final = {ROOT / "docs" / "explanation" / "scaling.svg": "docs/examples/scaling/chart.py"}
+PRINTED: Final = {ROOT / "docs" / "images" / "scaling.svg": "docs/examples/scaling/chart.py"}
 """Files that a script prints."""
 
 GROUPED: Final = {"ClaimCheckPipeline", "S3Ingest"}
@@ -76,7 +76,7 @@ _PART: Final = re.compile(
 def pages() -> list[Path]:
     """Every page but the one that `generate_roles.py` writes."""
     found = [*ROOT.glob("*.md"), *(ROOT / "docs").rglob("*.md")]
-    return sorted(page for page in found if page.name != "roles.md")
+    return sorted(page for page in found if page.name != "permissions.md")
 
 
 def current(page: str) -> str:

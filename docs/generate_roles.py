@@ -1,4 +1,4 @@
-"""Writes the tables of `docs/reference/roles.md`: what the role of each function may do, and which case needs it.
+"""Writes the tables of `docs/reference/permissions.md`: what the role of each function may do, and which case needs it.
 
     python docs/generate_roles.py
 
@@ -18,7 +18,7 @@ from pathlib import Path
 from typing import Any, Final
 
 ROOT: Final = Path(__file__).resolve().parents[1]
-PAGE: Final = ROOT / "docs" / "reference" / "roles.md"
+PAGE: Final = ROOT / "docs" / "reference" / "permissions.md"
 APPS: Final = (ROOT / "app.py", ROOT / "tests" / "integration" / "apps" / "narrow" / "app.py")
 LEFT_OUT: Final = {"Evidence"}
 """Stacks with the same constructs as others."""

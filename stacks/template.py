@@ -115,4 +115,4 @@ def write(output: Path, *, retention: Duration) -> None:
 
 if __name__ == "__main__":
     write(OUTPUT, retention=Duration.days(int(os.environ.get("RETENTION_DAYS", "4"))))
-    print(f"{OUTPUT}/pipeline.json and {OUTPUT}/function.zip: see docs/how-to/use-other-tools.md")  # noqa: T201 - what make shows
+    print(f"{OUTPUT}/pipeline.json and {OUTPUT}/function.zip: see docs/deploy/your-infrastructure.md")  # noqa: T201 - what make shows

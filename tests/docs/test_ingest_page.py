@@ -21,7 +21,7 @@ from tests.support.ingest_world import IngestWorld
 from tests.support.pages import DOCS, ROOT, template_of
 
 EXAMPLE: Final = DOCS / "examples" / "ingest"
-PAGE: Final = (DOCS / "how-to" / "ingest-s3-events.md").read_text(encoding="utf-8")
+PAGE: Final = (DOCS / "guides" / "s3-events.md").read_text(encoding="utf-8")
 KEY: Final = "incoming/a.csv"
 SEQUENCERS: Final = ("0055AED6DCD90281E3", "0055AED6DCD90281E5", "0055AED6DCD90281E7")
 WORDS: Final = {

@@ -14,7 +14,7 @@ from tests.support.harness import Fakes
 from tests.support.outbox_world import ORDERS, OutboxWorld
 from tests.support.pages import EXAMPLES, template_of
 
-PAGE = Path(__file__).parents[2] / "docs" / "how-to" / "publish-with-an-outbox.md"
+PAGE = Path(__file__).parents[2] / "docs" / "guides" / "outbox.md"
 
 
 def test_the_app_has_an_outbox_that_its_function_may_stage_with(tmp_path: Path) -> None:

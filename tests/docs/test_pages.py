@@ -94,14 +94,14 @@ def test_every_error_code_has_a_section_in_the_runbook(code: str) -> None:
 
 def test_every_environment_setting_is_named() -> None:
     context = json.loads((ROOT / "cdk.json").read_text())["context"]
-    page = (DOCS / "how-to" / "deploy-to-an-account.md").read_text()
+    page = (DOCS / "deploy" / "deploy.md").read_text()
     for name in {name for one in context["claim-check:environments"].values() for name in one}:
         assert f"`{name}`" in page
 
 
 def test_decisions_that_code_names_exist() -> None:
     """Comments and docstrings name a decision by its heading."""
-    page = "docs/explanation/decisions.md"
+    page = "docs/internals/decisions.md"
     sources = [
         path.read_text() for folder in ("constructs", "lambda_src", "ops") for path in (ROOT / folder).rglob("*.py")
     ]
@@ -178,7 +178,7 @@ def test_blocks_of_code_can_be_read(block: Block) -> None:
 
 
 def test_the_log_line_has_allowed_fields_only() -> None:
-    page = DOCS / "how-to" / "monitor-a-pipeline.md"
+    page = DOCS / "operate" / "monitoring.md"
     (line,) = (json.loads(block.text) for block in blocks() if block.page == page and block.language == "json")
     assert set(line) <= telemetry.ALLOWED_FIELDS | {"level", "message", "timestamp", "service", "xray_trace_id"}
 

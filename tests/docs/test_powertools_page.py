@@ -50,7 +50,7 @@ def test_the_old_producer_keeps_sending_and_each_order_counts_once(embedded_aws,
     send("order-1", 1)
     assert total_when_the_queue_is_empty() == 2, "the batch processor counts a duplicate"
 
-    assert EVENT_SOURCE in (DOCS / "how-to" / "move-from-powertools.md").read_text()
+    assert EVENT_SOURCE in (DOCS / "guides" / "from-powertools.md").read_text()
     deploy_assembly(aws, assembly_of("powertools_before", tmp_path / "paused", without=EVENT_SOURCE))
     assert list(event_source_mappings(aws.lambda_)) == []
     send("order-2", 10)

@@ -37,7 +37,7 @@ def rows(page: str) -> dict[str, str]:
 @pytest.mark.parametrize("name", claim_check_cdk.__all__)
 def test_every_construct_is_named(name: str) -> None:
     assert f"## {name}\n" in (REFERENCE / "constructs.md").read_text()
-    assert f"`{name}`" in (DOCS / "how-to" / "use-one-construct.md").read_text()
+    assert f"`{name}`" in (DOCS / "deploy" / "fork.md").read_text()
 
 
 def subclasses(base: type[Any]) -> Iterator[type[Any]]:

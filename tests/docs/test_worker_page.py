@@ -26,7 +26,7 @@ from tests.support.pages import DOCS, ROOT
 from tests.support.worker_world import make_worker
 
 EXAMPLE = DOCS / "examples" / "worker"
-PAGE = (DOCS / "how-to" / "run-a-worker.md").read_text(encoding="utf-8")
+PAGE = (DOCS / "guides" / "workers.md").read_text(encoding="utf-8")
 INSTRUCTIONS = dict(
     line.split(" ", 1) for line in (EXAMPLE / "Dockerfile").read_text(encoding="utf-8").splitlines() if line
 )

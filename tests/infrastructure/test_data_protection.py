@@ -13,7 +13,7 @@ from claim_check.webhooks.handler import HISTORY_SECONDS
 from claim_check_cdk import ArchiveOptions, ClaimCheckPipeline, DlqMonitor
 from tests.support.templates import Properties, make_stack, resources
 
-PAGE: Final = Path(__file__).parents[2] / "docs" / "explanation" / "data-protection.md"
+PAGE: Final = Path(__file__).parents[2] / "docs" / "deploy" / "security.md"
 DAY: Final = 86_400
 
 

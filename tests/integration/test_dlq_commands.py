@@ -277,7 +277,7 @@ def test_the_archive_is_read_too(dlq: Dlq) -> None:
 
 
 def test_the_script_of_the_page_replays_one_reason(dlq: Dlq) -> None:
-    """docs/how-to/replay-dead-letters.md, on the pipeline's own DLQ."""
+    """docs/operate/day-to-day.md, on the pipeline's own DLQ."""
     dlq.dlq_url = dlq.documents.consumer.dlq_url or ""
     code = f"Mended{uuid.uuid4().hex[:8]}"
     dead = dlq.dead(3, queue=dlq.documents.consumer.queue_url.rpartition("/")[2], code=code)

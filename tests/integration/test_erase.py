@@ -40,7 +40,7 @@ from tests.support.tables import create_table
 
 pytestmark = pytest.mark.integration
 
-PAGE: Final = DOCS / "explanation" / "data-protection.md"
+PAGE: Final = DOCS / "deploy" / "security.md"
 ACTIONS: Final = {
     "AbortMultipartUpload": "s3:AbortMultipartUpload",
     "ChangeMessageVisibilityBatch": "sqs:ChangeMessageVisibility",

@@ -19,7 +19,7 @@ from tests.support.tables import create_table
 pytestmark = pytest.mark.integration
 
 EXAMPLE = EXAMPLES / "other_producers"
-PAGE = DOCS / "how-to" / "accept-other-producers.md"
+PAGE = DOCS / "guides" / "other-producers.md"
 BUCKET = "billing-exports"
 
 

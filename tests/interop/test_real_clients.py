@@ -179,7 +179,7 @@ def test_a_refused_message_is_dead_lettered_as_it_was_and_can_be_sent_back(conte
 
 
 def test_what_the_docs_example_publishes_is_read_by_their_client(pipeline: Pipeline, tmp_path: Path) -> None:
-    """docs/how-to/interoperate-with-the-extended-client.md."""
+    """docs/guides/other-producers.md."""
     file = tmp_path / "order-41.txt"
     file.write_text(LARGE, encoding="utf-8")
     settings = {

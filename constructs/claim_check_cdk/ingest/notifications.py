@@ -2,7 +2,7 @@
 
 S3 tests the destination when a notification is set, so the bucket can be created only after the queue and its policy.
 The policy therefore must not refer to the bucket; it contains the bucket's literal name, or the pattern of a name that
-CloudFormation chooses (`docs/explanation/decisions.md#queue-policies-name-the-bucket-by-text`).
+CloudFormation chooses (`docs/internals/decisions.md#queue-policies-name-the-bucket-by-text`).
 """
 
 from __future__ import annotations

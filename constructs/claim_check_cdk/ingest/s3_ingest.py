@@ -466,7 +466,7 @@ class S3Ingest(Construct):
         """Send the bucket's events from EventBridge to the queue.
 
         A rule has one message group for all its events, so a function sends to a FIFO queue
-        (`docs/explanation/decisions.md#a-function-sets-the-message-group-of-s3-events`).
+        (`docs/internals/decisions.md#a-function-sets-the-message-group-of-s3-events`).
         """
         scope = Construct(self, "Route")
         self.undelivered = undelivered_queue(scope, "Undelivered", encryption_key=self._key)

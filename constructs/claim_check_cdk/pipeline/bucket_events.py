@@ -1,6 +1,6 @@
 """Routes the events of new objects from a bucket to the queue of a pipeline.
 
-See `docs/explanation/decisions.md#dropped-files-arrive-through-eventbridge`.
+See `docs/internals/decisions.md#dropped-files-arrive-through-eventbridge`.
 """
 
 from __future__ import annotations

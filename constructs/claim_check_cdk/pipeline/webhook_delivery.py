@@ -245,7 +245,7 @@ def _pipeline_options(construct_id: str, given: WebhookPipelineOptions) -> Webho
         options["content_types"] = {*content_types, "application/json"}  # of the messages for single endpoints
     if not given.get("provisioned_pollers") and not given.get("store"):
         options.setdefault("max_concurrency", 20)  # an endpoint that stops responding occupies many for 10 seconds
-    # See docs/explanation/decisions.md#the-webhook-function-allows-recursive-invocations.
+    # See docs/internals/decisions.md#the-webhook-function-allows-recursive-invocations.
     options["function_options"] = {
         "recursive_loop": lambda_.RecursiveLoop.ALLOW,
         **(given.get("function_options") or {}),

@@ -1,4 +1,4 @@
-"""Draw the limits of a pipeline: prints docs/explanation/scaling.svg."""
+"""Draw the limits of a pipeline: prints docs/images/scaling.svg."""
 
 import json
 import math

@@ -1,7 +1,7 @@
 """Encryption headers for buckets whose policy denies writes without them.
 
 The headers only repeat the bucket's default encryption, so they never change how an object is encrypted.
-See docs/explanation/decisions.md#encryption-headers-come-from-the-bucket.
+See docs/internals/decisions.md#encryption-headers-come-from-the-bucket.
 """
 
 from __future__ import annotations

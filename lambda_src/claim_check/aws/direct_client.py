@@ -118,7 +118,7 @@ class DirectClient:
     Credentials, endpoint and signature come from botocore. A call that is neither accepted nor refused by its
     condition is repeated through the client, with its retries and errors; each of these calls is safe to repeat.
     Binary values in answers stay encoded.
-    See docs/explanation/decisions.md#frequent-calls-bypass-the-clients-of-boto3.
+    See docs/internals/decisions.md#frequent-calls-bypass-the-clients-of-boto3.
     """
 
     def __init__(self, clients: Clients, service: str, **options: bool) -> None:

@@ -59,7 +59,7 @@ _KEPT: Final = frozenset({*_HISTORY, "redriven"})
 STEADY_SECONDS: Final = 120
 """A process that has taken messages for so long, without a pause of half as long, does not index first attempts.
 
-See docs/explanation/decisions.md#a-busy-process-does-not-index-first-attempts.
+See docs/internals/decisions.md#a-busy-process-does-not-index-first-attempts.
 """
 
 

@@ -1,7 +1,7 @@
 """Compresses the message of an inbox item where that can save a write unit of DynamoDB.
 
 The result is text with seven bits in each character. A binary attribute would be an eighth shorter, but a consumer of
-version 0.2 fails when the gate returns one. See docs/explanation/decisions.md#completed-rows-keep-their-message.
+version 0.2 fails when the gate returns one. See docs/internals/decisions.md#completed-rows-keep-their-message.
 """
 
 from __future__ import annotations

@@ -2,7 +2,7 @@
 
 Powertools expects one event at a time, and stores these keys in its formatter. Handlers run in threads, so each
 message gets its own copy of the formatter's ``log_format``.
-See docs/explanation/decisions.md#log-keys-belong-to-one-message.
+See docs/internals/decisions.md#log-keys-belong-to-one-message.
 """
 
 from __future__ import annotations

@@ -2,7 +2,7 @@
 
 The time is measured, not derived from a count, because crashes and duplicates bring attempts forward. It begins at the
 first failure, which the inbox row keeps in ``first_seen_at``. See
-docs/explanation/decisions.md#retry_for-is-measured-from-the-first-failure.
+docs/internals/decisions.md#retry_for-is-measured-from-the-first-failure.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """How many messages a worker receives ahead of its handlers, and with how many polls at once.
 
 Both follow what has just happened, so that they need no setting. See
-docs/explanation/decisions.md#a-worker-prefetches-only-for-quick-handlers.
+docs/internals/decisions.md#a-worker-prefetches-only-for-quick-handlers.
 """
 
 from __future__ import annotations

@@ -81,6 +81,6 @@ def test_a_long_schedule_does_not_run_out_of_receives(monkeypatch: pytest.Monkey
 
 
 def test_the_guide_gives_this_time() -> None:
-    guide = (ROOT / "docs" / "how-to" / "deliver-webhooks.md").read_text(encoding="utf-8")
+    guide = (ROOT / "docs" / "guides" / "webhooks.md").read_text(encoding="utf-8")
     assert f"for {SCHEDULE // 60} minutes" in guide
     assert f"within {(LATEST - SCHEDULE) // 60:.0f} minutes" in guide

@@ -27,7 +27,7 @@ POSITION_MARK: Final = "@"
 DIGEST_MARK: Final = "~"
 """The fingerprint of a partly loaded event ends with ``~digest@loops/items``, or only with the second part.
 
-See docs/explanation/decisions.md#the-position-of-a-load-is-part-of-the-fingerprint.
+See docs/internals/decisions.md#the-position-of-a-load-is-part-of-the-fingerprint.
 """
 
 
