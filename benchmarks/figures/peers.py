@@ -105,8 +105,11 @@ def start(name: str) -> float:
     """CPU seconds of making an entry point in a new process."""
     sys.modules["awscrt"] = None  # type: ignore[assignment]  # Lambda does not have it, so botocore must not import it
     began = time.process_time()
-    globals()[name]()
-    return time.process_time() - began
+    entry = globals()[name]()
+    seconds = time.process_time() - began
+    if name == "ours":  # a consumer that could not be created is quick, and says so only when it is invoked
+        entry({"Records": []}, _CONTEXT)
+    return seconds
 
 
 def batches(*, size: int, receive_count: int) -> list[list[float]]:

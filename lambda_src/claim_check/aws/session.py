@@ -15,11 +15,13 @@ from urllib.parse import urlsplit
 
 import botocore.session
 from botocore.config import Config
+from botocore.loaders import create_loader
 
 from claim_check._former import forward
 from claim_check.aws.account import choose_region
 from claim_check.aws.responses import CheckedParsers
 from claim_check.aws.send_timeout import set_send_timeout
+from claim_check.aws.service_models import ServiceModels
 from claim_check.limits import SQS_LONG_POLL_SECONDS
 
 if TYPE_CHECKING:
@@ -71,6 +73,9 @@ def _new_session() -> botocore.session.Session:
     core = botocore.session.get_session()
     choose_region(core)
     core.set_config_variable("sts_regional_endpoints", "regional")  # boto3 before 1.40 uses the global endpoint
+    core.lazy_register_component(
+        "data_loader", lambda: ServiceModels(create_loader(core.get_config_variable("data_path")).search_paths)
+    )
     core.register_component("response_parser_factory", CheckedParsers())
     core.register("creating-client-class.s3", _add_transfer_methods, unique_id=USER_AGENT)
     return core

@@ -1,0 +1,31 @@
+"""Loads botocore's description of a service without listing all services first, which shortens the cold start."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from botocore.exceptions import DataNotFoundError
+from botocore.loaders import Loader, instance_cache
+
+
+class ServiceModels(Loader):
+    """botocore's loader scans the folders of over 400 services to validate a name. This one does so only on failure."""
+
+    def __init__(self, search_paths: list[str]) -> None:
+        super().__init__(extra_search_paths=search_paths, include_default_search_paths=False)
+
+    @instance_cache
+    def load_service_model(self, service_name: str, type_name: str, api_version: str | None = None) -> Any:  # noqa: ANN401 - JSON
+        try:
+            return _OneService(service_name, self.search_paths).load_service_model(service_name, type_name, api_version)
+        except DataNotFoundError:
+            return super().load_service_model(service_name, type_name, api_version)
+
+
+class _OneService(Loader):
+    def __init__(self, name: str, search_paths: list[str]) -> None:
+        super().__init__(extra_search_paths=search_paths, include_default_search_paths=False)
+        self._name = name
+
+    def list_available_services(self, type_name: str) -> list[str]:  # noqa: ARG002 - botocore's signature
+        return [self._name]
