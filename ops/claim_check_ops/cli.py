@@ -13,6 +13,7 @@ from claim_check_ops.catch_up.command import catch_up
 from claim_check_ops.db import app as db_app
 from claim_check_ops.dlq.commands import app as dlq_app
 from claim_check_ops.erase.command import erase
+from claim_check_ops.find.command import find
 from claim_check_ops.inbox.commands import app as inbox_app
 from claim_check_ops.ingest import app as ingest_app
 from claim_check_ops.init import init
@@ -70,6 +71,7 @@ app.add_typer(webhooks_app, name="webhooks")
 app.command()(init)
 app.command()(plan)
 app.command()(status)
+app.command()(find)
 app.command()(ui)
 app.command()(reconcile)
 app.command()(catch_up)

@@ -15,6 +15,7 @@ from claim_check_ops.inbox.lookup import EventIds, idempotency_keys, tenant_of
 
 if TYPE_CHECKING:
     from claim_check.consume.inbox import InboxRow
+    from claim_check.outbox.rows import OutboxRow
     from claim_check_ops.dlq.messages import DeadLetteredMessage
 
 
@@ -76,6 +77,15 @@ class Selection:
             and _among(row.last_code, self.reasons)
             and (not self.ids or bool(self.event_ids.of(row)))
         )
+
+    def has_outbox_row(self, row: OutboxRow) -> bool:
+        """Whether an outbox row is selected; its id can also be its key."""
+        is_named = any(name in self.ids for name in (row.key, row.message_id, row.sqs_message_id))
+        return self.has_kind(row.tenant_id, row.event_type) and (is_named or self.has_key(row.key))
+
+    def has_kind(self, tenant: str, event_type: str) -> bool:
+        """Whether events of this tenant and type can be selected."""
+        return _among(tenant, self.tenants) and _among(event_type, self.types)
 
     def matches(self, message: DeadLetteredMessage, *, now: float) -> bool:
         """Whether a dead-lettered message is selected."""

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 import uuid
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from decimal import Context, Decimal
 from functools import partial
@@ -210,18 +210,37 @@ def scan(
     return _pages(client.scan, request, values)
 
 
+def scan_changed(
+    client: DynamoDBClient, table: str, *, after: float, tenants: Collection[str], on_skipped: Callable[[int], object]
+) -> Iterator[dict[str, Any]]:
+    """Scan an inbox or an outbox; see `claim_check.consume.inbox.InboxStore.changed_rows`."""
+    values = {f":tenant{number}": tenant for number, tenant in enumerate(tenants)}
+    condition = "updatedAt >= :after"
+    if tenants:
+        condition += f" AND tenantId IN ({', '.join(values)})"
+    request = {"TableName": table, "FilterExpression": condition}
+    return _pages(client.scan, request, {**values, ":after": plain(after)}, on_skipped)
+
+
 def sample(client: DynamoDBClient, table: str, items: int) -> Iterator[dict[str, Any]]:
     """Up to so many items, with one request. They are random, since a table is ordered by hashes of its keys."""
     return map(from_dynamodb, _read(partial(client.scan, TableName=table, Limit=items))["Items"])
 
 
-def _pages(call: Callable[..., Any], request: dict[str, Any], values: Mapping[str, Any]) -> Iterator[dict[str, Any]]:
+def _pages(
+    call: Callable[..., Any],
+    request: dict[str, Any],
+    values: Mapping[str, Any],
+    on_skipped: Callable[[int], object] | None = None,
+) -> Iterator[dict[str, Any]]:
     request["ExpressionAttributeValues"] = to_dynamodb(values)
     while True:
         answer = _read(partial(call, **request))
         yield from map(from_dynamodb, answer["Items"])
         if not answer.get("LastEvaluatedKey"):
             return
+        if on_skipped is not None:
+            on_skipped(answer["ScannedCount"] - len(answer["Items"]))
         request["ExclusiveStartKey"] = answer["LastEvaluatedKey"]
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import dataclasses
 import heapq
 import time
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, nullcontext
 from functools import cache, partial
 from typing import TYPE_CHECKING, Any, Final
@@ -19,6 +19,7 @@ from claim_check.aws.dynamodb import (
     query,
     sample,
     scan,
+    scan_changed,
     transact,
     write,
 )
@@ -204,6 +205,12 @@ class DynamoDbInbox:
         values = {":consumer": consumer, ":state": "COMPLETED", ":after": plain(after), ":before": plain(before)}
         names = {"#consumer": "consumer", "#state": "state"}
         return map(inbox_row, scan(self._client, self._table, condition, values, names=names))
+
+    def changed_rows(
+        self, *, after: float, tenants: Collection[str], on_skipped: Callable[[int], object]
+    ) -> Iterator[InboxRow]:
+        items = scan_changed(self._client, self._table, after=after, tenants=tenants, on_skipped=on_skipped)
+        return map(inbox_row, items)
 
     def tenant_rows(self, tenant_id: str) -> Iterator[InboxRow]:
         items = scan(self._client, self._table, "#id = :id", {":id": tenant_id}, names={"#id": "tenantId"})

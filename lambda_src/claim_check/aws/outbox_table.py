@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from claim_check import tables
 from claim_check._former import former
-from claim_check.aws.dynamodb import ConditionFailed, get_items, query, scan, transact, update, write
+from claim_check.aws.dynamodb import ConditionFailed, get_items, query, scan, scan_changed, transact, update, write
 from claim_check.dynamodb.transaction import TableWrite
 from claim_check.outbox.items import Group, OutboxItems, outbox_group, outbox_item, outbox_row
 from claim_check.outbox.leases import ItemLeases
@@ -60,6 +60,12 @@ class DynamoDbOutbox(OutboxItems):
         condition = f"openShard = :shard AND {condition}"
         values = {":shard": shard, ":state": bound}
         return map(outbox_row, query(self._client, self.name, condition, values, IndexName=OPEN_INDEX))
+
+    def changed_rows(
+        self, *, after: float, tenants: Collection[str], on_skipped: Callable[[int], object]
+    ) -> Iterator[OutboxRow]:
+        items = scan_changed(self._client, self.name, after=after, tenants=tenants, on_skipped=on_skipped)
+        return map(outbox_row, items)
 
     def tenant_rows(self, tenant_id: str) -> Iterator[OutboxRow]:
         items = scan(self._client, self.name, "#id = :id", {":id": tenant_id}, names={"#id": "tenantId"})

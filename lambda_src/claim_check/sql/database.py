@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 import re
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import fields
 from datetime import UTC, datetime
@@ -180,6 +180,15 @@ class Database:
         """
         conditions = chain([condition], repeat(f"coalesce({condition}, false)"))
         return self._pages(kind, table, conditions, {"key": ""}, values)
+
+    def scan_changed(
+        self, kind: type[DataclassInstance], table: str, *, after: float, tenants: Collection[str]
+    ) -> Iterator[tuple[Any, ...]]:
+        """`scan` for the rows that were changed since a time, of these tenants or of all."""
+        condition = "updated_at >= %(since)s"
+        if tenants:
+            condition += " AND tenant_id = ANY(%(tenants)s)"
+        return self.scan(kind, table, condition, since=to_time(after) or "-infinity", tenants=list(tenants))
 
     def _pages(
         self,

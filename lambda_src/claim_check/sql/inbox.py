@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager
 from dataclasses import fields, replace
 from itertools import count
@@ -161,6 +161,16 @@ class PostgresInbox:
         condition = "consumer = %(name)s AND state = 'COMPLETED' AND updated_at >= %(since)s AND updated_at < %(end)s"
         since = to_time(after) or "-infinity"
         records = self._database.scan(InboxRow, "inbox", condition, name=consumer, since=since, end=to_time(before))
+        return (from_values(InboxRow, record) for record in records)
+
+    def changed_rows(
+        self,
+        *,
+        after: float,
+        tenants: Collection[str],
+        on_skipped: Callable[[int], object],  # noqa: ARG002 - the server does not report them
+    ) -> Iterator[InboxRow]:
+        records = self._database.scan_changed(InboxRow, "inbox", after=after, tenants=tenants)
         return (from_values(InboxRow, record) for record in records)
 
     def tenant_rows(self, tenant_id: str) -> Iterator[InboxRow]:

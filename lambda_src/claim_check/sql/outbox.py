@@ -6,7 +6,7 @@ import base64
 import json
 import math
 import time
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
@@ -246,6 +246,15 @@ class PostgresOutbox:
             condition += " AND destination = ANY(%(names)s)"
         names = list(destinations or ())
         return map(_row, self._database.pages(OutboxRow, "outbox", condition, by="staged_at", state=state, names=names))
+
+    def changed_rows(
+        self,
+        *,
+        after: float,
+        tenants: Collection[str],
+        on_skipped: Callable[[int], object],  # noqa: ARG002 - the server does not report them
+    ) -> Iterator[OutboxRow]:
+        return map(_row, self._database.scan_changed(OutboxRow, "outbox", after=after, tenants=tenants))
 
     def tenant_rows(self, tenant_id: str) -> Iterator[OutboxRow]:
         return map(_row, self._database.pages(OutboxRow, "outbox", "tenant_id = %(id)s", id=tenant_id))

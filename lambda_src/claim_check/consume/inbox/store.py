@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Protocol
@@ -146,6 +146,15 @@ class InboxStore(InboxTable, InboxReader, Protocol):
 
     def delete(self, key: str) -> None:
         """Delete a row, such as that of a test event."""
+
+    def changed_rows(
+        self, *, after: float, tenants: Collection[str], on_skipped: Callable[[int], object]
+    ) -> Iterator[InboxRow]:
+        """Rows that were changed since a time, of these tenants or of all, in no order; lazily.
+
+        DynamoDB reads the whole table. Between two pages, ``on_skipped`` gets the number of rows that were read and did
+        not match, so that the caller can show progress, or raise to end the scan.
+        """
 
     def tenant_rows(self, tenant_id: str) -> Iterator[InboxRow]:
         """All rows of a tenant, in no order; lazily. DynamoDB reads the whole table."""

@@ -1,0 +1,195 @@
+"""The options and the output of ``claim-check find``."""
+
+from __future__ import annotations
+
+import os
+import time
+from collections import Counter, defaultdict
+from collections.abc import Iterator, Sequence
+from dataclasses import asdict
+from typing import TYPE_CHECKING, Annotated, Any, Final
+
+import typer
+from rich.console import Console
+from rich.filesize import decimal
+
+from claim_check_ops import terminal
+from claim_check_ops.find.search import MAX_ROWS, search
+from claim_check_ops.inventory import current_inventory
+from claim_check_ops.options import Consumer, Function, Tenants, Types, moment, parse_duration
+from claim_check_ops.signals import exit_on_sigterm
+from claim_check_ops.terminal import counted, iso, wrapped_command
+
+if TYPE_CHECKING:
+    from rich.table import Table
+
+    from claim_check_ops.find.results import FoundEvent, SearchResult
+
+_COMMANDS_PER_STATE: Final = 3
+
+
+def _age_or_time(text: str) -> float:
+    """Parse ``2h`` or ``2026-07-06T10:00Z``; returns epoch seconds."""
+    try:
+        return max(0.0, time.time() - parse_duration(text))
+    except typer.BadParameter:
+        try:
+            return moment(text)
+        except typer.BadParameter:
+            raise typer.BadParameter(f"{text!r} is not an age or a time; write 2h, 3d or 2026-07-06T10:00Z") from None
+
+
+def find(
+    *,
+    tenant: Tenants = None,
+    since: Annotated[
+        float | None,
+        typer.Option(
+            parser=_age_or_time,
+            metavar="TIME",
+            help="Only events that were active since then: 2h, 3d, 2026-07-06T10:00Z. Default: all that are kept.",
+        ),
+    ] = None,
+    before: Annotated[
+        float | None, typer.Option(parser=_age_or_time, metavar="TIME", help="Only events that arrived before then.")
+    ] = None,
+    event_type: Types = None,
+    identity: Annotated[
+        list[str] | None, typer.Option("--id", help="Event ID, idempotency key, or SQS message ID. Repeatable.")
+    ] = None,
+    show_keys: Annotated[bool, typer.Option("--show-keys", help="Print the object keys of dropped files.")] = False,
+    limit: Annotated[int, typer.Option(min=1, help="Maximum number of lines. Unfinished events have priority.")] = 50,
+    max_rows: Annotated[
+        int, typer.Option(min=1, help="Maximum number of rows to read from each table, or keys from each S3 prefix.")
+    ] = MAX_ROWS,
+    consumer: Consumer = None,
+    function: Function = None,
+    as_json: terminal.AsJson = False,
+) -> None:
+    """Find events in all consumers, outboxes, and dead-letter queues, including completed events.
+
+    Prints one line for each event in each consumer or outbox, the next command for unfinished events, and what was not
+    searched. Files of load_from that a consumer has never received are listed too.
+
+    The command scans the inbox and outbox tables, and reads up to 1,000 messages of each dead-letter queue as `dlq
+    list` does. Messages that wait in a consumer's queue are only counted.
+
+    Exits with 0 if events were found, with 1 if none were or the search is incomplete, with 2 if the command is used
+    wrongly.
+    """
+    if since is not None and since >= min(time.time(), time.time() if before is None else before):
+        raise typer.BadParameter(
+            "must be in the past, and earlier than --before. A time without an offset is in UTC", param_hint="--since"
+        )
+    with terminal.exit_codes(), exit_on_sigterm(), terminal.progress(Console(stderr=True), "") as progress:
+        result = search(
+            current_inventory(),
+            os.environ,
+            tenants=tenant or (),
+            ids=identity or (),
+            types=event_type or (),
+            since=since,
+            before=before,
+            consumer=consumer,
+            function=function,
+            max_rows=max_rows,
+            on_progress=progress,
+        )
+    most_urgent = sorted(result.events, key=lambda event: event.finished)[:limit]
+    shown = sorted(most_urgent, key=lambda event: event.time)
+    document = {
+        "matching": len(result.events),
+        "complete": result.complete,
+        "events": [_document(event, show_keys=show_keys) for event in shown],
+        "searched": list(result.searched),
+        "notSearched": [asdict(gap) for gap in result.gaps],
+        "otherTenants": list(result.other_tenants),
+    }
+    tables = [_table(shown, show_keys=show_keys)] if shown else []
+    lines = [*_summary(result, shown, show_keys=show_keys), *_next_steps(result.events), *_gaps(result)]
+    terminal.show(document, *tables, *lines, as_json=as_json)
+    if not result.events or not result.complete:
+        raise typer.Exit(terminal.FAILED)
+
+
+def _document(event: FoundEvent, *, show_keys: bool) -> dict[str, Any]:
+    return terminal.camel_case(asdict(event)) | {
+        "time": iso(event.time),
+        "firstSeenAt": iso(event.first_seen_at),
+        "file": event.file if show_keys else None,
+    }
+
+
+def _table(events: Sequence[FoundEvent], *, show_keys: bool) -> Table:
+    columns: dict[str, list[object]] = {
+        "!time": [iso(event.time) for event in events],
+        "where": [event.place for event in events],
+        "tenant": [event.tenant_id for event in events],
+        "type": [event.event_type for event in events],
+        ">size": [None if event.size is None else decimal(event.size) for event in events],
+        "state": [_state(event) for event in events],
+        "!event": [event.event_id or event.dlq_message_id or event.sqs_message_id for event in events],
+        "domainRef": [_domain_ref(event) for event in events],
+    }
+    if show_keys:
+        columns["!file"] = [event.file for event in events]
+    return terminal.table(None, columns, zip(*columns.values(), strict=True))
+
+
+def _state(event: FoundEvent) -> str:
+    details = [event.reason] if event.reason else []
+    if event.committed_items:
+        details.append(f"{counted(event.committed_items, 'item')} committed")
+    return f"{event.state} ({', '.join(details)})" if details else event.state
+
+
+def _domain_ref(event: FoundEvent) -> str:
+    if event.domain_ref is None:
+        return "" if event.file else "(not stored)"
+    return " ".join(f"{name}={value}" for name, value in event.domain_ref.items())
+
+
+def _summary(result: SearchResult, shown: Sequence[FoundEvent], *, show_keys: bool) -> Iterator[str]:
+    places = ", ".join(result.searched) or "any consumer or outbox"
+    if result.events:
+        states = Counter(event.state for event in result.events).most_common()
+        totals = ", ".join(f"{count:,} {state}" for state, count in states)
+        yield f"{counted(len(result.events), 'match', 'matches')} in {places}: {totals}."
+    elif result.complete:
+        yield f"No matching event is recorded in {places}."
+    if not result.complete:
+        yield "The search is incomplete: events may exist that are not listed. See below."
+    if len(shown) < len(result.events):
+        yield f"Showing {len(shown):,}, unfinished and recent ones first. To see more, raise --limit."
+    if not show_keys and any(event.file for event in shown):
+        yield "To see the names of files, add --show-keys."
+    if result.other_tenants:
+        yield f"Check the spelling of the tenant. Tenants with similar names first: {', '.join(result.other_tenants)}."
+
+
+def _next_steps(events: Sequence[FoundEvent]) -> Iterator[str]:
+    commands = defaultdict[tuple[str, str], list[str]](list)
+    for event in events:
+        if event.command is not None:
+            commands[event.place, event.state].append(event.command)
+    if commands:
+        yield from ("", "Next:")
+    for (place, state), suggested in commands.items():
+        different = list(dict.fromkeys(suggested))
+        newest = f", of which the newest {_COMMANDS_PER_STATE}" if len(different) > _COMMANDS_PER_STATE else ""
+        yield f"  {place}: {len(suggested):,} {state}{newest}"
+        for command in different[:_COMMANDS_PER_STATE]:
+            yield from wrapped_command(command, indent=4)
+
+
+def _gaps(result: SearchResult) -> Iterator[str]:
+    places = defaultdict[tuple[str, str | None], list[str]](list)
+    for gap in result.gaps:
+        advice = " Fix: raise --max-rows." if gap.kind == "cut" and gap.command is None else ""
+        places[gap.text + advice, gap.command].append(gap.place)
+    if places:
+        yield from ("", "Not searched:")
+    for (text, command), names in places.items():
+        yield from terminal.wrapped(f"{', '.join(names)}: {text}".removeprefix(": "), indent=2)
+        if command is not None:
+            yield from wrapped_command(command, indent=4)

@@ -1,0 +1,205 @@
+"""Searches one consumer: its inbox and its dead-letter queue, with one result for each event."""
+
+from __future__ import annotations
+
+import json
+import shlex
+from collections.abc import Mapping
+from dataclasses import dataclass, field, replace
+from typing import TYPE_CHECKING, Final, cast
+
+from claim_check.aws.session import shared
+from claim_check.consume.inbox import ERASED, SKIPPED, is_paused, message_of
+from claim_check.object_keys import PAYLOAD_PREFIX
+from claim_check.tables import dead_letter_keys
+from claim_check_ops.aws import get_queue
+from claim_check_ops.dlq.ingests import NoRows
+from claim_check_ops.dlq.messages import COMPLETED
+from claim_check_ops.dlq.queue import DeadLetterQueue
+from claim_check_ops.dlq.views import WHY_UNSEEN
+from claim_check_ops.find.results import FoundEvent, Gap
+from claim_check_ops.inbox.loads import committed_items, shown_state
+from claim_check_ops.inbox.lookup import tenant_of
+from claim_check_ops.terminal import counted
+
+if TYPE_CHECKING:
+    from claim_check.consume.inbox import InboxRow, InboxStore
+    from claim_check.settings import ConsumerSettings
+    from claim_check_ops.dlq.messages import DeadLetteredMessage
+    from claim_check_ops.find.reading import Reading
+
+DEAD_LETTERS: Final = 1000
+"""Messages that are read from one dead-letter queue, as by ``dlq list``: each is hidden while the others are read."""
+
+_DECISIONS: Final = {
+    ("COMPLETED", SKIPPED): "SKIPPED",
+    ("COMPLETED", ERASED): "ERASED",
+    ("DEAD_LETTERED", "Deleted"): "DELETED",
+}
+"""What an operator has done to an event, by the state and the code of its row."""
+
+
+@dataclass(kw_only=True)
+class ConsumerSearch:
+    """The search of one consumer.
+
+    Attributes:
+        option: Selects the consumer in a suggested command.
+    """
+
+    reading: Reading
+    settings: ConsumerSettings
+    option: str
+    _events: dict[str, FoundEvent] = field(default_factory=dict)
+
+    @property
+    def name(self) -> str:
+        """As `claim-check status` prints it."""
+        return self.settings.service or self.settings.consumer
+
+    def command(self, *words: str) -> str:
+        """One of our commands, for this consumer."""
+        return f"claim-check {shlex.join(words)} {self.option}".strip()
+
+    def add_row(self, row: InboxRow) -> None:
+        """Take a row of the consumer's table, if it is selected."""
+        if row.consumer != self.settings.consumer:
+            return
+        if row.tenant_id:
+            self.reading.tenants_seen.add(row.tenant_id)
+        if self.reading.selection.has_row(row):
+            self._events[row.key] = self._of_row(row)
+
+    def add_file(self, key: str, event: FoundEvent) -> None:
+        """Take a dropped file that has no row under this key, unless its message was found."""
+        self._events.setdefault(key, event)
+
+    def count_waiting(self) -> None:
+        """Record the messages in the queue. Receiving them would delay them and use up their attempts."""
+        with self.reading.part(self.name, "the queue"):
+            if waiting := get_queue(shared().sqs, self.settings.queue_url).total:
+                text = (
+                    f"About {counted(waiting, 'message is', 'messages are')} in the queue, of any tenant. A message "
+                    "is listed only once the consumer has received it."
+                )
+                self._gap(Gap(kind="waiting", place=self.name, text=text, count=waiting), "status")
+
+    def read_dead_letters(self, archive_bucket: str | None, *, with_rows: bool) -> None:
+        """Read the dead-letter queue and its archive; ``with_rows`` is false if the inbox cannot be read."""
+        dlq = DeadLetterQueue.of(self.settings, archive_bucket=archive_bucket)
+        if dlq.archive is None and not dlq.describe().total:  # an empty queue would cost a long poll
+            return
+        if not with_rows:
+            dlq = replace(dlq, inbox=cast("InboxStore", NoRows()))
+        sample = dlq.sample(
+            DEAD_LETTERS,
+            on_progress=lambda read, total: self.reading.on_progress(f"{self.name}: {read} of {total} dead letters"),
+        )
+        selection = self.reading.selection
+        for message in sample.messages:
+            if message.known_tenant:
+                self.reading.tenants_seen.add(message.known_tenant)
+            if selection.matches(message, now=self.reading.now):
+                self._add_message(message)
+        if selection.tenants and (count := sum(message.known_tenant is None for message in sample.messages)):
+            text = f"{counted(count, 'dead-lettered message names', 'dead-lettered messages name')} no tenant."
+            self._gap(Gap(kind="no tenant", place=self.name, text=text, count=count), "dlq", "list", "--messages")
+        if sample.unseen:
+            why = WHY_UNSEEN if sample.complete else f"beyond the first {DEAD_LETTERS:,}"
+            text = f"About {counted(sample.unseen, 'dead-lettered message was', 'dead-lettered messages were')}"
+            gap = Gap(kind="cut", place=self.name, text=f"{text} not read: {why}.", count=sample.unseen)
+            self._gap(gap, "dlq", "list", "--all")
+        if sample.hidden:
+            text = (
+                f"{counted(len(sample.hidden), 'dead-lettered message stays', 'dead-lettered messages stay')} hidden "
+                "for up to 5 minutes. Fix: allow sqs:ChangeMessageVisibility."
+            )
+            self.reading.gaps.append(Gap(kind="failed", place=self.name, text=text, count=len(sample.hidden)))
+
+    def events(self) -> list[FoundEvent]:
+        """All that was found in the time range."""
+        foreign = self.settings.foreign
+        tenants = self.reading.selection.tenants
+        if foreign is not None and foreign.tenant_id and tenants and foreign.tenant_id not in tenants:
+            text = f"Messages of other producers that name no tenant belong to the tenant {foreign.tenant_id}."
+            self._gap(Gap(kind="elsewhere", place=self.name, text=text), "find", "--tenant", foreign.tenant_id)
+        self.reading.note_expiry(self.name, self.settings.inbox_ttl_seconds)
+        return self.reading.in_range(self.name, self._events.values(), command=self.command(*self.reading.any_time))
+
+    def _gap(self, gap: Gap, *command: str) -> None:
+        self.reading.gaps.append(replace(gap, command=self.command(*command)))
+
+    def _of_row(self, row: InboxRow) -> FoundEvent:
+        decision = _DECISIONS.get((row.state, row.last_code or ""))
+        event = FoundEvent(
+            place=self.name,
+            time=row.updated_at,
+            first_seen_at=row.first_seen_at,
+            state=decision or shown_state(row),
+            tenant_id=row.tenant_id or (tenant_of(row) if decision else None),
+            event_type=row.event_type,
+            event_id=row.message_id,
+            size=row.payload_bytes,
+            reason=None if decision or is_paused(row) else row.last_code,
+            domain_ref=domain_ref_in(message_of(row)),
+            sqs_message_id=row.sqs_message_id,
+            row_key=row.key,
+            committed_items=committed_items(row),
+            file=_file(row.payload_bucket, row.payload_key),
+        )
+        if event.finished:
+            return event
+        tenant = ["--tenant", row.tenant_id] if row.tenant_id else []
+        return replace(event, command=self.command("inbox", "show", *tenant, as_argument(row.message_id, row.key)))
+
+    def _add_message(self, message: DeadLetteredMessage) -> None:
+        row = message.row
+        if row is not None and message.reason == COMPLETED:  # only its deletion was late
+            self._events[row.key] = replace(self._of_row(row), dlq_message_id=message.id)
+            return
+        key = message.inbox_key
+        if row is not None and row.state == "COMPLETED":  # another message with the same identity was processed
+            row = None
+            key = None
+        if message.dead_lettered is not None:  # a message without an identity has a row of its own
+            for own_key in dead_letter_keys(message.dead_lettered.original_message_id):
+                self._events.pop(own_key, None)
+        claim = message.claim
+        self._events[key or message.id] = FoundEvent(
+            place=self.name,
+            time=max(message.dead_lettered_at, row.updated_at if row else 0.0),
+            first_seen_at=row.first_seen_at if row else message.dead_lettered_at,
+            state="DEAD_LETTERED",
+            tenant_id=message.known_tenant,
+            event_type=message.known_type,
+            event_id=message.event_id,
+            size=message.payload_bytes if message.envelope else None,
+            reason=message.reason,
+            domain_ref=dict(message.envelope.domain_ref) if message.envelope else None,
+            sqs_message_id=message.delivery.first_message_id,
+            row_key=row.key if row else None,
+            dlq_message_id=message.id,
+            committed_items=committed_items(row),
+            file=_file(claim.bucket, claim.key) if claim else None,
+            command=self.command("dlq", "show", message.id),
+        )
+
+
+def as_argument(event_id: str | None, key: str) -> str:
+    """The ID of an event for a command line, or the key of its row if the ID is missing or looks like an option."""
+    return key if not event_id or event_id.startswith("-") else event_id
+
+
+def domain_ref_in(body: str | None) -> Mapping[str, str | int] | None:
+    """The ``domainRef`` of one of our messages; None if the body is not kept or is no envelope."""
+    try:
+        return dict(json.loads(body or "").get("domainRef", {}))
+    except (AttributeError, TypeError, ValueError):
+        return None
+
+
+def _file(bucket: str | None, key: str | None) -> str | None:
+    """The keys that our producers choose mean nothing to a person."""
+    if key is None or key.startswith(PAYLOAD_PREFIX):
+        return None
+    return f"s3://{bucket}/{key}"

@@ -1,0 +1,173 @@
+"""Searches everything that is deployed for events. It changes nothing, and receives only from dead-letter queues."""
+
+from __future__ import annotations
+
+import time
+from collections import defaultdict
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import replace
+from difflib import SequenceMatcher
+from itertools import islice
+from typing import Final
+
+from claim_check.aws import wiring
+from claim_check.errors import ClaimCheckError
+from claim_check.settings import ConsumerSettings, IngestSettings, RelaySettings
+from claim_check_ops import deployments
+from claim_check_ops.find.consumers import ConsumerSearch
+from claim_check_ops.find.files import read_files
+from claim_check_ops.find.outboxes import search_outbox
+from claim_check_ops.find.reading import Reading
+from claim_check_ops.find.results import FoundEvent, Gap, SearchResult
+from claim_check_ops.inventory import Inventory, WorkersUnknown
+from claim_check_ops.selection import Selection
+
+MAX_ROWS: Final = 200_000
+"""Default bound for each table and each location of files."""
+
+_SAMPLE_ROWS: Final = 1000
+"""Rows of each inbox in which other tenants are looked for."""
+
+_OTHER_TENANTS: Final = 5
+
+
+def search(
+    inventory: Inventory,
+    environment: Mapping[str, str],
+    *,
+    tenants: Collection[str] = (),
+    ids: Collection[str] = (),
+    types: Collection[str] = (),
+    since: float | None = None,
+    before: float | None = None,
+    consumer: str | None = None,
+    function: str | None = None,
+    max_rows: int = MAX_ROWS,
+    on_progress: Callable[[str], object] = lambda _: None,
+) -> SearchResult:
+    """Find the events that meet all given criteria and were active between two times, in epoch seconds.
+
+    A store that cannot be read, or has more than ``max_rows`` rows, is a gap in the result.
+
+    Raises:
+        DeploymentNotFound: Nothing is deployed, or not the consumer that is named.
+    """
+    reading = Reading(
+        selection=Selection(tenants=tenants, ids=ids, types=types),
+        since=since,
+        before=before,
+        now=time.time(),
+        max_rows=max_rows,
+        on_progress=on_progress,
+    )
+    consumers: list[ConsumerSearch] = []
+    searched: list[str] = []
+    events: list[FoundEvent] = []
+    for kind, (deployed, *_) in deployments.deployed(inventory, environment, function=function, consumer=consumer):
+        option = deployments.selector(kind, deployed)
+        if kind is ConsumerSettings:
+            settings = ConsumerSettings.from_environment(deployed.variables)
+            consumers.append(ConsumerSearch(reading=reading, settings=settings, option=option))
+        elif kind is RelaySettings:
+            relay = RelaySettings.from_environment(deployed.variables)
+            searched.append(relay.service or relay.name)
+            events += search_outbox(reading, relay, name=searched[-1], option=option)
+        elif kind is IngestSettings:
+            reading.gaps.append(_ingest_gap(IngestSettings.from_environment(deployed.variables), option))
+    if consumer is None and function is None and ConsumerSettings.variable("consumer") not in environment:
+        _check_workers(reading, inventory)
+    events += _search_consumers(reading, consumers, inventory, {} if function else environment)
+    return SearchResult(
+        events=sorted(_with_domain_refs(events), key=lambda event: event.time, reverse=True),
+        gaps=reading.gaps,
+        searched=[*(one.name for one in consumers), *searched],
+        other_tenants=_other_tenants(reading, consumers),
+    )
+
+
+def _ingest_gap(settings: IngestSettings, option: str) -> Gap:
+    text = f"An ingest has no tenants or events, so the objects of s3://{settings.bucket} were not searched."
+    command = f"claim-check ingest reconcile {option}".strip()
+    return Gap(kind="elsewhere", place=settings.service or settings.name, text=text, command=command)
+
+
+def _check_workers(reading: Reading, inventory: Inventory) -> None:
+    try:
+        inventory.workers()
+    except WorkersUnknown as error:
+        reading.gaps.append(Gap(kind="failed", place="", text=f"{error}."))
+
+
+def _search_consumers(
+    reading: Reading, consumers: Sequence[ConsumerSearch], inventory: Inventory, environment: Mapping[str, str]
+) -> list[FoundEvent]:
+    """The stores are read in the order in which a message passes them, so that one that moves on is not missed."""
+    by_table = defaultdict[str, list[ConsumerSearch]](list)
+    for consumer in consumers:
+        consumer.count_waiting()
+        by_table[consumer.settings.inbox_table].append(consumer)
+    readable = {table for table, users in by_table.items() if _read_inbox(reading, table, users)}
+    all_locations = [location for consumer in consumers for location in consumer.settings.load_from]
+    for consumer in consumers:
+        settings = consumer.settings
+        if settings.dlq_url is not None:
+            with reading.part(consumer.name, "the dead-letter queue"):
+                archive = deployments.archive_bucket(inventory, environment, settings.dlq_url)
+                consumer.read_dead_letters(archive, with_rows=settings.inbox_table in readable)
+        if settings.inbox_table in readable:
+            read_files(consumer, wiring.inbox_table(settings.inbox_table), all_locations=all_locations)
+    return [event for consumer in consumers for event in consumer.events()]
+
+
+def _read_inbox(reading: Reading, table: str, consumers: Sequence[ConsumerSearch]) -> bool:
+    """Scan a table once for all of its consumers; returns whether it can be read at all."""
+    selection = reading.selection
+    readable = False
+    with reading.part(", ".join(consumer.name for consumer in consumers), "the inbox") as meter:
+        inbox = wiring.inbox_table(table)
+        for consumer in consumers:  # first, so that the bound cuts off only finished rows
+            name = consumer.settings.consumer
+            for row in selection.event_ids.rows_by_key(inbox, [name], selection.tenants):
+                consumer.add_row(row)
+            for row in meter.each(inbox.open_rows(name)):
+                readable = True
+                consumer.add_row(row)
+        readable = True
+        changed = inbox.changed_rows(after=reading.since or 0.0, tenants=selection.tenants, on_skipped=meter.add)
+        for row in meter.each(changed):
+            for consumer in consumers:
+                consumer.add_row(row)
+    return readable
+
+
+def _with_domain_refs(events: Sequence[FoundEvent]) -> Iterable[FoundEvent]:
+    """A row that lacks the ``domainRef`` gets it from the same event in another place."""
+    known = {(event.tenant_id, event.event_id): event.domain_ref for event in events if event.domain_ref is not None}
+    for event in events:
+        if event.domain_ref is None:
+            yield replace(event, domain_ref=known.get((event.tenant_id, event.event_id)))
+        else:
+            yield event
+
+
+def _other_tenants(reading: Reading, consumers: Sequence[ConsumerSearch]) -> list[str]:
+    """Tenants that exist, if one that was asked for may be mistyped."""
+    wanted = set(reading.selection.tenants)
+    seen = set(reading.tenants_seen)
+    if wanted <= seen:
+        return []
+    for consumer in consumers:
+        seen.update(consumer.settings.tenants)
+    for table in {consumer.settings.inbox_table for consumer in consumers}:
+        with suppress(ClaimCheckError):  # the search has reported it
+            rows = wiring.inbox_table(table).changed_rows(after=0.0, tenants=(), on_skipped=lambda _: None)
+            seen.update(row.tenant_id for row in islice(rows, _SAMPLE_ROWS) if row.tenant_id)
+    unknown = wanted - seen
+    if not unknown:
+        return []
+
+    def similarity(tenant: str) -> float:
+        return max(SequenceMatcher(None, tenant.lower(), name.lower()).ratio() for name in unknown)
+
+    return sorted(sorted(seen - wanted), key=similarity, reverse=True)[:_OTHER_TENANTS]
