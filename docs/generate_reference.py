@@ -305,9 +305,9 @@ def retries() -> str:
         latest += longest
         rows.append((str(failures + 1), _between(shortest, longest), _between(earliest, latest)))
         if longest == DEFAULT_BACKOFF.cap:
-            rows.append(("each later one", _between(shortest, longest), ""))
+            rows.append(("Each later one", _between(shortest, longest), ""))
             break
-    return table(("attempt", "delay before it", "time since the first failure"), rows)
+    return table(("Attempt", "Delay before it", "Time since the first failure"), rows)
 
 
 def _between(shortest: int, longest: int) -> str:

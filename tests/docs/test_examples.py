@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import hashlib
+import inspect
 import io
 import json
 import os
@@ -156,7 +157,7 @@ def test_an_invoice_is_three_writes_of_one_commit() -> None:
     assert world.dead_lettered() == []
 
 
-@pytest.mark.parametrize("write, code, dead_lettered", [(0, "BookedOtherwise", True), (1, "CustomerUnknown", False)])
+@pytest.mark.parametrize("write, code, dead_lettered", [(0, "DuplicateInvoice", True), (1, "CustomerUnknown", False)])
 def test_a_refused_write_means_what_the_handler_declared(write: int, code: str, dead_lettered: bool) -> None:  # noqa: FBT001 - a parameter of the test
     world = Fakes()
     world.table.refuse_write = write
@@ -214,11 +215,11 @@ PAGES_TESTS -= {"handlers/test_withdraw.py"}  # in a new project, in tests/docs/
 
 
 @pytest.mark.parametrize("path", sorted(PAGES_TESTS))
-def test_the_tests_of_the_pages_pass(path: str) -> None:
+def test_the_tests_of_the_pages_pass(path: str, request: pytest.FixtureRequest) -> None:
     tests = [function for name, function in vars(load(path)).items() if name.startswith("test_")]
     assert tests
     for test in tests:
-        test()
+        test(*map(request.getfixturevalue, inspect.signature(test).parameters))
 
 
 def test_whole_payloads() -> None:

@@ -6,10 +6,10 @@ INVOICES = Table("invoices", partition_key="tenant", sort_key="number")
 CUSTOMERS = Table("customers", partition_key="tenant", sort_key="customer")
 
 
-class BookedOtherwise(PermanentError):
-    """The message is dead-lettered at once."""
+class DuplicateInvoice(PermanentError):
+    """The message is dead-lettered immediately."""
 
-    code = "BookedOtherwise"
+    code = "DuplicateInvoice"
 
 
 class CustomerUnknown(ConsumeError):
@@ -24,7 +24,7 @@ def handle(message: Message, tx: Transaction) -> None:
         INVOICES,
         {"tenant": message.tenant_id, "number": invoice["number"], "total": invoice["total"]},
         condition=Condition(expression="attribute_not_exists(tenant)"),
-        if_condition_fails=BookedOtherwise("this invoice number exists"),
+        if_condition_fails=DuplicateInvoice("this invoice number is already booked"),
     )
     tx.check(
         CUSTOMERS,

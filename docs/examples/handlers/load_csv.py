@@ -1,4 +1,4 @@
-"""Loads a CSV file of any size into PostgreSQL: all of its rows, or none."""
+"""Loads a CSV file into PostgreSQL: all of its rows, or none."""
 
 from dataclasses import dataclass
 

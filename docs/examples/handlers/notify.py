@@ -9,7 +9,7 @@ class Mailer(Protocol):
     """A service that ignores a request whose key it has seen."""
 
     def send(self, text: str, *, idempotency_key: str) -> None:
-        """Send a text."""
+        """Send an email."""
 
 
 class Notify:
@@ -20,6 +20,6 @@ class Notify:
         self._mailer = mailer
 
     def handle(self, message: Message, tx: Transaction) -> None:  # noqa: ARG002 - it writes no row of its own
-        """Send one email for each event, also if the event is delivered again."""
+        """Send one email for each event, even if the event is delivered again."""
         text = f"{message.content_length} bytes arrived for {message.tenant_id}"
         self._mailer.send(text, idempotency_key=message.effect_token)

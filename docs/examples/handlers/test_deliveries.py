@@ -12,8 +12,8 @@ def handle(message: Message, tx: Transaction) -> None:
 
 
 def test_the_last_version_wins() -> None:
-    versions = [
-        Event("Saved", tenant_id="acme", payload=text, group_id="plan", domain_ref={"name": "plan"})  # a FIFO queue
+    versions = [  # a group_id makes the queue a FIFO queue
+        Event("Saved", tenant_id="acme", payload=text, group_id="plan", domain_ref={"name": "plan"})
         for text in (b"draft", b"final")
     ]
     assert run_batch(handle, versions).rows("documents") == [{"name": "plan", "text": "final"}]
@@ -30,4 +30,5 @@ def count(message: Message, tx: Transaction) -> None:
 
 def test_an_update() -> None:
     (write,) = run(count, tenant_id="acme").writes  # rows() has only what was put
-    assert (write.key, write.update, write.values) == ({"tenant": "acme"}, "ADD documents :one", {":one": 1})
+    assert write.key == {"tenant": "acme"}
+    assert (write.update, write.values) == ("ADD documents :one", {":one": 1})

@@ -8,7 +8,7 @@ SCANS = Table("scans", partition_key="id")
 
 
 def handle(message: Message, tx: Transaction) -> None:
-    text = message.derive(message.read().upper(), content_type="text/plain")  # your text recognition
+    text = message.derive(message.read().upper(), content_type="text/plain")  # stands in for OCR
     tx.put(SCANS, {"id": message.message_id, "text": text.to_json()})
 
 

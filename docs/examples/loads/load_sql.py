@@ -1,4 +1,4 @@
-"""Loads a CSV file of any size into PostgreSQL with COPY, and records the file at its end."""
+"""Loads a CSV file of any size into PostgreSQL in batches, then records the file."""
 
 from dataclasses import dataclass
 

@@ -21,7 +21,8 @@ def handle(message: Message, tx: Transaction) -> None:
     def save(orders: list[Order], tx: Transaction) -> None:
         for order in orders:
             tx.put(ORDERS, order)
-        tx.update(FILES, file, "ADD cents :cents", values={":cents": sum(order.cents for order in orders)})
+        cents = sum(order.cents for order in orders)
+        tx.update(FILES, file, "ADD cents :cents", values={":cents": cents})
 
     orders = message.rows(Order, max_rejects=100)
     loaded = tx.load(orders, save)

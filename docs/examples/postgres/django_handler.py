@@ -1,6 +1,6 @@
 """A handler that writes with Django's ORM, once for each event."""
 
-# ruff: noqa: D106, DJ008 - only what the handler needs of its models
+# ruff: noqa: D106, DJ008 - the models are minimal
 # mypy: allow-subclassing-any
 
 from django.db import models, transaction
@@ -23,7 +23,7 @@ class Invoice(models.Model):
 
 
 def handle(message: Message, _tx: object) -> None:
-    cents = message.json()["cents"]  # first: this verifies the payload
+    cents = message.json()["cents"]  # read first, so the payload is verified before you write
     with transaction.atomic():
         _, is_new = Handled.objects.get_or_create(token=message.effect_token)
         if is_new:

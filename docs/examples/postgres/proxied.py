@@ -7,6 +7,6 @@ from claim_check_cdk import PostgresStore
 
 
 def store_behind_proxy(cluster: rds.DatabaseCluster, password: secretsmanager.ISecret) -> PostgresStore:
-    """The proxy has the password of the user; functions have IAM tokens."""
+    """The proxy logs in with the user's password, and functions use IAM tokens."""
     proxy = cluster.add_proxy("Proxy", vpc=cluster.vpc, secrets=[password], iam_auth=True)
     return PostgresStore(proxy, vpc=cluster.vpc, user="uploads", database_name="archive")

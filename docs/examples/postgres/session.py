@@ -1,4 +1,4 @@
-"""A handler that writes with a session of SQLAlchemy."""
+"""A handler that writes with an SQLAlchemy session."""
 
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -29,7 +29,7 @@ def session_in(tx: Transaction) -> Iterator[Session]:
 
 
 def send_savepoint(session: Session, transaction: SessionTransaction) -> None:
-    """Without this, begin_nested() would not cover writes of tx.connection and the outbox that come first in it."""
+    """Start savepoints immediately, so they also cover tx.connection and the outbox."""
     if transaction.nested:
         session.connection()
 

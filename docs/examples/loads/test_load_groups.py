@@ -1,0 +1,30 @@
+"""Loads a file with several lines per order, and never splits an order between batches."""
+
+from dataclasses import dataclass
+from itertools import groupby
+
+from claim_check import Message, Table, Transaction
+from claim_check.testing import run
+
+ORDERS = Table("orders", partition_key="id")
+
+
+@dataclass
+class Line:
+    order_id: str
+    cents: int
+
+
+def save(orders: list[tuple[str, list[Line]]], tx: Transaction) -> None:
+    for order_id, lines in orders:
+        tx.put(ORDERS, {"id": order_id, "cents": sum(line.cents for line in lines)})
+
+
+def handle(message: Message, tx: Transaction) -> None:
+    groups = groupby(message.rows(Line), key=lambda line: line.order_id)
+    tx.load(((order_id, list(lines)) for order_id, lines in groups), save)
+
+
+def test_each_order_has_all_its_lines() -> None:
+    result = run(handle, b"order_id,cents\nA,1\nA,2\nB,5\n")
+    assert result.rows("orders") == [{"id": "A", "cents": 3}, {"id": "B", "cents": 5}]
