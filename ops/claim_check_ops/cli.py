@@ -18,7 +18,7 @@ from claim_check_ops.inbox.commands import app as inbox_app
 from claim_check_ops.ingest import app as ingest_app
 from claim_check_ops.init import init
 from claim_check_ops.inventory import new_inventory
-from claim_check_ops.options import CheckedNames
+from claim_check_ops.options import CheckedNames, SharedNames
 from claim_check_ops.outbox import app as outbox_app
 from claim_check_ops.plan import plan
 from claim_check_ops.reconcile import reconcile
@@ -30,7 +30,7 @@ from claim_check_ops.webhooks import app as webhooks_app
 from claim_check_ops.worker import worker
 
 
-class _Commands(FormerOptions, CheckedNames):
+class _Commands(SharedNames, FormerOptions, CheckedNames):
     """``claim-check`` itself."""
 
 

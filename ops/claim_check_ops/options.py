@@ -60,6 +60,23 @@ class CheckedNames(TyperGroup):
         return super().resolve_command(ctx, args)
 
 
+class SharedNames(TyperGroup):
+    """Lets every command that has ``--consumer`` take ``--pipeline`` for it: a pipeline has its consumer's name."""
+
+    def __init__(self, **settings: Any) -> None:  # noqa: ANN401 - passed on to typer
+        """Change the commands that typer has made for this group."""
+        super().__init__(**settings)
+        _add_pipeline_option(self)
+
+
+def _add_pipeline_option(command: Any) -> None:  # noqa: ANN401 - its type depends on typer's version
+    for subcommand in vars(command).get("commands", {}).values():  # a group that is loaded on demand stays unloaded
+        _add_pipeline_option(subcommand)
+    parameters = {option: parameter for parameter in command.params for option in parameter.opts}
+    if "--consumer" in parameters and "--pipeline" not in parameters:
+        parameters["--consumer"].opts.append("--pipeline")
+
+
 def _values_of(option: str, words: Sequence[str]) -> list[str]:
     joined = [word.partition("=")[2] for word in words if word.startswith(f"{option}=")]
     return joined + [value for word, value in pairwise(words) if word == option]

@@ -92,7 +92,10 @@ def send(
         ),
     ] = None,
     consumer: Annotated[
-        str | None, typer.Option(help="The consumer that --wait waits for, if you send to a topic or an event bus.")
+        str | None,
+        typer.Option(
+            help="The same as --pipeline. If you send to a topic or an event bus, the consumer that --wait waits for."
+        ),
     ] = None,
     as_json: terminal.AsJson = False,
 ) -> None:
@@ -106,6 +109,10 @@ def send(
     dead-lettered, and 3 if an outcome is not known in time.
     """
     _check_files(files, for_one={"--id": message_id, "--idempotency-key": idempotency_key})
+    with terminal.exit_codes():
+        if consumer is not None and (consumer == pipeline or not (pipeline or function or queue_url or _is_implied())):
+            pipeline = consumer
+            consumer = consumer if wait else None
     for option, value in (("--timeout", timeout), ("--consumer", consumer)):
         if value is not None and not wait:
             raise typer.BadParameter("has no effect without --wait. Fix: add --wait", param_hint=option)
@@ -147,6 +154,14 @@ def send(
     if as_json:
         terminal.show(_document(checked, sent, with_states=wait), as_json=True)
     raise typer.Exit(terminal.INTERRUPTED if interrupted else _exit_code(sent, waited=wait))
+
+
+def _is_implied() -> bool:
+    """Whether the destination needs no option: the environment names it, or all functions publish to one topic."""
+    if ProducerSettings.variable("queue_url") in os.environ:
+        return True
+    destinations = {function.queue_url for function in current_inventory().functions if function.queue_url}
+    return len(destinations) == 1 and destinations.pop().startswith("arn:")
 
 
 def _check_files(files: Sequence[str], *, for_one: Mapping[str, str | None]) -> None:

@@ -109,6 +109,33 @@ def test_every_number_is_a_count_or_takes_a_unit() -> None:
     assert set(numbers_without_a_parser(get_command(app))) == counts
 
 
+def commands_with_names(command, *words):
+    for name, subcommand in getattr(command, "commands", {}).items():
+        yield from commands_with_names(subcommand, *words, name)
+    parameters = {option: parameter for parameter in command.params for option in parameter.opts}
+    if parameters.keys() & {"--consumer", "--pipeline"}:
+        yield " ".join(words), command, parameters
+
+
+def test_pipeline_and_consumer_are_accepted_alike() -> None:
+    found = list(commands_with_names(get_command(app)))
+    assert {words for words, *_ in found} >= {"status", "find", "send", "worker", "dlq list", "webhooks add"}
+    for words, command, parameters in found:
+        assert parameters.keys() >= {"--consumer", "--pipeline"}, words
+        if words != "send":  # it has both, since a topic has several consumers
+            with command.make_context(words, ["--pipeline", "Shop/orders"], resilient_parsing=True) as context:
+                assert context.params[parameters["--consumer"].name] == "Shop/orders", words
+
+
+@pytest.mark.parametrize(
+    "arguments, says",
+    [(["--pipeline", "a", "--consumer", "b"], "more than once"), (["--pipeline", ""], "must not be empty")],
+)
+def test_a_pipeline_is_checked_like_a_consumer(arguments: list[str], says: str) -> None:
+    result = CliRunner().invoke(app, ["inbox", "list", *arguments], env={"COLUMNS": "200"})
+    assert (result.exit_code, says in result.stderr) == (2, True)
+
+
 def test_a_plan_takes_durations_with_units() -> None:
     def plan(seconds: str, days: str):
         return CliRunner().invoke(app, ["plan", "--rate", "1", "--seconds", seconds, "--retention-days", days])

@@ -154,13 +154,20 @@ def test_nothing_is_sent_if_states_cannot_be_read(command):
         (["--function", f"{CONSUMER}-function"], {}),
         (["--queue-url", QUEUE], {}),
         (["--consumer", CONSUMER], producer_variables(TOPIC)),
+        (["--consumer", CONSUMER], {}),
         (["--queue-url", QUEUE], producer_variables(TOPIC) | StateSettings.to_environment(consumer="x", table="x")),
     ],
-    ids=["producer", "consumer", "queue", "topic", "variables of another pipeline"],
+    ids=["producer", "consumer", "queue", "topic", "name of the consumer", "variables of another pipeline"],
 )
 def test_it_waits_for_the_consumer_of_the_destination(command, arguments, variables):
     assert command.run("good.csv", "--wait", "--timeout", "0s", *arguments, variables=variables).exit_code == 0
     assert command.tables == [f"{CONSUMER}-inbox"]
+
+
+@pytest.mark.parametrize("option", ["--pipeline", "--consumer"])
+def test_either_option_names_the_pipeline(command, option):
+    assert command.run("good.csv", option, CONSUMER, variables={}).exit_code == 0
+    assert "There is no pipeline typo" in command.run("good.csv", option, "typo", variables={}).stderr
 
 
 def test_a_worker_is_named_by_variables(command):

@@ -29,6 +29,7 @@ COMMANDS = {
     "dlq show": "1",
     "dlq stop": "",
     "erase": "--tenant t",
+    "find": "--tenant t --since 2h",
     "inbox list": "",
     "inbox rerun": "--before 2026-01-01",
     "inbox show": "1",
