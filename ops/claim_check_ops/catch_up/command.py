@@ -13,12 +13,14 @@ from claim_check.aws import wiring
 from claim_check.aws.session import shared
 from claim_check.aws.sqs import SqsQueue
 from claim_check.runtime import Runtime
+from claim_check.settings import ConsumerSettings
 from claim_check_ops import terminal
 from claim_check_ops.catch_up.missed_files import CatchUp, File, State
-from claim_check_ops.deployments import consumer_settings
+from claim_check_ops.deployments import consumer_settings, for_consumer
 from claim_check_ops.inventory import current_inventory
 from claim_check_ops.options import Consumer, Function, Go, moment
 from claim_check_ops.signals import exit_on_sigterm
+from claim_check_ops.terminal import counted
 
 
 def catch_up(
@@ -80,7 +82,7 @@ def catch_up(
             progress(f"{sum(counts.values()):,} files were compared")
     remembered_since = terminal.iso(run.remembered_since())
     document = {"dryRun": dry_run, **counts, "rememberedSince": remembered_since}
-    terminal.show(document, _summary(counts, remembered_since, dry_run=dry_run), as_json=as_json)
+    terminal.show(document, _summary(settings, counts, remembered_since, dry_run=dry_run), as_json=as_json)
     if counts["tooOld"]:
         raise typer.Exit(terminal.FAILED)
 
@@ -89,16 +91,17 @@ def _print_key(file: File) -> None:
     terminal.echo(f"{file.state:<10}  {file.event.message_id}  s3://{file.claim.bucket}/{file.claim.key}", err=True)
 
 
-def _summary(counts: Mapping[str, int], remembered_since: str, *, dry_run: bool) -> str:
-    sentences = [f"{sum(counts.values())} files: {counts['loaded']} loaded, {counts['missed']} missed."]
+def _summary(settings: ConsumerSettings, counts: Mapping[str, int], remembered_since: str, *, dry_run: bool) -> str:
+    sentences = [f"{counted(sum(counts.values()), 'file')}: {counts['loaded']} loaded, {counts['missed']} missed."]
     if counts["missed"]:
         sentences.append("To enqueue the missed files, add --go." if dry_run else "The missed files were enqueued.")
     if counts["unfinished"]:
-        sentences.append(f"{counts['unfinished']} are in progress or have failed; see `claim-check inbox list`.")
+        unfinished = counted(counts["unfinished"], "is in progress or has failed", "are in progress or have failed")
+        sentences.append(f"{unfinished}; see `{for_consumer('inbox list', settings)}`.")
     if counts["tooOld"]:
         sentences.append(
-            f"{counts['tooOld']} were written before {remembered_since} and left out, because the inbox cannot tell "
-            "whether they were loaded. Fix: if load_from was first deployed after that, pass the time as "
-            "--loading-since; otherwise exclude them with --after."
+            f"{counted(counts['tooOld'], 'was', 'were')} written before {remembered_since} and left out, because the "
+            "inbox does not remember files that old. Fix: if load_from was first deployed after that, pass the time "
+            "as --loading-since; otherwise exclude older files with --after."
         )
     return " ".join(sentences)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import heapq
 import os
 import secrets
+import shlex
 import time
 from dataclasses import replace
 from itertools import islice
@@ -15,19 +16,19 @@ import typer
 from claim_check.aws import wiring
 from claim_check.consume.inbox import message_of
 from claim_check.consume.inbox.kept_messages import why_not_kept
-from claim_check.consume.inbox.rows import is_overdue, is_stuck, unknown_state_of
+from claim_check.consume.inbox.rows import is_stuck
 from claim_check.errors import InvalidSetting
 from claim_check.limits import DEFAULT_STUCK_SECONDS
 from claim_check_ops import terminal
-from claim_check_ops.deployments import consumer_settings
+from claim_check_ops.deployments import consumer_settings, for_consumer
 from claim_check_ops.dlq import commands, views
 from claim_check_ops.dlq.pace import Limit
 from claim_check_ops.dlq.redrive import RedriveOptions
-from claim_check_ops.inbox.loads import committed_items, shown_state, what_stays
+from claim_check_ops.inbox.loads import committed_items, what_stays
 from claim_check_ops.inbox.lookup import MAX_ROWS, find
 from claim_check_ops.inbox.rerun import CompletedEvents, KeptMessages, Rerun, RerunPlanner
 from claim_check_ops.inbox.skip import skip_event
-from claim_check_ops.inbox.views import row_document, row_fields
+from claim_check_ops.inbox.views import row_document, row_table, state_in_words
 from claim_check_ops.inventory import current_inventory
 from claim_check_ops.options import (
     BytesPerSecond,
@@ -43,7 +44,7 @@ from claim_check_ops.options import (
 )
 from claim_check_ops.selection import Selection
 from claim_check_ops.signals import exit_on_sigterm
-from claim_check_ops.terminal import AsJson, format_duration
+from claim_check_ops.terminal import AsJson, counted, format_duration
 
 if TYPE_CHECKING:
     from claim_check.consume.inbox import InboxRow
@@ -84,16 +85,16 @@ def show(
         reader = wiring.inbox_table(settings.inbox_table)
         matching = find(reader, identity, consumer=settings.consumer, tenant=tenant, max_rows=max_rows)
     now = time.time()
-    tables = [terminal.fields(row_fields(row, now=now)) for row in matching]
+    tables = [row_table(row, now=now) for row in matching]
     terminal.show({"rows": [row_document(row, now=now) for row in matching]}, *tables, as_json=as_json)
     if not matching:
-        hint = "" if tenant else " To find completed work, use --tenant and the idempotency key."
+        text = f"No event with this ID was found in the inbox of {settings.service or settings.consumer}."
+        if not tenant:
+            text += " To find completed work, use --tenant and the idempotency key."
         if settings.foreign is not None:
-            hint += " The idempotency key of a CloudEvent is SOURCE#ID."
-        hint += " An event of an outbox that was not sent is in 'claim-check outbox list --state PENDING' or FAILED."
-        terminal.echo(
-            f"The inbox of {settings.service or settings.consumer} has no such event or message.{hint}", err=True
-        )
+            text += " The idempotency key of a CloudEvent is SOURCE#ID."
+        terminal.echo(f"{text} To search all rows, outboxes, and dead-letter queues:", err=True)
+        terminal.echo(f"  claim-check find {_options(tenant=tenant, id=identity)}", err=True)
         raise typer.Exit(terminal.FAILED)
 
 
@@ -120,7 +121,9 @@ def list_rows(
     max_rows: MaxRows = MAX_ROWS,
     as_json: AsJson = False,
 ) -> None:
-    """List work that is not completed. Rows that were not updated for the longest time come first.
+    """List unfinished events, starting with those that have been idle the longest.
+
+    To include completed events, use `claim-check find`.
 
     Exits with 0, or with 2 if the command is used wrongly or the inbox cannot be read.
     """
@@ -147,11 +150,18 @@ def list_rows(
     if any(map(committed_items, rows)):
         headings.append(">committed items")
         cells = [(*line, committed_items(row)) for line, row in zip(cells, rows, strict=True)]
-    table = terminal.table(None, headings, cells)
-    terminal.show(document, table, as_json=as_json)
-    if not as_json:
-        more = "" if complete else f" among the first {max_rows} open rows; there are more"
-        terminal.echo(f"{len(rows)} of {len(matching)} rows{more}", err=True)
+    tables = [terminal.table(None, headings, cells)] if rows else []
+    terminal.show(document, *tables, as_json=as_json)
+    if as_json:
+        return
+    is_filtered = bool(state or code or stuck or tenant)
+    terminal.echo(
+        _listed(len(rows), len(matching), filtered=is_filtered, cut_at=None if complete else max_rows), err=True
+    )
+    if tenant or not rows:
+        terminal.echo("This command lists only unfinished events. To include completed ones:", err=True)
+        find_all = for_consumer(f"find {_options(tenant=tenant, since='24h')}", settings)
+        terminal.echo(f"  {find_all}", err=True)
 
 
 @app.command()
@@ -178,7 +188,7 @@ def skip(
     now = time.time()
     text = "Nothing was skipped. To skip it, add --go." if dry_run else "Skipped: its group continues at that attempt."
     document = {"dryRun": dry_run, "row": row_document(row, now=now)}
-    table = terminal.fields(row_fields(row, now=now))
+    table = row_table(row, now=now)
     terminal.show(document, table, f"{what_stays([row])} {text}".strip(), as_json=as_json)
 
 
@@ -244,8 +254,8 @@ def rerun(
             if not message_of(row)
         ]
         if lost:
-            text = "events cannot be processed again: the inbox has not kept their messages. Fix: publish new events"
-            terminal.echo(f"{len(lost)} {text}", err=True)
+            text = "cannot be processed again, because the inbox has not kept the message. Fix: publish a new event"
+            terminal.echo(f"{counted(len(lost), 'event')} {text}", err=True)
             for entry in lost:
                 terminal.echo(f"{entry['messageId']} of tenant {entry['tenantId']}: {entry['reason']}", err=True)
         planner = RerunPlanner(events)
@@ -266,12 +276,24 @@ def rerun(
             raise typer.Exit(terminal.FAILED)
 
 
+def _options(**values: str | None) -> str:
+    """Options of a suggested command, quoted for a shell."""
+    return shlex.join(word for name, value in values.items() if value for word in (f"--{name}", value))
+
+
+def _listed(shown: int, matching: int, *, filtered: bool, cut_at: int | None) -> str:
+    text = counted(matching, "unfinished event") if matching else "No unfinished events"
+    if filtered:
+        text += " matches" if matching == 1 else " match"
+    if cut_at is not None:
+        text += f" in the {counted(cut_at, 'row that was', 'rows that were')} read. To read more, raise --max-rows"
+    if shown < matching:
+        text += f". Showing the oldest {shown:,}; to see more, raise --limit"
+    return f"{text}."
+
+
 def _cells(row: InboxRow, now: float) -> tuple[object, ...]:
-    state = shown_state(row)
-    if unknown_state_of(row):
-        state += " (unknown to this version)"
-    elif is_overdue(row, now):
-        state += " (overdue)"
+    state = state_in_words(row, now=now)
     attempts = row.attempts or row.attempts_spent
     idle = format_duration(now - row.updated_at)
     return row.message_id, row.tenant_id, row.event_type, state, row.last_code, attempts, idle, row.sqs_message_id

@@ -1,9 +1,11 @@
-"""Inbox rows as JSON."""
+"""Inbox rows as JSON, and for people."""
 
 from __future__ import annotations
 
 from dataclasses import asdict
 from typing import TYPE_CHECKING, Any, Final
+
+from rich.filesize import decimal
 
 from claim_check.consume.inbox.rows import is_overdue, is_paused, unknown_state_of
 from claim_check.object_keys import key_hash
@@ -14,10 +16,37 @@ from claim_check_ops.inbox.loads import committed_items, shown_state
 from claim_check_ops.terminal import iso
 
 if TYPE_CHECKING:
+    from rich.table import Table
+
     from claim_check.consume.inbox import InboxRow
 
 _TIMES: Final = ("first_seen_at", "updated_at", "lease_until")
 _NEVER_SHOWN: Final = frozenset({"payload_key", "message", "fingerprint", "owner", "last_message", "ttl", *_TIMES})
+_LABELS: Final = {
+    "messageId": "event",
+    "state": "state",
+    "lastCode": "reason",
+    "lastMessage": "details",
+    "attempts": "attempts",
+    "redriven": "redrives",
+    "committedItems": "committedItems",
+    "nextAttemptBy": "next attempt by",
+    "leaseUntil": "lease ends",
+    "tenantId": "tenant",
+    "eventType": "type",
+    "groupId": "message group",
+    "payloadBytes": "size",
+    "firstSeenAt": "first seen",
+    "updatedAt": "last change",
+    "expiresAt": "row expires",
+    "consumer": "consumer",
+    "correlationId": "correlation ID",
+    "sqsMessageId": "SQS message",
+    "payloadBucket": "payload bucket",
+    "payloadKeyHash": "payload key hash",
+    "payloadVersion": "payload version",
+    "key": "row key",
+}
 
 
 def row_document(row: InboxRow, *, now: float) -> dict[str, Any]:
@@ -41,4 +70,19 @@ def row_document(row: InboxRow, *, now: float) -> dict[str, Any]:
 
 def row_fields(row: InboxRow, *, now: float) -> dict[str, Any]:
     """The same for people, to whom a paused load is not shown as failed."""
-    return row_document(row, now=now) | {"state": shown_state(row), "paused": None}
+    flags = dict.fromkeys(("paused", "stateIsKnown", "overdue"))
+    return row_document(row, now=now) | flags | {"state": state_in_words(row, now=now)}
+
+
+def state_in_words(row: InboxRow, *, now: float) -> str:
+    """The state of a row, with a remark if something is wrong with it."""
+    if unknown_state_of(row):
+        return f"{row.state} (unknown to this version)"
+    return f"{row.state} (overdue)" if is_overdue(row, now) else shown_state(row)
+
+
+def row_table(row: InboxRow, *, now: float) -> Table:
+    """A row for the terminal: what matters most comes first, and what does not apply is left out."""
+    values = row_fields(row, now=now)
+    values["payloadBytes"] = None if row.payload_bytes is None else decimal(row.payload_bytes)
+    return terminal.fields({label: values[name] or None for name, label in _LABELS.items()})

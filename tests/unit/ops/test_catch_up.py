@@ -110,7 +110,7 @@ def test_a_file_whose_row_has_expired_is_reported_and_not_loaded_again(world, ca
     world.receive(notification(world.drop("acme/old")))
     world.clock.advance(TTL_SECONDS + 1)
     world.table.rows.clear()
-    assert "1 were written before" in catch_up("--go", exit_code=1)
+    assert "1 was written before" in catch_up("--go", exit_code=1)
     assert "may have been loaded" in catch_up("--go", "--loading-since", deployed, exit_code=2)
     assert world.queued() == []
 
@@ -129,7 +129,7 @@ def test_files_from_long_before_the_deployment_are_loaded_once(world, catch_up):
 
 def test_a_dead_lettered_file_is_left_to_a_redrive(world, catch_up):
     world.receive(notification(world.drop("acme/bad")), handler=lambda *_: 1 / 0)
-    assert "1 are in progress or have failed" in catch_up("--go")
+    assert "1 is in progress or has failed" in catch_up("--go")
     assert world.queued() == []
 
 

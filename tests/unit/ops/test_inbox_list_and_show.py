@@ -47,7 +47,8 @@ def test_a_row_that_is_not_there_is_told(command: Command) -> None:
     assert "To find completed work, use --tenant" in err
     code, out, err = command.run("inbox", "show", "nobody", "--tenant", "t-1", "--json")
     assert (code, json.loads(out)) == (1, {"rows": []})
-    assert "--tenant" not in err
+    assert "use --tenant" not in err
+    assert err.endswith("  claim-check find --tenant t-1 --id nobody\n")
 
 
 def test_a_dead_lettered_row_is_listed_with_the_attempts_that_it_had(command: Command) -> None:
@@ -64,12 +65,27 @@ def test_rows_are_listed(command: Command, monkeypatch: pytest.MonkeyPatch) -> N
     assert code == 0
     assert "IN_PROGRESS (overdue)" in out
     assert long in out, "an id is whole, so that it can be copied"
-    assert err == "2 of 2 rows\n"
+    assert err == "2 unfinished events.\n"
     _, out, _ = command.run("inbox", "list", "--stuck", "--stuck-after", "1s", "--state", "IN_PROGRESS", "--json")
     document = json.loads(out)
     assert ([one["messageId"] for one in document["rows"]], document["matching"]) == (["b"], 1)
     _, _, err = command.run("inbox", "list", "--max-rows", "1")
-    assert err == "1 of 1 rows among the first 1 open rows; there are more\n"
+    assert err == "1 unfinished event in the 1 row that was read. To read more, raise --max-rows.\n"
+
+
+def test_a_tenant_with_only_completed_events_is_sent_to_find(command: Command) -> None:
+    command.rows(row("COMPLETED", "a"))
+    code, out, err = command.run("inbox", "list", "--tenant", "t-1")
+    assert (code, out) == (0, "")
+    assert err.startswith("No unfinished events match.")
+    assert "  claim-check find --tenant t-1 --since 24h" in err
+
+
+def test_a_row_is_shown_without_flags_and_zeros(command: Command) -> None:
+    command.rows(row("IN_PROGRESS", "a", lease_until=START - 2))
+    _, out, _ = command.run("inbox", "show", "a")
+    assert "IN_PROGRESS (overdue)" in out
+    assert not re.search(r" (True|False|0) *$", out, re.MULTILINE)
 
 
 def test_rows_are_selected_and_the_longest_unchanged_come_first(command: Command) -> None:

@@ -177,7 +177,7 @@ def test_what_was_not_kept_is_listed(command: Command) -> None:
     large = world.send(world.envelope(json.dumps("x" * 2048).encode(), inline=True))
     command.complete(large, world.send())
     printed = command.run("--go", code=1)
-    assert "1 events cannot be processed again" in printed
+    assert "1 event cannot be processed again" in printed
     assert large.envelope.message_id in printed
     assert world.effects(large) == 0
     assert world.row(large).state == "COMPLETED"
