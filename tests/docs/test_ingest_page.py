@@ -1,11 +1,9 @@
-"""The page about ingesting S3 events: its worked example, its handlers, its app and its costs."""
+"""The page about ingesting S3 events: its worked example, its handlers and its app."""
 
 from __future__ import annotations
 
 import gzip
 import json
-import subprocess
-import sys
 from collections import Counter
 from collections.abc import Sequence
 from pathlib import Path
@@ -18,16 +16,16 @@ from claim_check.testing import run_ingest
 from tests.support.examples import load
 from tests.support.fakes.ingest import FakeBucket
 from tests.support.ingest_world import IngestWorld
-from tests.support.pages import DOCS, ROOT, template_of
+from tests.support.pages import DOCS, template_of
 
 EXAMPLE: Final = DOCS / "examples" / "ingest"
 PAGE: Final = (DOCS / "guides" / "s3-events.md").read_text(encoding="utf-8")
 KEY: Final = "incoming/a.csv"
 SEQUENCERS: Final = ("0055AED6DCD90281E3", "0055AED6DCD90281E5", "0055AED6DCD90281E7")
 WORDS: Final = {
-    Metric.INGESTED_PUTS: "applied",
-    Metric.INGESTED_DELETES: "applied: a tombstone",
-    Metric.INGEST_STALE: "older than the ledger: nothing",
+    Metric.INGESTED_PUTS: "Applied",
+    Metric.INGESTED_DELETES: "Applied, leaving a tombstone",
+    Metric.INGEST_STALE: "Ignored as outdated",
 }
 
 
@@ -58,9 +56,8 @@ def outcomes(monkeypatch: pytest.MonkeyPatch, arrival: Sequence[int]) -> dict[in
 def test_the_worked_example_ends_the_same_in_both_orders(monkeypatch: pytest.MonkeyPatch) -> None:
     forwards = outcomes(monkeypatch, [0, 1, 2])
     backwards = outcomes(monkeypatch, [2, 1, 0])
-    what = ("written", "overwritten", "removed")
-    rows = ["| the object is | sequencer | arriving first to last | arriving last to first |", "|---|---|---|---|"]
-    rows += [
+    what = ("Written", "Overwritten", "Removed")
+    rows = [
         f"| {what[number]} | `{SEQUENCERS[number]}` | {forwards[number]} | {backwards[number]} |" for number in range(3)
     ]
     assert "\n".join(rows) in PAGE
@@ -85,13 +82,6 @@ def test_the_example_s_app_has_what_the_page_says(tmp_path: Path) -> None:
     text = json.dumps(template["Outputs"])
     assert "QueueConfigurations" in text
     assert "s3:ObjectRemoved:*" in text
-
-
-def test_the_costs_are_what_the_example_prints() -> None:
-    done = subprocess.run(  # noqa: S603 - our own file
-        [sys.executable, str(EXAMPLE / "cost.py")], capture_output=True, text=True, check=True, cwd=ROOT
-    )
-    assert f"```\n{done.stdout}```" in PAGE
 
 
 def test_handlers_receive_folders_and_the_example_skips_them(monkeypatch: pytest.MonkeyPatch) -> None:

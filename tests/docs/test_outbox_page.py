@@ -24,6 +24,7 @@ def test_the_app_has_an_outbox_that_its_function_may_stage_with(tmp_path: Path) 
     (shop,) = [one for one in policies if one["PolicyName"].startswith("PlaceOrder")]
     assert "sqs:" not in json.dumps(shop)
     assert "dynamodb:BatchGetItem" in json.dumps(shop)
+    assert "CLAIM_CHECK_OUTBOX" in json.dumps(template["Outputs"]["OutboxEnvironment"])
 
 
 def test_an_order_is_placed_with_its_message_and_once() -> None:

@@ -92,9 +92,9 @@ def test_the_handler_runs_in_a_worker(capsys: pytest.CaptureFixture[str]) -> Non
         f"if the process dies: {WORKER_VISIBILITY_SECONDS} seconds by default",
         f"{WORKER_GRACE_SECONDS:.0f} seconds by default",
         f"{fargate_worker.MAX_GRACE_SECONDS} seconds, the maximum",
-        f"less {worker_size.IMAGE_GIB} GiB for the image",
+        f"minus {worker_size.IMAGE_GIB} GiB for the image",
         f"for {worker_scaling.IDLE_MINUTES} minutes",
-        f"waits up to {queue.RECEIVE_BACKOFF.cap:.0f} seconds before it receives again",
+        f"backs off for up to {queue.RECEIVE_BACKOFF.cap:.0f} seconds",
     ],
 )
 def test_numbers_of_the_page_are_those_of_the_code(text: str) -> None:
@@ -104,4 +104,4 @@ def test_numbers_of_the_page_are_those_of_the_code(text: str) -> None:
 def test_a_worker_stops_within_five_seconds_after_its_grace_period() -> None:
     after_grace = worker.HANDLER_STOP_SECONDS + worker.RELEASE_SECONDS + worker.POLL_SECONDS + worker.SETTLE_SECONDS
     assert after_grace < 5 < fargate_worker.STOP_MARGIN_SECONDS
-    assert "5 seconds more" in PAGE
+    assert "`--grace` plus 5 seconds" in PAGE

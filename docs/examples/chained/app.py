@@ -1,4 +1,4 @@
-"""The handler of one pipeline publishes to a second pipeline."""
+"""One pipeline's handler publishes to a second pipeline."""
 
 from pathlib import Path
 

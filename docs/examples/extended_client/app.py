@@ -1,4 +1,4 @@
-"""A pipeline that also reads messages of Amazon's Extended Clients."""
+"""A pipeline that also reads messages from Amazon's Extended Clients."""
 
 from pathlib import Path
 

@@ -1,4 +1,4 @@
-"""Follow the CSV files of a new bucket."""
+"""Follow the CSV files in a new bucket."""
 
 from pathlib import Path
 

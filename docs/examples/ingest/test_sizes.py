@@ -1,4 +1,4 @@
-"""Test the handlers of an ingest: an object is written, and removed again."""
+"""Test ingest handlers by writing an object and then removing it."""
 
 from claim_check import Table, Transaction
 from claim_check.ingest import ObjectChange

@@ -1,4 +1,4 @@
-"""Two FIFO pipelines with different handling of messages that always fail."""
+"""Two FIFO pipelines that treat poison messages differently."""
 
 from pathlib import Path
 

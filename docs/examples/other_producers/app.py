@@ -18,7 +18,7 @@ pipeline = ClaimCheckPipeline(
     foreign=ForeignMessages(
         buckets=[s3.Bucket.from_bucket_name(stack, "Theirs", "billing-exports")],
         prefix="exports/{tenant}/",
-        decode="exports.decoder:decode",  # only for a format of its own
+        decode="exports.decoder:decode",  # only needed for a custom format
     ),
 )
 pipeline.queue.grant_publish(iam.Role.from_role_name(stack, "Producer", "billing"))

@@ -29,4 +29,7 @@ shop = ClaimCheckFunction(
 )
 outbox.grant_stage(shop)
 orders.table.grant(shop, "dynamodb:PutItem")
+
+# Only needed if your application is deployed outside this CDK app.
+cdk.CfnOutput(stack, "OutboxEnvironment", value=stack.to_json_string(outbox.stage_environment()))
 app.synth()

@@ -10,7 +10,7 @@ def place(outbox: Outbox, orders: Table, order_id: str, lines: list[str]) -> str
         {"orderId": order_id, "lines": lines},
         tenant_id="shop-1",
         event_type="OrderPlaced",
-        message_id=f"OrderPlaced-{order_id}",  # the same in each attempt
+        message_id=f"OrderPlaced-{order_id}",  # the same on every attempt
         group_id=order_id,
     )
     try:

@@ -9,6 +9,11 @@ from claim_check.outbox import Outbox
 
 def place(outbox: Outbox, order: Model) -> None:
     with transaction.atomic():
-        order.save()  # first: until then, a key that the database assigns is None
-        event = Event.json({"orderId": order.pk}, tenant_id="shop-1", event_type="OrderPlaced", message_id=order.pk)
+        order.save()  # save first, so that the database assigns order.pk
+        event = Event.json(
+            {"orderId": order.pk},
+            tenant_id="shop-1",
+            event_type="OrderPlaced",
+            message_id=order.pk,
+        )
         outbox.stage(event, connection)

@@ -13,7 +13,7 @@ def place(outbox: Outbox, connection: psycopg.Connection[Any], order_id: str) ->
         {"orderId": order_id},
         tenant_id="shop-1",
         event_type="OrderPlaced",
-        message_id=f"OrderPlaced-{order_id}",  # the same in each attempt
+        message_id=f"OrderPlaced-{order_id}",  # the same on every attempt
     )
     with connection.transaction():
         outbox.stage(event, connection)

@@ -1,4 +1,4 @@
-"""The role and the environment variables of a web application."""
+"""The role and environment variables for a web application."""
 
 import aws_cdk as cdk
 from aws_cdk import aws_iam as iam

@@ -1,10 +1,10 @@
-"""A web application that accepts invoices, and shows what became of each."""
+"""A web application that accepts invoices and reports the state of each one."""
 
 from flask import Flask, request
 
 from claim_check import Event, EventStates, Producer
 
-TENANT = "t-1"  # in your application: the tenant of the signed-in user
+TENANT = "t-1"  # in your application, use the signed-in user's tenant
 
 app = Flask(__name__)
 producer = Producer.from_environment()
@@ -13,7 +13,8 @@ states = EventStates.from_environment()
 
 @app.post("/invoices")
 def upload() -> dict[str, str | None]:
-    published = producer.publish(Event("InvoicesUploaded", tenant_id=TENANT, payload=request.get_data()))
+    event = Event("InvoicesUploaded", tenant_id=TENANT, payload=request.get_data())
+    published = producer.publish(event)
     state = states.get(published, wait_seconds=10)
     return {"id": published.message_id, "status": state.status, "code": state.code}
 

@@ -1,4 +1,4 @@
-"""Put a file into S3 in one process, and read it in another one."""
+"""Put a file into S3 in one process, and read it in another."""
 
 from pathlib import Path
 
@@ -8,11 +8,11 @@ payloads = PayloadStore("acme-documents")
 
 
 def send(file: Path) -> str:
-    """The text that you put into your own message."""
+    """Store the file, and return a string to send in your own message."""
     return payloads.put(file, tenant_id="acme").to_json()
 
 
 def receive(text: str) -> int:
-    """What the receiver of that message does."""
+    """Read the file on the receiving side, and count its lines."""
     with payloads.open(Claim.from_json(text), tenant_id="acme") as stream:
         return sum(1 for _ in stream.open_text())

@@ -1,4 +1,4 @@
-"""An endpoint of FastAPI that publishes an uploaded file."""
+"""A FastAPI endpoint that publishes an uploaded file."""
 
 from fastapi import FastAPI, UploadFile
 

@@ -1,4 +1,4 @@
-"""Publish every file of a folder: python3 publish_files.py FOLDER TENANT."""
+"""Publish every file in a folder: python3 publish_files.py FOLDER TENANT."""
 
 import sys
 import uuid
@@ -12,7 +12,8 @@ results = Producer.from_environment().publish_batch(
     Event(
         "DocumentUploaded",
         tenant_id=tenant,
-        message_id=str(uuid.uuid5(FILES, path.name)),  # the same in each run, without the file name
+        # The same ID on every run, without putting the file name in the logs.
+        message_id=str(uuid.uuid5(FILES, path.name)),
         payload=path,
     )
     for path in sorted(folder.iterdir())

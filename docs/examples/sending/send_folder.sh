@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
-# Send every file of a folder once, also if the script runs again: send_folder.sh FOLDER TENANT TYPE [OPTION...]
+# Send every file in a folder once, even if the script runs again.
+# Usage: send_folder.sh FOLDER TENANT TYPE [OPTION...]
 set -euo pipefail
 folder=$1 tenant=$2 type=$3
 shift 3
@@ -9,7 +10,7 @@ for file in "$folder"/*; do
   id=$(sha256sum < "$file" | cut -c1-32) # the same content is the same event
   claim-check send "$file" --tenant "$tenant" --type "$type" --id "$id" "$@" || {
     code=$?
-    [ "$code" -eq 1 ] || exit "$code" # a wrong option, or interrupted
+    [ "$code" -eq 1 ] || exit "$code" # a usage error or an interrupt
     failed=$((failed + 1))
   }
 done

@@ -6,7 +6,7 @@ const [path = "", messageId = ""] = process.argv.slice(2);
 const { claim } = await new Producer().publish({
   tenantId: "acme",
   eventType: "DocumentUploaded",
-  messageId, // the same in each attempt
+  messageId, // the same on every attempt
   payload: { path },
   contentType: "application/pdf",
 });

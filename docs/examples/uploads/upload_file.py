@@ -26,8 +26,8 @@ def call(session: boto3.Session, url: str, document: dict[str, Any]) -> dict[str
     request = AWSRequest("POST", url, data=body, headers={"content-type": "application/json"})
     SigV4Auth(credentials, "execute-api", session.region_name).add_auth(request)
     sent = urllib.request.Request(url, data=body, headers=dict(request.headers), method="POST")
-    with urllib.request.urlopen(sent, timeout=30) as answer:
-        found: dict[str, Any] = json.load(answer)
+    with urllib.request.urlopen(sent, timeout=30) as response:
+        found: dict[str, Any] = json.load(response)
     return found
 
 
@@ -44,14 +44,14 @@ def put(upload: dict[str, Any], path: Path) -> None:
 
 
 def upload_file(api: str, path: Path, tenant: str, message_id: str) -> dict[str, Any]:
-    """Declare, upload and confirm. After any failure, call it again with the same message id."""
+    """Declare, upload, and confirm. After any failure, call it again with the same ID."""
     session = boto3.Session(region_name=os.environ.get("AWS_REGION"))
     with path.open("rb") as content:
         sha256 = hashlib.file_digest(content, "sha256").hexdigest()
     declaration = {
         "tenantId": tenant,
         "eventType": "EvidenceFiled",
-        "messageId": message_id,  # no file name in it: it is logged
+        "messageId": message_id,  # this is logged, so keep file names out of it
         "sha256": sha256,
         "contentLength": path.stat().st_size,
         "contentType": mimetypes.guess_type(path.name)[0] or "application/octet-stream",

@@ -9,7 +9,7 @@ MAX_AGE_SECONDS = 300
 
 
 def verify(secret: str, headers: Mapping[str, str], body: bytes) -> bool:
-    """Whether a request was signed with this secret in the last minutes; names of headers are in lower case."""
+    """Check that the request was recently signed with this secret. Pass lowercase header names."""
     event, sent_at = headers["webhook-id"], headers["webhook-timestamp"]
     key = base64.b64decode(secret.removeprefix("whsec_"))
     digest = hmac.digest(key, f"{event}.{sent_at}.".encode() + body, "sha256")

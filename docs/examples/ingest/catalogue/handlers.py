@@ -8,7 +8,7 @@ from claim_check.payloads.verified_stream import VerifiedStream
 
 
 def catalogue() -> Table:
-    """The table of the application."""
+    """The application's table."""
     return Table(os.environ["CATALOGUE_TABLE"], partition_key="key")
 
 

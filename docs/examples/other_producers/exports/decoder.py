@@ -1,4 +1,4 @@
-"""Reads the messages of a billing system, which has a format of its own."""
+"""Decode the custom message format of a billing system."""
 
 from claim_check import Claim
 from claim_check.foreign import Decoded, RawMessage
