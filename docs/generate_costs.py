@@ -1,4 +1,4 @@
-"""Writes the table of `docs/deploy/deploy.md`: what each stack creates, and what it costs when idle.
+"""Write the table of idle costs in `docs/deploy/cost-and-scale.md`.
 
     python docs/generate_costs.py
 
@@ -25,18 +25,18 @@ from claim_check_cdk.shared.postgres_store import DATABASE_CONTEXT
 from claim_check_ops.plan.assumptions import AWS, IDLE_RECEIVES_PER_SECOND, MONTH_SECONDS
 
 ROOT: Final = Path(__file__).resolve().parents[1]
-PAGE: Final = ROOT / "docs" / "deploy" / "deploy.md"
+PAGE: Final = ROOT / "docs" / "deploy" / "cost-and-scale.md"
 USD: Final = AWS["usd"]
 
 Properties = Mapping[str, Any]
 Resources = Mapping[str, Any]
-"""The resources of a template, by logical id."""
+"""The resources of a template, by logical ID."""
 
 ITEMS: Final = ("alarms", "dashboards", "metrics", "polling", "other")
 """The parts of a stack's cost."""
 
 NOT_IN_ALL: Final = "Sales"
-"""The stack that exists only if the context names a database."""
+"""The stack that exists only if the context names a database secret."""
 
 RUN_SECONDS: Final = 1
 """Assumed duration of a scheduled function that finds no work."""
@@ -50,7 +50,7 @@ IDLE_METRICS: Final = {
 """How many metrics a scheduled function emits if it finds no work. `tests/integration/test_idle_metrics.py` counts."""
 
 DELETION_METRICS: Final = 2
-"""Further metrics of a reconciler that deletes completed payloads."""
+"""Extra metrics that a reconciler emits if it deletes completed payloads."""
 
 BILLED_BY_USE: Final = re.compile(
     r"AWS::(ApiGatewayV2|IAM|S3|SNS|SQS)::\w+|AWS::DynamoDB::Table|AWS::Logs::LogGroup"
@@ -135,21 +135,21 @@ def _run_cost(function: Properties) -> float:
 
 
 def page(assembly: Path) -> str:
-    """The guide, with the table for a synthesized application."""
+    """Return the page with its table recomputed from a synthesized app."""
     stacks = stacks_of(assembly)
     without_database = {name: resources for name, resources in stacks.items() if name != NOT_IN_ALL}
     rows = [
-        ["stack", "resources", "alarms", "**USD a month**", *(f"for {item}" for item in ITEMS[:-1]), ITEMS[-1]],
+        ["Stack", "Resource count", "Alarm count", "**USD per month**", *(item.capitalize() for item in ITEMS)],
         ["---", *["--:"] * (3 + len(ITEMS))],
         *(_row(f"`{name}`", [resources]) for name, resources in without_database.items()),
-        _row("`--all`", list(without_database.values())),
+        _row("All of the above (`--all`)", list(without_database.values())),
         _row(f"`{NOT_IN_ALL}`, without its database", [stacks[NOT_IN_ALL]]),
-        _row("one default `ClaimCheckPipeline`", [_default_pipeline()]),
+        _row("One default `ClaimCheckPipeline`", [_default_pipeline()]),
     ]
     table = "".join(f"| {' | '.join(row)} |\n" for row in rows)
     text, tables = _TABLE.subn(f"\n{table}\n", PAGE.read_text(encoding="utf-8"))
     if tables != 1:
-        raise ValueError(f"{PAGE.name} must have the marks of the table once, not {tables} times.")
+        raise ValueError(f"{PAGE.name} must contain the table's markers once, not {tables} times.")
     return text
 
 

@@ -45,4 +45,4 @@ def test_the_table_has_the_retention_of_the_constructs() -> None:
         "responses": HISTORY_SECONDS // DAY,
     }
     rows = re.findall(r"^\| ([\w-]+).*\| (\d+) days?[^|]*\|$", PAGE.read_text(), re.MULTILINE)
-    assert {name: int(days) for name, days in rows} == expected | {"backups": 35}
+    assert {name.lower(): int(days) for name, days in rows} == expected | {"backups": 35}

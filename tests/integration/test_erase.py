@@ -40,7 +40,7 @@ from tests.support.tables import create_table
 
 pytestmark = pytest.mark.integration
 
-PAGE: Final = DOCS / "deploy" / "security.md"
+PAGE: Final = DOCS / "reference" / "permissions.md"
 ACTIONS: Final = {
     "AbortMultipartUpload": "s3:AbortMultipartUpload",
     "ChangeMessageVisibilityBatch": "sqs:ChangeMessageVisibility",
@@ -232,7 +232,8 @@ def test_nothing_of_a_tenant_is_left(shop: Shop, monkeypatch: pytest.MonkeyPatch
     assert shop.stored("acme") == dict.fromkeys(before, 0)
 
     permissions = {ACTIONS.get(one, f"dynamodb:{one}") for one in operations | more}
-    assert permissions <= set(re.findall(r"`(\w+:\w+)`", PAGE.read_text()))
+    (section,) = re.findall(r"^#+ Permissions to erase data$(.*?)(?=^#|\Z)", PAGE.read_text(), re.DOTALL | re.MULTILINE)
+    assert permissions <= set(re.findall(r"`(\w+:\w+)`", section))
 
 
 def test_a_delivery_to_a_removed_endpoint_is_erased_with_its_event(shop: Shop) -> None:

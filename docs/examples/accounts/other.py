@@ -1,4 +1,4 @@
-"""The account with the consumer, and with a role that publishes."""
+"""The account that runs the consumer, and has a role that publishes."""
 
 from pathlib import Path
 
@@ -21,8 +21,10 @@ pipeline = ClaimCheckPipeline(
     handler="invoices.handler:handle",
     handler_package=Path(__file__).parents[1] / "first_pipeline" / "invoices",
     queue=sqs.Queue.from_queue_arn(stack, "Queue", QUEUE),
-    retention=cdk.Duration.days(4),  # of that queue: decides how long its owner must keep payloads
+    # That queue's retention period, which determines how long the owner must keep payloads.
+    retention=cdk.Duration.days(4),
     bucket=s3.Bucket.from_bucket_attributes(stack, "Payloads", bucket_name=BUCKET, account=OWNER),
 )
-pipeline.grant_publish(iam.Role(stack, "Publisher", assumed_by=iam.ServicePrincipal("ecs-tasks.amazonaws.com")))
+publisher = iam.Role(stack, "Publisher", assumed_by=iam.ServicePrincipal("ecs-tasks.amazonaws.com"))
+pipeline.grant_publish(publisher)
 app.synth()

@@ -1,4 +1,4 @@
-"""The account with the queue and the payloads."""
+"""The account that owns the queue and the payload bucket."""
 
 import aws_cdk as cdk
 from aws_cdk import aws_iam as iam

@@ -1,4 +1,4 @@
-"""A pipeline with the network, queue, bucket, tables, layer, key, and rules of a company."""
+"""A pipeline that uses a company's existing VPC, queue, bucket, table, and layer."""
 
 import os
 from pathlib import Path
@@ -20,9 +20,14 @@ ACCOUNT, REGION = os.environ["CDK_DEFAULT_ACCOUNT"], os.environ["CDK_DEFAULT_REG
 app = cdk.App()
 stack = cdk.Stack(app, "Company", env=cdk.Environment(account=ACCOUNT, region=REGION))
 vpc = ec2.Vpc.from_vpc_attributes(
-    stack, "Vpc", vpc_id="vpc-0a1b2c3d", availability_zones=[f"{REGION}a"], private_subnet_ids=["subnet-0a1b2c3d"]
+    stack,
+    "Vpc",
+    vpc_id="vpc-0a1b2c3d",
+    availability_zones=[f"{REGION}a"],
+    private_subnet_ids=["subnet-0a1b2c3d"],
 )
 invoices = dynamodb.Table.from_table_name(stack, "Invoices", "invoices")
+queue_arn = f"arn:aws:sqs:{REGION}:{ACCOUNT}:invoices"
 agent = f"arn:aws:lambda:{REGION}:{ACCOUNT}:layer:agent:1"
 pipeline = ClaimCheckPipeline(
     stack,
@@ -31,10 +36,11 @@ pipeline = ClaimCheckPipeline(
     handler="invoices.handler:handle",
     handler_package=HANDLERS,
     handler_environment={"INVOICES_TABLE": invoices.table_name},
-    queue=sqs.Queue.from_queue_arn(stack, "Queue", f"arn:aws:sqs:{REGION}:{ACCOUNT}:invoices"),
-    dead_letter_queue=sqs.Queue.from_queue_arn(stack, "Dlq", f"arn:aws:sqs:{REGION}:{ACCOUNT}:invoices-dlq"),
+    queue=sqs.Queue.from_queue_arn(stack, "Queue", queue_arn),
+    dead_letter_queue=sqs.Queue.from_queue_arn(stack, "Dlq", f"{queue_arn}-dlq"),
     bucket=s3.Bucket.from_bucket_name(stack, "Bucket", "company-files"),
-    encryption_key=kms.Key(stack, "Key", enable_key_rotation=True),  # for what the pipeline creates: its inbox
+    # The key encrypts only what the pipeline creates: here, its inbox.
+    encryption_key=kms.Key(stack, "Key", enable_key_rotation=True),
     function_options={
         "vpc": vpc,
         "layers": [lambda_.LayerVersion.from_layer_version_arn(stack, "Agent", agent)],

@@ -1,4 +1,4 @@
-"""A pipeline whose queue and bucket are changed copies. They keep the logical IDs and names of the originals."""
+"""A pipeline with forked queue and bucket constructs that keep their logical IDs and names."""
 
 from pathlib import Path
 

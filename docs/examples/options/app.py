@@ -1,11 +1,17 @@
-"""Two pipelines with a KMS key, versions, access logs and alarms."""
+"""Two pipelines with a KMS key, versioning, access logs, and alarms."""
 
 from pathlib import Path
 
 import aws_cdk as cdk
 from aws_cdk import aws_kms as kms
 
-from claim_check_cdk import AccessLogBucket, AlarmTopic, ClaimCheckPipeline, PayloadBucket, RetentionTerms
+from claim_check_cdk import (
+    AccessLogBucket,
+    AlarmTopic,
+    ClaimCheckPipeline,
+    PayloadBucket,
+    RetentionTerms,
+)
 
 HANDLERS = Path(__file__).parents[1] / "first_pipeline" / "invoices"
 

@@ -1,4 +1,4 @@
-"""A pipeline whose consumer is a container image of your own."""
+"""A pipeline whose consumer is your own container image."""
 
 from pathlib import Path
 

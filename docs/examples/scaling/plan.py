@@ -1,5 +1,9 @@
-"""Print what `claim-check plan --rate 1000` prints."""
+"""Print what `claim-check plan --rate 1000` prints in a terminal that is 100 columns wide."""
+
+from typer.testing import CliRunner
 
 from claim_check_ops.cli import app
 
-app(["plan", "--rate", "1000"], standalone_mode=False)
+result = CliRunner().invoke(app, ["plan", "--rate", "1000"], env={"COLUMNS": "100"}, catch_exceptions=False)
+for line in result.stdout.splitlines():
+    print(line.rstrip())

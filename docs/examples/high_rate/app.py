@@ -1,0 +1,19 @@
+"""A pipeline with provisioned pollers, for very high message rates."""
+
+from pathlib import Path
+
+import aws_cdk as cdk
+from aws_cdk import aws_lambda as lambda_
+
+from claim_check_cdk import ClaimCheckPipeline
+
+app = cdk.App()
+stack = cdk.Stack(app, "Invoices")
+ClaimCheckPipeline(
+    stack,
+    "Pipeline",
+    handler="invoices.handler:handle",
+    handler_package=Path(__file__).parents[1] / "first_pipeline" / "invoices",
+    provisioned_pollers=lambda_.ProvisionedPollerConfig(minimum_pollers=5, maximum_pollers=100),
+)
+app.synth()

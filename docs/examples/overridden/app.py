@@ -1,0 +1,15 @@
+"""Override a CloudFormation property of a pipeline's queue."""
+
+import aws_cdk as cdk
+from aws_cdk import aws_sqs as sqs
+
+from claim_check_cdk import ClaimCheckPipeline
+
+app = cdk.App()
+stack = cdk.Stack(app, "Invoices")
+pipeline = ClaimCheckPipeline(stack, "Pipeline")
+
+cfn_queue = pipeline.queue.queue.node.default_child
+assert isinstance(cfn_queue, sqs.CfnQueue)
+cfn_queue.add_property_override("Tags", [{"Key": "team", "Value": "billing"}])
+app.synth()

@@ -1,0 +1,19 @@
+"""The examples in docs/deploy do what their pages say."""
+
+from pathlib import Path
+
+from tests.support.pages import EXAMPLES, template_of
+
+
+def test_provisioned_pollers_replace_the_concurrency_limit(tmp_path: Path) -> None:
+    resources = template_of(EXAMPLES / "high_rate" / "app.py", tmp_path)["Resources"].values()
+    (mapping,) = (one["Properties"] for one in resources if one["Type"] == "AWS::Lambda::EventSourceMapping")
+    assert mapping["ProvisionedPollerConfig"] == {"MinimumPollers": 5, "MaximumPollers": 100}
+    assert "ScalingConfig" not in mapping
+
+
+def test_an_override_changes_only_the_source_queue(tmp_path: Path) -> None:
+    resources = template_of(EXAMPLES / "overridden" / "app.py", tmp_path)["Resources"].values()
+    queues = [one["Properties"] for one in resources if one["Type"] == "AWS::SQS::Queue"]
+    tags = {"RedrivePolicy" in queue: queue.get("Tags") for queue in queues}
+    assert tags == {True: [{"Key": "team", "Value": "billing"}], False: None}
