@@ -78,7 +78,7 @@ class Deployment:
 class Inventory:
     """Makes each read when it is first needed, and keeps the result. A read that fails is not kept.
 
-    All reads raise `DeploymentNotFound` if AWS denies them or does not respond.
+    Reads of deployments raise `DeploymentNotFound` if AWS denies them or does not respond.
     """
 
     def __init__(self) -> None:
@@ -98,6 +98,11 @@ class Inventory:
         with self._looking_up("The Lambda functions of this account cannot be listed", _FIX_OF_FUNCTION):
             configurations = aws.listed(aws.client("lambda"), "list_functions", "Functions")
         return tuple(map(_function, configurations))
+
+    @cached_property
+    def event_source_mappings(self) -> Sequence[Mapping[str, Any]]:
+        """All event source mappings. It raises botocore's errors, because a command can go on without them."""
+        return aws.event_source_mappings(aws.client("lambda"))
 
     def workers(self, stack: str | None = None) -> list[Deployment]:
         """The consumers of the pipelines whose queues no function consumes, in all stacks or in one.

@@ -444,7 +444,7 @@ def test_a_forgotten_transaction_is_named_and_costs_no_attempt(
         delivery = pool.submit(pipeline.deliver, insert, remaining=4)
         (found,) = wait_until(lambda: locks(url, seconds=0), what="a handler that waits")
         assert found.findings[0].what.startswith(
-            f"1 transactions wait for a lock of process {forgotten.info.backend_pid} ("
+            f"1 transaction waits for a lock of process {forgotten.info.backend_pid} ("
         )
         assert delivery.result() == []
     assert pipeline.row == ("FAILED", 0, ErrorCode.COMMIT_FAILED)

@@ -31,6 +31,24 @@ def synthesize(folder: Path) -> None:
     app.synth()
 
 
+def synthesize_workshop(folder: Path) -> None:
+    """A pipeline without a function, for a worker."""
+    app = cdk.App(outdir=str(folder))
+    stack = cdk.Stack(app, "workshop")
+    key = dynamodb.Attribute(name="pk", type=dynamodb.AttributeType.STRING)
+    dynamodb.TableV2(stack, "effects", table_name="effects", partition_key=key)
+    ClaimCheckPipeline(stack, "scans")
+    app.synth()
+
+
+@pytest.fixture
+def workshop(once_for_all: OnceForAll) -> Iterator[Shop]:
+    """A new deployment whose worker has never run."""
+    assembly = once_for_all("workshop", synthesize_workshop)
+    with EmbeddedAws() as aws:
+        yield Shop(aws, deploy(aws, assembly)["workshop"].resources)
+
+
 @pytest.fixture
 def shop(once_for_all: OnceForAll, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Shop]:
     """A new deployment whose schedules are off. Commands write their files into a temporary folder."""

@@ -1,11 +1,18 @@
-"""Eight incidents: ``claim-check status`` names each, and the commands in its section of the runbook solve it."""
+"""Incidents: ``claim-check status`` names each, and the commands in its section of the runbook solve it."""
 
 from __future__ import annotations
 
+import json
 import re
 import shlex
+import subprocess
+import sys
 import time
 from collections import Counter
+from collections.abc import Iterator
+from contextlib import contextmanager
+from datetime import UTC, datetime, timedelta
+from pathlib import Path
 from typing import Any
 
 import pytest
@@ -14,7 +21,7 @@ from claim_check.aws import wiring
 from claim_check.aws.session import Clients
 from claim_check.metrics import METRIC_DIMENSION, METRIC_NAMESPACE, Metric
 from claim_check.runtime import Runtime
-from claim_check.settings import OutboxSettings, ReconciliationSettings
+from claim_check.settings import PRODUCER_OUTPUT, OutboxSettings, ProducerSettings, ReconciliationSettings
 from claim_check_ops.local.monitoring import QueueMetrics
 from demo.waiting import wait_until
 from tests.support.deployed import run_command
@@ -71,6 +78,15 @@ def test_many_dead_lettered_messages_with_four_causes(shop: Shop) -> None:
     groups = re.findall(r"^(\d+) \w+: \S+ at __init__.py:\d+$", listed, re.MULTILINE)
     assert groups == [str(count) for _, count in counts.most_common()]
     assert len(listed.splitlines()) < 24
+    QueueMetrics(shop.aws).emit()
+    status = run_command(shop.aws, "status", "--consumer", "shop/orders").stdout
+    assert re.findall(r"^ +(\d+) . (\w+) at __init__.py:\d+$", status, re.MULTILINE) == [
+        (str(counts["cancelled"]), "Cancelled"),
+        (str(counts["no price"]), "KeyError"),
+        (str(counts["no items"]), "ZeroDivisionError"),
+    ]
+    assert f"and {counts['bad date']} more" in status
+    assert ("/min in" in status, "/min out" in status) == (True, False)
 
     follow(shop, "Delete a dead-lettered message", "Fix", CODE="Cancelled")
     shop.deploy("handle")
@@ -83,7 +99,7 @@ def test_many_dead_lettered_messages_with_four_causes(shop: Shop) -> None:
 
 def test_a_blocked_group(shop: Shop) -> None:
     shop.publish(order("head", "cancelled", group_id="ann"), order("behind", group_id="ann"), to="payments")
-    named(shop, "shop/payments", "message groups are blocked: 1")
+    named(shop, "shop/payments", "1 message group is blocked")
     with shop.between_attempts("payments"):
         assert "head" in follow(shop, "Alarm GroupBlocked", "Check", "payments")
         assert shop.applied() == {}
@@ -103,7 +119,7 @@ def test_an_outbox_that_lags(shop: Shop) -> None:
     with outbox.transaction() as tx:
         for number in range(40):
             outbox.stage(order(f"o-{number}"), tx)
-    named(shop, "shop/outbox", "committed messages are not sent: 40")
+    named(shop, "shop/outbox", "40 committed messages have not been sent")
     assert shop.mapping("outboxRelay") in named(shop, "shop/outbox", "polling is off")
     assert follow(shop, "Alarm OutboxLag", "Check").count("PENDING") == 40
     follow(shop, "Alarm OutboxLag", "Fix", UUID=shop.mapping("outboxRelay"))
@@ -161,7 +177,7 @@ def test_a_handler_that_hangs(shop: Shop) -> None:
     follow(shop, "HandlerCrashed", "Fix")
     shop.settle()
     assert shop.applied() == {"o-1": 1}
-    assert [one for one in shop.status()["findings"] if "invocations failed" not in one["what"]] == []
+    assert [one for one in shop.status()["findings"] if "failed in the last" not in one["what"]] == []
 
 
 def test_a_handler_that_triggers_itself(shop: Shop) -> None:
@@ -189,8 +205,57 @@ def test_a_handler_that_is_misspelt(shop: Shop) -> None:
     heading = "Alarm FunctionErrors"
     wait_until(lambda: "'shop:hnadle' cannot be imported" in follow(shop, heading, "Check"), what="the error")
     QueueMetrics(shop.aws).emit()
-    assert named(shop, "shop/orders", "invocations failed").startswith("aws logs tail")
+    assert named(shop, "shop/orders", "failed in the last 10 minutes").startswith("aws logs tail")
     with shop.between_attempts("orders"):
         follow(shop, heading, "Fix")
     shop.settle()
     assert shop.applied() == {"o-1": 1}
+
+
+@contextmanager
+def worker(shop: Shop, command: str) -> Iterator[None]:
+    """Run a worker with the handler of the shop, and stop it as a container is stopped."""
+    arguments = shlex.split(command.replace("MODULE:FUNCTION", "shop:handle"))[1:]
+    with subprocess.Popen(  # noqa: S603 - our own
+        [sys.executable, "-m", "claim_check_ops", *arguments],
+        cwd=Path(__file__).parent,
+        env=shop.aws.process_environment(),
+        stdout=subprocess.DEVNULL,
+    ) as process:
+        try:
+            yield
+        finally:
+            process.terminate()
+
+
+def test_a_worker_that_has_stopped(workshop: Shop) -> None:
+    """The emulator's clock cannot be set, so the metrics of each minute are dated back."""
+    shop = workshop
+    (output,) = (
+        output["OutputValue"]
+        for output in shop.aws.cloudformation.describe_stacks(StackName="workshop")["Stacks"][0]["Outputs"]
+        if PRODUCER_OUTPUT in output["OutputKey"]
+    )
+    settings = ProducerSettings.from_environment(json.loads(output))
+    producer = wiring.producer(settings, clients=Clients(shop.aws.session), runtime=Runtime())
+    metrics = QueueMetrics(shop.aws)
+    now = datetime.now(UTC)
+
+    def minutes_pass(*minutes_ago: int) -> list[tuple[str, str]]:
+        for minutes in minutes_ago:
+            metrics.emit(at=now - timedelta(minutes=minutes))
+        return [(finding["severity"], finding["what"]) for finding in shop.status()["findings"]]
+
+    shop.aws.sqs.receive_message(QueueUrl=settings.queue_url, WaitTimeSeconds=0)  # its last poll
+    producer.publish_batch([order(f"o-{at}") for at in range(20)])
+    assert minutes_pass(7) == [], "it has polled in this minute"
+    waiting = "and 20 messages are waiting"
+    assert minutes_pass(6, 5) == [("note", f"no worker has polled for 2 minutes, {waiting}; one may be starting")]
+    assert minutes_pass(4, 3, 2, 1) == [("problem", f"no worker has polled for 6 minutes, {waiting}")]
+
+    with worker(shop, named(shop, "workshop/scans", "no worker has polled")):
+        wait_until(lambda: len(shop.applied()) == 20, what="all orders")
+    assert shop.applied() == {f"o-{at}": 1 for at in range(20)}
+    assert minutes_pass(0) == []
+    (component,) = shop.status()["components"]
+    assert (component["waiting"], component["dead"], sum(component["curves"]["done"])) == (0, 0, 20)

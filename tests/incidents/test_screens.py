@@ -119,7 +119,7 @@ def test_an_incident_is_solved_in_the_browser(shop: Shop, operator: Operator) ->
         assert operator.picture("status", "light") == "rgb(255, 255, 255)"
         operator.choose("shop/orders", "12 HandlerFailed builtins.KeyError at __init__.py:")
         assert operator.picture("dead-letters", "dark") == "rgb(20, 24, 31)"
-        wait_until(lambda: "groups are blocked" in str(shop.status()), what="the failed payment", interval=1)
+        wait_until(lambda: "group is blocked" in str(shop.status()), what="the failed payment", interval=1)
         shop.aws.lambda_.update_event_source_mapping(UUID=shop.mapping("payments"), Enabled=False)  # no more attempts
 
         assert re.search(r"log\s+Cancelled\s+shop.Cancelled at", operator.choose("order-77", "History"))

@@ -96,7 +96,7 @@ def run(shop, line, *, codes=(0,)):
 
 
 def suggested_by_status(shop):
-    commands = (finding["command"] or "" for finding in shop.status()["findings"])
+    commands = (finding["command"] or "" for finding in shop.status()["findings"] if finding["severity"] != "note")
     return {command for command in commands if command.startswith("claim-check ")}
 
 

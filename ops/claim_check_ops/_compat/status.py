@@ -37,7 +37,7 @@ def add_consumers(document: Document, call: Call) -> None:
         )
     functions = [members[0] for kind, members in deployments if kind is ConsumerSettings]
     with ParallelReads() as reads:
-        mappings = reads.start("mappings", read_mappings).result()
+        mappings = reads.start("mappings", read_mappings, current_inventory()).result()
         started = [reads.start(str(function.name), _consumer, function, mappings, call) for function in functions]
     document["consumers"] = [consumer for read in started if (consumer := read.result())]
 

@@ -23,7 +23,7 @@ from typing import ClassVar, Final, cast
 from claim_check_ops.local.bucket_events import VERSIONS_IN_EVENTS
 from claim_check_ops.local.function_starts import CALLER, PREPARE, TEMPLATE
 from claim_check_ops.local.installation import EmbeddedAwsError, installed_python
-from claim_check_ops.local.stack_resources import BUCKETS, NETWORKS
+from claim_check_ops.local.stack_resources import BUCKETS, MAPPINGS, NETWORKS
 
 HOST: Final = "127.0.0.1"
 _POLL_SECONDS: Final = 0.02
@@ -48,16 +48,18 @@ from ministack.core.lambda_runtime import Worker
 Worker._drain_stderr_bounded.__defaults__ = (0.25, 0.05, 2.0)
 {NETWORKS}
 {BUCKETS}
+{MAPPINGS}
 {VERSIONS_IN_EVENTS}
 import importlib.util, pathlib
 from ministack.core import lambda_runtime
-from ministack.services import lambda_svc
+from ministack.services import lambda_svc, sqs
 def inside(name):
     spec = importlib.util.spec_from_file_location(name, os.path.join({_INSIDE!r}, name + ".py"))
     sys.modules[name] = importlib.util.module_from_spec(spec)
     spec.loader.exec_module(sys.modules[name])
     return sys.modules[name]
 inside("function_errors").install(lambda_runtime, lambda_svc)
+inside("queue_calls").install(sqs)
 inside("saved_code").install(lambda_runtime, pathlib.Path.cwd())
 logging_script = pathlib.Path({_INSIDE!r}, "handler_logging.py").read_text(encoding="utf-8")
 lambda_runtime._PYTHON_WORKER_SCRIPT = logging_script + lambda_runtime._PYTHON_WORKER_SCRIPT

@@ -53,3 +53,23 @@ handlers["Custom::S3AutoDeleteObjects"] = {
 MiniStack would ignore a bucket's tags, and delete it with its objects. It cannot run the CDK's function, because its
 Node.js has no client of S3; the deployment would wait an hour for the function's answer.
 """
+
+MAPPINGS: Final = """
+from ministack.services import lambda_svc
+from ministack.services.cloudformation import provisioners
+
+def set_polling(created, properties):
+    enabled = properties.get("Enabled", True) not in (False, "false")
+    lambda_svc._esms[created[0]].update(Enabled=enabled, State="Enabled" if enabled else "Disabled")
+    return created
+
+def create_mapping(logical_id, properties, stack):
+    return set_polling(provisioners._lambda_esm_create(logical_id, properties, stack), properties)
+
+def update_mapping(uuid, old_properties, properties, stack):
+    updated = provisioners._lambda_esm_update(uuid, old_properties, properties, stack)
+    return set_polling(updated, properties) if "Enabled" in {**old_properties, **properties} else updated
+
+provisioners._RESOURCE_HANDLERS["AWS::Lambda::EventSourceMapping"].update(create=create_mapping, update=update_mapping)
+"""
+"""Gives an event source mapping the state that its template asks for. MiniStack would call a disabled one enabled."""

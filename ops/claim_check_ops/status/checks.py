@@ -8,17 +8,20 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 from itertools import zip_longest
+from operator import attrgetter
 from typing import TYPE_CHECKING, Final
 
 from claim_check.aws.webhooks import deliver
-from claim_check.consume.inbox.rows import is_overdue, is_paused, is_stuck
+from claim_check.consume.inbox.rows import RERUN, is_overdue, is_paused, is_stuck
 from claim_check.errors import ErrorCode
 from claim_check.limits import DEFAULT_STUCK_SECONDS
 from claim_check.settings import ConsumerSettings
 from claim_check.webhooks.endpoints import FAILURES, Endpoint
 from claim_check_ops.status import next_steps
+from claim_check_ops.status.causes import inbox_causes, outbox_causes
 from claim_check_ops.status.facts import (
     WINDOW,
+    WINDOW_MINUTES,
     Alarm,
     FailedRead,
     FunctionFacts,
@@ -28,9 +31,10 @@ from claim_check_ops.status.facts import (
     QueueFacts,
 )
 from claim_check_ops.status.model import Finding
-from claim_check_ops.terminal import format_duration
+from claim_check_ops.terminal import counted, format_duration
 
 if TYPE_CHECKING:
+    from claim_check.consume.inbox import InboxRow
     from claim_check.outbox.rows import OutboxRow
     from claim_check_ops.aws import Queue
     from claim_check_ops.dlq.announcement import Running
@@ -43,6 +47,12 @@ POLLING: Final = frozenset({"Creating", "Enabled", "Enabling", "Updating"})
 
 _QUIET_MINUTES: Final = 3
 """If messages have waited for so many reported minutes and none has left their queue, its consumer is not working."""
+
+_WORKER_START_MINUTES: Final = 5
+"""Time for a service to scale from zero: for the metric, its alarm, and the start of a container."""
+
+_DELETED: Final = "Deleted"
+"""Code of a dead-lettered row whose message an operator has deleted."""
 
 _LOOP_MESSAGES: Final = 16
 _LOOP_SHARE: Final = 0.75
@@ -83,15 +93,15 @@ def polling_is_off(facts: FunctionFacts) -> Iterator[Finding]:
 def failed_invocations(metrics: Metrics, function: str) -> Iterator[Finding]:
     """Invocations ended with an error of the function, such as a timeout."""
     if errors := sum(metrics.errors[function]):
-        window = format_duration(WINDOW.total_seconds())
-        yield Finding(f"invocations failed within {window}: {errors:.0f}", next_steps.read_log(function))
+        what = f"{counted(round(errors), 'invocation')} failed in the last {WINDOW_MINUTES} minutes"
+        yield Finding(what, next_steps.read_log(function))
 
 
 def loop_stopped_by_lambda(metrics: Metrics, function: str) -> Iterator[Finding]:
     """Lambda has detected a recursive loop."""
     if dropped := sum(metrics.dropped_invocations[function]):
         yield Finding(
-            f"the handler triggers itself; invocations that Lambda stopped: {dropped:.0f}",
+            f"the handler triggers itself: Lambda stopped {counted(round(dropped), 'invocation')}",
             next_steps.read_log(function),
         )
 
@@ -104,10 +114,12 @@ def check_queue(facts: QueueFacts) -> Iterator[Finding]:
     yield from check_functions(facts.functions)
     yield from running_redrives(facts.redrives, facts.functions.selector)
     yield from handler_triggers_itself(facts)
+    yield from no_worker_polls(facts)
     yield from stalled(facts)
     yield from stuck_messages(facts)
     yield from handler_hangs(facts)
     yield from blocked_groups(facts)
+    yield from retried_messages(facts)
     yield from paused_loads(facts)
     yield from old_messages(facts)
     yield from dead_lettered_messages(facts)
@@ -128,20 +140,40 @@ def handler_triggers_itself(facts: QueueFacts) -> Iterator[Finding]:
     threshold = max(_LOOP_MESSAGES, _LOOP_SHARE * sum(facts.metrics.deleted))
     if facts.waiting and triggered >= threshold:
         yield Finding(
-            f"the handler triggers itself; messages for which it published to its own queue: {triggered:.0f}",
+            f"the handler triggers itself: it published to its own queue for {triggered:,.0f} messages",
             next_steps.read_log(facts.functions.first, facts.functions.selector),
         )
+
+
+def no_worker_polls(facts: QueueFacts) -> Iterator[Finding]:
+    """Messages are ready, and no worker asks for them. It is only a note while a worker can still be starting."""
+    minutes = _minutes_without_worker(facts)
+    if not minutes:
+        return
+    duration = f"{'at least ' if minutes >= WINDOW_MINUTES else ''}{counted(minutes, 'minute')}"
+    what = f"no worker has polled for {duration}, and {_messages_are(facts.waiting or 0)} waiting"
+    command = next_steps.revive_worker(facts.log_group, facts.functions.selector)
+    if minutes < _WORKER_START_MINUTES:
+        yield Finding(f"{what}; one may be starting", command, severity="note")
+    else:
+        yield Finding(what, command)
+
+
+def _minutes_without_worker(facts: QueueFacts) -> int:
+    return 0 if facts.functions.names else facts.unpolled_minutes
 
 
 def stalled(facts: QueueFacts) -> Iterator[Finding]:
     """Messages have waited for a while, none has left the queue, and no handler holds a lease."""
     if facts.queue is None or facts.functions.metrics is None:
         return
+    if _minutes_without_worker(facts) and not facts.rows:
+        return  # reported by `no_worker_polls`
     due = facts.queue.visible + facts.queue.in_flight
     progressing = any(facts.metrics.deleted[-_QUIET_MINUTES:])
     if due and not progressing and not facts.leased and _have_waited(facts):
         yield Finding(
-            f"messages wait, and none is completed: {due}",
+            f"{_messages_are(due)} waiting, and none is being completed",
             next_steps.read_log(facts.functions.first, facts.functions.selector),
         )
 
@@ -159,37 +191,66 @@ def _have_waited(facts: QueueFacts) -> bool:
 
 def stuck_messages(facts: QueueFacts) -> Iterator[Finding]:
     """Unfinished work has not been attempted for longer than ``--stuck-after``."""
-    if stuck := _count_stuck(facts):
+    if stuck := _stuck_rows(facts):
         command = "inbox list --stuck"
         if facts.stuck_after != DEFAULT_STUCK_SECONDS:
             command += f" --stuck-after {facts.stuck_after:.15g}"
-        yield Finding(f"messages are stuck: {stuck}", next_steps.claim_check(command, facts.functions.selector))
+        yield Finding(
+            f"{_messages_are(len(stuck))} stuck",
+            next_steps.claim_check(command, facts.functions.selector),
+            causes=inbox_causes(stuck),
+            messages=len(stuck),
+        )
 
 
-def _count_stuck(facts: QueueFacts) -> int:
-    return sum(is_stuck(row, facts.now, after_seconds=facts.stuck_after) for row in facts.rows)
+def _stuck_rows(facts: QueueFacts) -> list[InboxRow]:
+    return [row for row in facts.rows if is_stuck(row, facts.now, after_seconds=facts.stuck_after)]
 
 
 def handler_hangs(facts: QueueFacts) -> Iterator[Finding]:
     """A lease has expired, or the last attempt ended with a crash or at its deadline."""
-    if _count_stuck(facts):
+    if _stuck_rows(facts):
         return  # reported by `stuck_messages`
     if count := sum(row.last_code in _HANDLER_DID_NOT_RETURN or is_overdue(row, facts.now) for row in facts.rows):
         yield Finding(
-            f"the handler hangs or crashes, for messages: {count}",
+            f"the handler hangs or crashes on {counted(count, 'message')}",
             next_steps.claim_check("inbox list", facts.functions.selector),
         )
 
 
 def blocked_groups(facts: QueueFacts) -> Iterator[Finding]:
     """Without a dead-letter queue, a message that has used all its attempts stays at the head of its group."""
-    if facts.settings.dlq_url:
-        return
-    failed = (row for row in facts.rows if row.state == "FAILED" and not is_paused(row))
-    if blocked := sum(row.attempts >= facts.settings.max_attempts for row in failed):
+    if blocking := _blocking_rows(facts):
         yield Finding(
-            f"message groups are blocked: {blocked}",
+            f"{counted(len(blocking), 'message group is', 'message groups are')} blocked",
             next_steps.claim_check("inbox list --state FAILED", facts.functions.selector),
+            causes=inbox_causes(blocking),
+            messages=len(blocking),
+        )
+
+
+def _blocking_rows(facts: QueueFacts) -> list[InboxRow]:
+    if facts.settings.dlq_url:
+        return []
+    return [row for row in _failed_rows(facts) if row.attempts >= facts.settings.max_attempts]
+
+
+def _failed_rows(facts: QueueFacts) -> list[InboxRow]:
+    return [row for row in facts.rows if row.state == "FAILED" and not is_paused(row) and row.last_code != RERUN]
+
+
+def retried_messages(facts: QueueFacts) -> Iterator[Finding]:
+    """Messages wait for their next attempt. It is only a note."""
+    if facts.waiting == 0:
+        return  # the rows have outlived their messages
+    reported = {row.key for row in _stuck_rows(facts) + _blocking_rows(facts)}
+    if retried := [row for row in _failed_rows(facts) if row.key not in reported]:
+        yield Finding(
+            f"{counted(len(retried), 'message')} failed and will be retried",
+            next_steps.claim_check("inbox list --state FAILED", facts.functions.selector),
+            severity="note",
+            causes=inbox_causes(retried),
+            messages=len(retried),
         )
 
 
@@ -197,7 +258,7 @@ def paused_loads(facts: QueueFacts) -> Iterator[Finding]:
     """Loads wait for the next delivery of their messages. It is only a note."""
     if paused := [row for row in facts.rows if is_paused(row)]:
         yield Finding(
-            f"loads are paused until their next delivery: {len(paused)}",
+            f"{counted(len(paused), 'load is', 'loads are')} paused until the next delivery",
             next_steps.claim_check("inbox list --code Paused", facts.functions.selector),
             severity="note",
         )
@@ -205,23 +266,34 @@ def paused_loads(facts: QueueFacts) -> Iterator[Finding]:
 
 def old_messages(facts: QueueFacts) -> Iterator[Finding]:
     """The oldest message is older than ``--stuck-after``. It is only a note if a worker is processing all of them."""
-    if _count_stuck(facts):
+    if _stuck_rows(facts):
         return  # reported by `stuck_messages`
-    if not facts.waiting or (facts.oldest_seconds or 0) <= facts.stuck_after:
+    age = facts.oldest_seconds or 0
+    if not facts.waiting or age <= facts.stuck_after:
         return
     command = next_steps.read_log(facts.functions.first, facts.functions.selector)
     if facts.functions.first is None and facts.leased >= facts.waiting:
-        yield Finding(f"long jobs are running: {facts.waiting}", command, severity="note")
+        yield Finding(f"{counted(facts.waiting, 'long job is', 'long jobs are')} running", command, severity="note")
     else:
-        yield Finding(f"messages wait, and the oldest one is too old: {facts.waiting}", command)
+        yield Finding(f"{_messages_are(facts.waiting)} waiting, the oldest for {format_duration(age)}", command)
 
 
 def dead_lettered_messages(facts: QueueFacts) -> Iterator[Finding]:
-    """The dead-letter queue is not empty."""
+    """The dead-letter queue is not empty.
+
+    Rows outlive messages that expired, or were purged or archived. If there are more rows than messages, the newest
+    ones count, and the numbers are estimates.
+    """
     if not facts.dead:
         return
     command = next_steps.claim_check("dlq list", facts.functions.selector)
-    yield Finding(f"dead-lettered messages: {facts.dead}", command)
+    rows = sorted((row for row in facts.dead_rows if row.last_code != _DELETED), key=attrgetter("updated_at"))
+    causes = inbox_causes(rows[-facts.dead :], estimated=len(rows) > facts.dead)
+    yield Finding(f"dead-lettered messages: {facts.dead}", command, causes=causes, messages=facts.dead)
+
+
+def _messages_are(count: int) -> str:
+    return counted(count, "message is", "messages are")
 
 
 # --- Outboxes -------------------------------------------------------------------------------------------------------
@@ -232,22 +304,45 @@ def check_outbox(facts: OutboxFacts) -> Iterator[Finding]:
     yield from check_functions(facts.functions)
     yield from failed_outbox_rows(facts)
     yield from late_outbox_rows(facts)
+    yield from retried_outbox_rows(facts)
 
 
 def failed_outbox_rows(facts: OutboxFacts) -> Iterator[Finding]:
     """The relay has given up on rows."""
-    if facts.failed:
+    if failed := facts.failed_rows:
         yield Finding(
-            f"committed messages cannot be sent: {facts.failed}",
+            f"{counted(len(failed), 'committed message')} cannot be sent",
             next_steps.claim_check("outbox list", facts.functions.selector),
+            causes=outbox_causes(failed),
+            messages=len(failed),
         )
 
 
 def late_outbox_rows(facts: OutboxFacts) -> Iterator[Finding]:
     """Rows are pending for longer than `MAX_LAG_SECONDS`."""
-    if late := sum(age > MAX_LAG_SECONDS for age in facts.pending_ages):
-        command = next_steps.claim_check("outbox list --state PENDING", facts.functions.selector)
-        yield Finding(f"committed messages are not sent: {late}", command)
+    if late := [row for row in facts.pending_rows if is_left_unsent(row, facts.now)]:
+        yield Finding(
+            _not_sent(len(late)),
+            next_steps.claim_check("outbox list --state PENDING", facts.functions.selector),
+            causes=outbox_causes(late),
+            messages=len(late),
+        )
+
+
+def retried_outbox_rows(facts: OutboxFacts) -> Iterator[Finding]:
+    """Rows that are not late yet wait for their next attempt. It is only a note."""
+    if retried := [row for row in facts.pending_rows if row.last_code and not is_left_unsent(row, facts.now)]:
+        yield Finding(
+            f"{counted(len(retried), 'committed message')} could not be sent and will be retried",
+            next_steps.claim_check("outbox list --state PENDING", facts.functions.selector),
+            severity="note",
+            causes=outbox_causes(retried),
+            messages=len(retried),
+        )
+
+
+def _not_sent(count: int) -> str:
+    return f"{counted(count, 'committed message has', 'committed messages have')} not been sent"
 
 
 # --- Webhooks, alarms and databases ---------------------------------------------------------------------------------
@@ -257,7 +352,7 @@ def failing_endpoint(endpoint: Endpoint, selector: str) -> Iterator[Finding]:
     """The circuit breaker of an endpoint is open."""
     if endpoint.failures >= FAILURES:
         yield Finding(
-            f"deliveries in a row failed, the last one with {endpoint.last_answer}: {endpoint.failures}",
+            f"{endpoint.failures:,} deliveries in a row failed, the last one with {endpoint.last_answer}",
             next_steps.claim_check("webhooks list --failing", selector),
         )
 
@@ -273,7 +368,7 @@ def held_locks(holders: Iterable[LockHolder]) -> Iterator[Finding]:
     for holder in holders:
         session = f"process {holder.pid} ({holder.user}, {holder.application or 'no application'})"
         yield Finding(
-            f"{holder.waiting} transactions wait for a lock of {session}",
+            f"{counted(holder.waiting, 'transaction waits', 'transactions wait')} for a lock of {session}",
             f"psql -c 'SELECT pg_terminate_backend({holder.pid})'",
         )
 
@@ -284,19 +379,18 @@ def held_locks(holders: Iterable[LockHolder]) -> Iterator[Finding]:
 def unread_queue(queue: Queue, metrics: Metrics) -> Iterator[Finding]:
     """No message leaves a queue that no function or stack names. Another program can read such a queue."""
     if queue.total and not any(metrics.deleted):
-        yield Finding("messages wait, and no deployed consumer reads this queue", next_steps.receive_from(queue.url))
+        what = f"{_messages_are(queue.total)} waiting, and no deployed consumer reads this queue"
+        yield Finding(what, next_steps.receive_from(queue.url))
 
 
 def is_left_unsent(row: OutboxRow, now: float) -> bool:
-    """Whether a row counts for `removed_destination`. One that has just been staged does not."""
+    """Whether a row has failed or is late. One that has just been staged is not."""
     return row.state != "PENDING" or now - row.staged_at > MAX_LAG_SECONDS
 
 
 def removed_destination(unsent: int) -> Iterator[Finding]:
     """A shared table has rows for a destination that none of its outboxes has."""
-    yield Finding(
-        f"committed messages are not sent, and no deployed outbox has their destination; add it again: {unsent}"
-    )
+    yield Finding(f"{_not_sent(unsent)}, because no deployed outbox has this destination. Fix: add it again")
 
 
 def renamed_consumer(deployed_names: Iterable[str]) -> Iterator[Finding]:

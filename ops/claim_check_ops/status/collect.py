@@ -9,7 +9,7 @@ import time
 from collections import Counter, defaultdict
 from collections.abc import Callable, Collection, Iterable, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from itertools import chain, islice
 from operator import attrgetter
 from typing import TYPE_CHECKING, Final, TypeAlias, TypeVar
@@ -27,10 +27,10 @@ from claim_check.tables import is_database_url
 from claim_check_ops import aws
 from claim_check_ops.deployments import COMPONENT_KINDS, ComponentSettings, deployed, selector, settings_of
 from claim_check_ops.dlq.announcement import Running, running
-from claim_check_ops.inventory import Deployment, current_inventory
+from claim_check_ops.inventory import Deployment, Inventory, current_inventory
 from claim_check_ops.status import checks
 from claim_check_ops.status.facts import (
-    WINDOW,
+    WINDOW_MINUTES,
     Alarm,
     EventSourceMapping,
     FunctionFacts,
@@ -82,7 +82,8 @@ class Region:
 
 def collect_status(*, consumer: str | None, function: str | None, stuck_after: float, local: bool = False) -> Status:
     """The status of one consumer, or of everything; with ``local``, its commands are for the emulator."""
-    deployments = deployed(current_inventory(), os.environ, function=function, consumer=consumer)
+    inventory = current_inventory()
+    deployments = deployed(inventory, os.environ, function=function, consumer=consumer)
     are_deployed = all(functions[0].deployed_name for _, functions in deployments)
     whole_account = consumer is None and function is None and are_deployed
     cloudwatch = aws.client("cloudwatch")
@@ -91,7 +92,7 @@ def collect_status(*, consumer: str | None, function: str | None, stuck_after: f
     with ParallelReads() as account_reads:
         account_id = account_reads.start("account", _read_account_id)
         alarms = account_reads.start("alarms", read_alarms, cloudwatch)
-        mappings = account_reads.start("event source mappings", read_mappings)
+        mappings = account_reads.start("event source mappings", read_mappings, inventory)
     account = account_id.result() or "unknown"
     region = Region(sqs=sqs, cloudwatch=cloudwatch, mappings=mappings.result(), stuck_after=stuck_after)
 
@@ -102,8 +103,9 @@ def collect_status(*, consumer: str | None, function: str | None, stuck_after: f
     components = [component for read in started for component in read.result() or ()]
 
     if local:
+        emulator = sqs.meta.endpoint_url, sqs.meta.region_name
         for component in components:
-            component.findings = [finding.for_emulator() for finding in component.findings]
+            component.findings = [finding.for_emulator(*emulator) for finding in component.findings]
     other_alarms = _add_alarms(components, alarms.result() or ())
     if whole_account:
         components += other_alarms
@@ -172,6 +174,7 @@ def read_component(kind: type[ComponentSettings], functions: Sequence[Deployment
     function_names = [function.name for function in functions if function.name]
     if isinstance(settings, ConsumerSettings | IngestSettings):
         queue_facts = _read_queue(settings, component.name, function_names, region, option)
+        queue_facts = replace(queue_facts, log_group=first.log_group)
         _set_queue_numbers(component, queue_facts)
         findings = checks.check_queue(queue_facts)
     elif isinstance(settings, RelaySettings):
@@ -197,6 +200,7 @@ def _read_queue(
         dlq = reads.start("dead-letter queue", _read_dlq, region.sqs, settings.dlq_url)
         rows = reads.start("inbox", _read_inbox, settings)
         redrives = reads.start("redrives", _read_redrives, region.sqs, settings)
+        dead_rows = reads.start("causes of dead-lettered messages", _read_dead_rows, settings, dlq.result())
     return QueueFacts(
         settings=settings,
         functions=FunctionFacts(
@@ -209,6 +213,7 @@ def _read_queue(
         queue=queue.result(),
         dlq=dlq.result(),
         rows=rows.result() or (),
+        dead_rows=dead_rows.result() or (),
         redrives=redrives.result() or (),
         now=time.time(),
         stuck_after=region.stuck_after,
@@ -226,6 +231,14 @@ def _read_inbox(settings: ConsumerSettings | IngestSettings) -> list[InboxRow]:
         return []
     store = wiring.inbox_table(settings.inbox_table)
     return _rows_in(UNFINISHED, lambda state: store.open_rows(settings.consumer, state=state))
+
+
+def _read_dead_rows(settings: ConsumerSettings | IngestSettings, dlq: aws.Queue | None) -> list[InboxRow]:
+    """Unlike a receive from the dead-letter queue, this hides no message from a redrive."""
+    if not isinstance(settings, ConsumerSettings) or dlq is None or not dlq.total:
+        return []
+    rows = wiring.inbox_table(settings.inbox_table).open_rows(settings.consumer, state="DEAD_LETTERED")
+    return list(islice(rows, MAX_ROWS))
 
 
 def _read_redrives(sqs: SQSClient, settings: ConsumerSettings | IngestSettings) -> list[Running]:
@@ -248,15 +261,15 @@ def _set_queue_numbers(component: Component, facts: QueueFacts) -> None:
     component.dead = facts.dead
     component.oldest_seconds = facts.oldest_seconds
     component.in_per_minute = _per_minute(metrics.sent)
-    component.out_per_minute = _per_minute(metrics.deleted)
-    curves = {"in": metrics.sent, "waiting": metrics.visible, "done": metrics.deleted, "dead": metrics.dead}
+    component.out_per_minute = _per_minute(metrics.done)
+    curves = {"in": metrics.sent, "waiting": metrics.visible, "done": metrics.done, "dead": metrics.dead}
     component.curves = {title: list(minutes) for title, minutes in curves.items() if minutes}
 
 
 def _per_minute(minutes: Sequence[float]) -> float | None:
     if not minutes:
         return None
-    return sum(minutes) / (WINDOW.total_seconds() / 60)
+    return sum(minutes) / WINDOW_MINUTES
 
 
 def _read_outbox(settings: RelaySettings, functions: Sequence[str], region: Region, option: str) -> OutboxFacts:
@@ -332,7 +345,7 @@ def read_alarms(cloudwatch: CloudWatchClient) -> list[Alarm]:
     return alarms
 
 
-def read_mappings() -> list[EventSourceMapping]:
+def read_mappings(inventory: Inventory) -> list[EventSourceMapping]:
     """The event source mappings of this account and Region."""
     return [
         EventSourceMapping(
@@ -341,7 +354,7 @@ def read_mappings() -> list[EventSourceMapping]:
             source_arn=mapping.get("EventSourceArn", ""),
             state=mapping.get("State"),
         )
-        for mapping in aws.event_source_mappings(aws.client("lambda"))
+        for mapping in inventory.event_source_mappings
     ]
 
 

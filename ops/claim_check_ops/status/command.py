@@ -14,7 +14,7 @@ from claim_check_ops.inventory import new_inventory
 from claim_check_ops.options import parse_stuck_after
 from claim_check_ops.status.collect import collect_status
 from claim_check_ops.status.model import Status
-from claim_check_ops.terminal import AsJson, wrapped, wrapped_command
+from claim_check_ops.terminal import AsJson, counted, wrapped, wrapped_command
 
 _WATCH_SECONDS: Final = 5
 _NAMED: Final = 5
@@ -40,6 +40,8 @@ def status(
     as_json: AsJson = False,
 ) -> None:
     """Show whether everything is healthy: one line for each component, worst first, and what to run next.
+
+    For messages that failed, it names the most frequent errors.
 
     Exits with 0 if everything is healthy. Exits with 1 if something needs attention: messages wait and none is
     completed, the oldest one is too old, invocations fail, a dead-letter queue has messages, work is stuck, a handler
@@ -69,7 +71,7 @@ def status(
 def headline(result: Status) -> str:
     """The worst state, and the components that are in it."""
     worst = [component for component in result.components if component.state == result.state]
-    count = f"{len(worst)} of {len(result.components)} components"
+    count = f"{len(worst)} of {counted(len(result.components), 'component')}"
     if result.state == "healthy":
         return f"healthy: {count}"
     names = [f"{component.kind} {component.name}" for component in worst[:_NAMED]]
@@ -87,4 +89,6 @@ def _lines(result: Status) -> Iterator[str]:
         yield from wrapped(str(component))
         for finding in component.findings:
             yield from wrapped(finding.what, indent=4)
+            for line in finding.cause_lines:
+                yield from wrapped(line, indent=6)
             yield from wrapped_command(finding.command or "", indent=6)

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import timedelta
+from itertools import zip_longest
 from typing import TYPE_CHECKING, Final
 
 if TYPE_CHECKING:
@@ -16,6 +17,8 @@ if TYPE_CHECKING:
 
 WINDOW: Final = timedelta(minutes=10)
 """How far back metrics are read. AWS reports them every minute, but not for unused queues and functions."""
+
+WINDOW_MINUTES: Final = WINDOW // timedelta(minutes=1)
 
 
 @dataclass(frozen=True, slots=True)
@@ -35,10 +38,14 @@ class Metrics:
         dropped_invocations: Invocations that Lambda stopped as a recursive loop, by the name of the function.
         sent: Messages that were sent to the queue.
         deleted: Messages that left the queue.
+        received: Messages that polls returned.
+        empty_receives: Polls that returned no message.
         oldest_age: Age of the oldest message, in seconds.
         visible: Messages that can be received.
         in_flight: Messages that were received and not yet deleted.
         dead: Messages in the dead-letter queue.
+        dead_lettered: Messages that the consumer sent to the dead-letter queue, and then deleted. Those that SQS moves
+            count neither here nor as deleted.
         self_triggered: Messages for which the handler published to its own queue.
     """
 
@@ -46,11 +53,28 @@ class Metrics:
     dropped_invocations: Mapping[str, Sequence[float]] = field(default_factory=dict)
     sent: Sequence[float] = ()
     deleted: Sequence[float] = ()
+    received: Sequence[float] = ()
+    empty_receives: Sequence[float] = ()
     oldest_age: Sequence[float] = ()
     visible: Sequence[float] = ()
     in_flight: Sequence[float] = ()
     dead: Sequence[float] = ()
+    dead_lettered: Sequence[float] = ()
     self_triggered: Sequence[float] = ()
+
+    @property
+    def done(self) -> list[float]:
+        """Messages that left the queue, and not for the dead-letter queue.
+
+        A message can be sent there in one minute and deleted in the next, so what is left over is carried forward.
+        """
+        minutes = []
+        carried = 0.0
+        for deleted, dead_lettered in zip_longest(self.deleted, self.dead_lettered, fillvalue=0.0):
+            balance = deleted - dead_lettered - carried
+            minutes.append(max(0.0, balance))
+            carried = min(dead_lettered, max(0.0, -balance))
+        return minutes[: len(self.deleted)]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -92,6 +116,8 @@ class QueueFacts:
 
     Attributes:
         rows: Unfinished rows of the inbox. An ingest has none.
+        dead_rows: Dead-lettered rows of the inbox; they are only read if the dead-letter queue has messages.
+        log_group: Where a worker logs, if that is known.
         now: When this was read, in epoch seconds.
         stuck_after: Seconds after which a message is too old, and unfinished work is stuck.
     """
@@ -104,6 +130,8 @@ class QueueFacts:
     redrives: Sequence[Running]
     now: float
     stuck_after: float
+    dead_rows: Sequence[InboxRow] = ()
+    log_group: str | None = None
 
     @property
     def metrics(self) -> Metrics:
@@ -126,6 +154,25 @@ class QueueFacts:
         return sum(row.state != "FAILED" and row.lease_until > self.now for row in self.rows)
 
     @property
+    def unpolled_minutes(self) -> int:
+        """For how many reported minutes messages have been ready, while nothing polled for them or worked on any.
+
+        A worker whose threads are all busy does not poll either. It holds a lease, or more messages are in flight than
+        those that wait for their next attempt.
+        """
+        if self.queue is None or not self.queue.visible or self.leased or self.queue.in_flight > len(self.rows):
+            return 0
+        metrics = self.metrics
+        series = metrics.visible, metrics.in_flight, metrics.received, metrics.empty_receives
+        minutes = 0
+        for minute, (visible, in_flight, *polls) in enumerate(zip_longest(*series, fillvalue=0.0)):
+            if any(polls) or in_flight > len(self.rows):
+                minutes = 0
+            elif minute < min(len(metrics.visible), WINDOW_MINUTES):  # it is reported, and has ended
+                minutes = minutes + 1 if visible else 0
+        return minutes
+
+    @property
     def oldest_seconds(self) -> float | None:
         """Age of the oldest message, according to the inbox and the last metric of the queue."""
         ages = [self.now - row.first_seen_at for row in self.rows]
@@ -144,12 +191,22 @@ class OutboxFacts:
     @property
     def pending_ages(self) -> list[float]:
         """Seconds since each pending row was staged."""
-        return [self.now - row.staged_at for row in self.rows or () if row.state == "PENDING"]
+        return [self.now - row.staged_at for row in self.pending_rows]
+
+    @property
+    def pending_rows(self) -> list[OutboxRow]:
+        """Rows that will be sent."""
+        return [row for row in self.rows or () if row.state == "PENDING"]
+
+    @property
+    def failed_rows(self) -> list[OutboxRow]:
+        """Rows that cannot be sent."""
+        return [row for row in self.rows or () if row.state != "PENDING"]
 
     @property
     def failed(self) -> int:
-        """Rows that cannot be sent."""
-        return sum(row.state != "PENDING" for row in self.rows or ())
+        """How many rows cannot be sent."""
+        return len(self.failed_rows)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -32,10 +32,13 @@ def read_metrics(
     others = {
         "sent": _queue_query("NumberOfMessagesSent", "Sum", queue),
         "deleted": _queue_query("NumberOfMessagesDeleted", "Sum", queue),
+        "received": _queue_query("NumberOfMessagesReceived", "Sum", queue),
+        "empty_receives": _queue_query("NumberOfEmptyReceives", "Sum", queue),
         "oldest_age": _queue_query("ApproximateAgeOfOldestMessage", "Maximum", queue),
         "visible": _queue_query("ApproximateNumberOfMessagesVisible", "Maximum", queue),
         "in_flight": _queue_query("ApproximateNumberOfMessagesNotVisible", "Maximum", queue),
         "dead": _queue_query("ApproximateNumberOfMessagesVisible", "Maximum", dlq),
+        "dead_lettered": _queue_query("NumberOfMessagesSent", "Sum", dlq),
         "self_triggered": _Query(METRIC_NAMESPACE, Metric.SELF_TRIGGERED, "Sum", METRIC_DIMENSION, service),
     }
     named = {field: query for field, query in others.items() if query.value}

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Sequence
 from dataclasses import asdict, dataclass, field, replace
 from typing import Any, Final, Literal
@@ -11,22 +12,61 @@ from claim_check_ops.terminal import format_duration
 
 State = Literal["unhealthy", "unknown", "healthy"]
 
+_AWS_CLI: Final = re.compile(r"(?:^|(?<=\$\())aws ")
 _MARKS: Final = {"unhealthy": "!", "unknown": "?", "healthy": " "}
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Cause:
+    """An error that several messages have in common.
+
+    Attributes:
+        code: Its error code.
+        error: The error of the first of these messages, such as ``KeyError at orders.py:7``.
+        estimated: Whether some of the counted messages may no longer exist.
+    """
+
+    count: int
+    code: str
+    error: str
+    estimated: bool = False
+
+    def __str__(self) -> str:
+        """Its line."""
+        return f"{'about ' if self.estimated else ''}{self.count:,} \N{MULTIPLICATION SIGN} {self.error}"
 
 
 @dataclass(frozen=True, slots=True)
 class Finding:
-    """What is wrong, could not be found out, or is worth knowing; and the command to run next."""
+    """What is wrong, could not be found out, or is worth knowing; and the command to run next.
+
+    Attributes:
+        causes: The most frequent errors of the messages that it is about.
+        messages: How many messages it is about; None unless their causes were looked for.
+    """
 
     what: str
     command: str | None = None
     severity: Literal["problem", "unknown", "note"] = "problem"
+    causes: tuple[Cause, ...] = ()
+    messages: int | None = None
 
-    def for_emulator(self) -> Finding:
-        """A copy whose command uses the emulator."""
+    @property
+    def cause_lines(self) -> list[str]:
+        """A line for each cause, and one for the remaining messages."""
+        lines = [str(cause) for cause in self.causes]
+        others = (self.messages or 0) - sum(cause.count for cause in self.causes)
+        if lines and others > 0:
+            lines.append(f"and {others:,} more")
+        return lines
+
+    def for_emulator(self, endpoint_url: str, region: str) -> Finding:
+        """A copy whose command uses the emulator, and never the AWS account of the shell."""
         if self.command is None:
             return self
-        return replace(self, command=self.command.replace("claim-check ", "claim-check --local "))
+        command = self.command.replace("claim-check ", "claim-check --local ")
+        options = f"--endpoint-url {endpoint_url} --region {region} --no-sign-request"
+        return replace(self, command=_AWS_CLI.sub(f"aws {options} ", command))
 
 
 @dataclass(slots=True, kw_only=True)
@@ -41,7 +81,7 @@ class Component:
         waiting: Messages in its queue, or rows that are not sent.
         oldest_seconds: Age of the oldest one.
         in_per_minute: Messages that were sent to its queue.
-        out_per_minute: Messages that left its queue: completed, duplicate or dead-lettered.
+        out_per_minute: Messages that were completed or were duplicates. Dead-lettered ones do not count.
         dead: Messages in its dead-letter queue, or rows that cannot be sent.
         findings: What needs attention.
         curves: Messages that came in, waited, were done, and were dead-lettered, for each of the last minutes.

@@ -1,5 +1,7 @@
 """The commands that findings suggest."""
 
+import shlex
+
 
 def claim_check(command: str, selector: str) -> str:
     """One of our commands, with the option that selects its component."""
@@ -11,6 +13,13 @@ def read_log(function: str | None, selector: str = "") -> str:
     if function is None:
         return claim_check("inbox list", selector)
     return f"aws logs tail {_configuration_of(function, 'LoggingConfig.LogGroup')} --since 1h"
+
+
+def revive_worker(log_group: str | None, selector: str) -> str:
+    """Prints why a deployed worker has stopped; starts a worker that you run yourself."""
+    if log_group:
+        return f"aws logs tail {shlex.quote(log_group)} --since 1h"
+    return claim_check("worker --handler MODULE:FUNCTION", selector)
 
 
 def receive_from(url: str) -> str:

@@ -78,6 +78,14 @@ def test_a_command_reads_once_and_the_next_one_reads_again(command, reads, argum
     assert reads == dict.fromkeys(expected, 2)
 
 
+def test_the_status_lists_the_event_source_mappings_once(command, monkeypatch):
+    listings = []
+    list_mappings = aws.event_source_mappings
+    monkeypatch.setattr(aws, "event_source_mappings", lambda client: listings.append(client) or list_mappings(client))
+    document = json.loads(command.run("status", "--json", "--consumer", "documents")[1])
+    assert (len(listings), document["consumers"][0]["polling"]) == (1, ["Enabled"])
+
+
 def test_each_refresh_of_status_sees_what_is_deployed_then(command, reads, monkeypatch):
     def rename_then_interrupt(_):
         if "renamed" in command.services.functions.functions:

@@ -67,7 +67,7 @@ def test_status_only_notes_a_paused_load(command):
     command.rows(PAUSED_ROW)
     code, out, _ = command.run("status")
     assert code == 0
-    assert "loads are paused until their next delivery: 1" in " ".join(out.split())
+    assert "1 load is paused until the next delivery" in " ".join(out.split())
 
 
 def test_send_shows_how_far_a_load_is():

@@ -81,6 +81,7 @@ def test_the_queues_of_all_functions_get_metrics(emulator):
     emulator.sqs.get_queue_url.return_value = {"QueueUrl": "http://127.0.0.1/000000000000/orders"}
     emulator.sqs.get_queue_attributes.return_value = {"Attributes": {"QueueArn": "arn", "MessageRetentionPeriod": "60"}}
     emulator.cloudwatch.get_paginator.return_value.paginate.return_value = []
+    emulator.sqs.get_paginator.return_value.paginate.return_value = []
     QueueMetrics(emulator).emit()
     data = [datum for call in emulator.cloudwatch.put_metric_data.mock_calls for datum in call.kwargs["MetricData"]]
     assert {datum["Dimensions"][0]["Value"] for datum in data} == {"orders", "handle-orders"}

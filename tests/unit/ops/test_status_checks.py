@@ -38,7 +38,7 @@ from tests.support.status_world import (
     row,
 )
 
-HANGS = "the handler hangs or crashes, for messages: 1"
+HANGS = "the handler hangs or crashes on 1 message"
 PRODUCER = ProducerSettings(bucket="b", queue_url=QUEUE, before_send_seconds=1)
 
 
@@ -67,8 +67,8 @@ def seen(
 
 
 def problems(component: Component) -> list[str]:
-    """What needs attention."""
-    return [one.what for one in component.findings]
+    """What needs attention, or is not known."""
+    return [one.what for one in component.findings if one.severity != "note"]
 
 
 def test_work_under_way_needs_nobody() -> None:
@@ -88,7 +88,7 @@ def test_work_under_way_needs_nobody() -> None:
     assert str(found) == "  consumer   documents  8 waiting, oldest 2 min, 40/min in, 0.3/min out"
 
 
-NONE_COMPLETED = ["messages wait, and none is completed: 1"]
+NONE_COMPLETED = ["1 message is waiting, and none is being completed"]
 HALF_AN_HOUR_AGO = {"first_seen_at": START - 1800, "lease_until": START - 900}
 
 
@@ -123,7 +123,7 @@ def test_messages_that_wait_while_none_is_completed_need_attention(
         (0, [0, 0, 1], [], []),
         (0, [1, 0, 0], [0, 1, 1], NONE_COMPLETED),
         (1, [0, 0, 1], [1, 1, 1], []),
-        (1, [1, 1, 1], [1, 1, 1], ["messages wait, and none is completed: 2"]),
+        (1, [1, 1, 1], [1, 1, 1], ["2 messages are waiting, and none is being completed"]),
     ],
     ids=["no metric yet", "one minute", "three minutes", "beside a retry", "three minutes beside a retry"],
 )
@@ -138,27 +138,27 @@ def test_a_message_that_has_just_arrived_needs_nobody(rows, visible, in_flight, 
 
 def test_a_message_that_is_too_old_needs_attention() -> None:
     late = {("documents", "ApproximateAgeOfOldestMessage"): [3601.0], ("documents", "NumberOfMessagesDeleted"): [1.0]}
-    assert problems(seen(queues={QUEUE: VISIBLE}, metrics=late)) == ["messages wait, and the oldest one is too old: 1"]
+    assert problems(seen(queues={QUEUE: VISIBLE}, metrics=late)) == ["1 message is waiting, the oldest for 60 min"]
     assert problems(seen(metrics=late)) == [], "it was received since the last minute"
 
 
 def test_a_long_job_of_a_worker_is_a_note_unless_messages_wait_behind_it() -> None:
     job = row("IN_PROGRESS", "long", first_seen_at=START - 7200)
     (finding,) = seen(job, function=None, queues={QUEUE: IN_FLIGHT}).findings
-    assert (finding.what, finding.severity) == ("long jobs are running: 1", "note")
+    assert (finding.what, finding.severity) == ("1 long job is running", "note")
     behind = seen(job, function=None, queues={QUEUE: IN_FLIGHT | VISIBLE})
-    assert problems(behind) == ["messages wait, and the oldest one is too old: 2"]
+    assert problems(behind) == ["2 messages are waiting, the oldest for 2 h"]
 
 
 def test_invocations_that_fail_need_attention() -> None:
     (finding,) = seen(metrics={("function", "Errors"): [0.0, 2.0, 1.0]}).findings
-    assert finding.what == "invocations failed within 10 min: 3"
+    assert finding.what == "3 invocations failed in the last 10 minutes"
     assert "--function-name function " in str(finding.command)
 
 
 def test_a_loop_that_lambda_stopped_needs_attention() -> None:
     found = seen(metrics={("function", "RecursiveInvocationsDropped"): [2.0]})
-    assert problems(found) == ["the handler triggers itself; invocations that Lambda stopped: 2"]
+    assert problems(found) == ["the handler triggers itself: Lambda stopped 2 invocations"]
 
 
 @pytest.mark.parametrize(
@@ -180,7 +180,7 @@ def test_a_handler_that_publishes_to_its_own_queue(again: float, deleted: float,
 def test_one_missing_queue_hides_nothing_else() -> None:
     found = seen(row("FAILED", "a", updated_at=START - 3601), queues={DLQ: VISIBLE}, missing=QUEUE)
     assert [(one.severity, one.what.partition(":")[0]) for one in found.findings] == [
-        ("problem", "messages are stuck"),
+        ("problem", "1 message is stuck"),
         ("problem", "dead-lettered messages"),
         ("unknown", "queue unknown"),
     ]
@@ -233,8 +233,8 @@ def test_an_outbox_that_does_not_send_needs_attention(monkeypatch: pytest.Monkey
     stage("d#late", "PENDING", 61)
     stage("d#failed", "FAILED", 1)
     assert [(one.what, one.command) for one in found("Enabled").findings] == [
-        ("committed messages cannot be sent: 1", "claim-check outbox list --function sweep"),
-        ("committed messages are not sent: 1", "claim-check outbox list --state PENDING --function sweep"),
+        ("1 committed message cannot be sent", "claim-check outbox list --function sweep"),
+        ("1 committed message has not been sent", "claim-check outbox list --state PENDING --function sweep"),
     ]
 
 
@@ -263,14 +263,14 @@ def test_an_endpoint_that_fails_needs_attention(monkeypatch: pytest.MonkeyPatch)
     functions = [Deployment("function", WebhookSettings.to_environment(table="t", secret="arn"))]
     found = read_component(WebhookSettings, functions, Services().region())
     assert [(one.name, problems(one)) for one in found] == [
-        ("t-1/down", ["deliveries in a row failed, the last one with 503: 5"]),
+        ("t-1/down", ["5 deliveries in a row failed, the last one with 503"]),
         ("t-1/up", []),
     ]
 
 
 @pytest.mark.parametrize("depth", [VISIBLE, IN_FLIGHT, DELAYED], ids=["visible", "in flight", "delayed"])
 def test_a_dead_lettered_message_needs_attention(depth: dict[str, object]) -> None:
-    expected = Finding("dead-lettered messages: 1", "claim-check dlq list --function function")
+    expected = Finding("dead-lettered messages: 1", "claim-check dlq list --function function", messages=1)
     assert seen(queues={DLQ: depth}).findings == [expected]
 
 
@@ -295,14 +295,14 @@ def test_work_that_nobody_has_touched_for_an_hour_is_stuck(
     stuck: int, state: InboxState, fields: dict[str, float]
 ) -> None:
     earlier = [HANGS] if fields.get("lease_until", START) < START else []
-    assert problems(seen(row(state, "a", **fields))) == (["messages are stuck: 1"] if stuck else earlier)
+    assert problems(seen(row(state, "a", **fields))) == (["1 message is stuck"] if stuck else earlier)
     assert problems(seen(row(state, "a", **fields), stuck_after=7200)) == earlier
 
 
 def test_used_up_attempts_block_a_group_only_where_nothing_may_be_dead_lettered() -> None:
     used_up, not_yet = row("FAILED", "a", attempts=5), row("FAILED", "b", attempts=4)
     blocking = seen(used_up, not_yet, variables={"CLAIM_CHECK_DLQ_URL": ""})
-    assert (problems(blocking), blocking.dead) == (["message groups are blocked: 1"], None)
+    assert (problems(blocking), blocking.dead) == (["1 message group is blocked"], None)
     assert problems(seen(used_up, not_yet)) == []
 
 
@@ -324,3 +324,111 @@ def test_a_queue_of_a_removed_pipeline_is_reported_while_messages_wait() -> None
     cloudwatch = FakeCloudWatch({(names[1], "NumberOfMessagesDeleted"): [3.0]})
     (found,) = unread_queues(FakeSqs(queues), cloudwatch, {"S-Read-0123ABCD"})  # type: ignore[arg-type]
     assert str(found) == f"! queue      {names[0]}  1 waiting"
+
+
+# --- Workers --------------------------------------------------------------------------------------------------------
+
+
+def worker(*rows: InboxRow, depth: dict[str, object] = VISIBLE, **metrics: list[float]) -> list[tuple[str, str]]:
+    """The findings of a worker. The metrics have the names of SQS, without their beginning."""
+    names = {
+        "visible": "ApproximateNumberOfMessagesVisible",
+        "in_flight": "ApproximateNumberOfMessagesNotVisible",
+        "received": "NumberOfMessagesReceived",
+        "empty": "NumberOfEmptyReceives",
+        "deleted": "NumberOfMessagesDeleted",
+    }
+    reported = {("documents", names[name]): minutes for name, minutes in metrics.items()}
+    found = seen(*rows, function=None, queues={QUEUE: depth}, metrics=reported)
+    return [(one.severity, one.what) for one in found.findings]
+
+
+@pytest.mark.parametrize(
+    "visible, empty, severity, duration",
+    [
+        ([0] * 3 + [1] * 6, [3] * 3 + [0] * 6, "problem", "6 minutes"),
+        ([0] * 3 + [1] * 5, [], "problem", "5 minutes"),
+        ([1] * 11, [], "problem", "at least 10 minutes"),
+        ([0] * 5 + [1] * 4, [0] * 9, "note", "4 minutes"),
+        ([0] * 9 + [1] * 2, [], "note", "1 minute"),
+    ],
+    ids=["stopped", "never started", "stopped long ago", "scaling from zero", "this minute has not ended"],
+)
+def test_a_worker_that_does_not_poll_is_named(visible, empty, severity, duration) -> None:
+    starting = "; one may be starting" if severity == "note" else ""
+    expected = f"no worker has polled for {duration}, and 1 message is waiting{starting}"
+    assert worker(visible=visible, empty=empty) == [(severity, expected)]
+
+
+def test_messages_in_their_backoff_do_not_hide_a_stopped_worker() -> None:
+    found = worker(row("FAILED", "a"), depth=VISIBLE | IN_FLIGHT, visible=[1] * 6, in_flight=[1] * 6)
+    assert ("problem", "no worker has polled for 6 minutes, and 2 messages are waiting") in found
+
+
+@pytest.mark.parametrize(
+    "rows, depth, metrics",
+    [
+        ([row("IN_PROGRESS", "long")], VISIBLE | IN_FLIGHT, {"visible": [1] * 9, "in_flight": [1] * 9}),
+        ([], VISIBLE | IN_FLIGHT, {"visible": [1] * 9}),
+        ([], VISIBLE, {"visible": [1] * 9, "in_flight": [1] * 9}),
+        ([], {}, {"visible": [0] * 9}),
+        ([], {}, {"visible": [1] * 9}),
+        ([], DELAYED, {"visible": [0] * 9}),
+        ([], VISIBLE, {"visible": [0] * 9}),
+        ([], VISIBLE, {}),
+        ([], VISIBLE, {"visible": [1] * 9, "empty": [3] * 9}),
+        ([], VISIBLE, {"visible": [1] * 11, "received": [0] * 10 + [1]}),
+    ],
+    ids=[
+        "busy with a long handler",
+        "has just started",
+        "was busy until now",
+        "scaled to zero",
+        "has caught up",
+        "only delayed messages",
+        "the first message has just arrived",
+        "new queue without metrics",
+        "polls a blocked group",
+        "polled in this minute",
+    ],
+)
+def test_a_worker_is_not_called_stopped_without_evidence(rows, depth, metrics) -> None:
+    assert [what for _, what in worker(*rows, depth=depth, **metrics) if "polled" in what] == []
+
+
+@pytest.mark.parametrize(
+    "log_group, command",
+    [
+        ("Shop-scans", "aws logs tail Shop-scans --since 1h"),
+        (None, "claim-check worker --handler MODULE:FUNCTION --consumer Shop/scans"),
+    ],
+    ids=["on Fargate", "elsewhere"],
+)
+def test_the_command_for_a_stopped_worker(monkeypatch, log_group, command) -> None:
+    monkeypatch.setattr(wiring, "inbox_table", lambda _: reader())
+    metrics = FakeCloudWatch({("documents", "ApproximateNumberOfMessagesVisible"): [1] * 6})
+    variables = VARIABLES | {"CLAIM_CHECK_SERVICE": "Shop/scans"}
+    deployment = Deployment(None, variables, log_group=log_group, worker="Shop/scans")
+    (found,) = read_component(ConsumerSettings, [deployment], Services(FakeSqs({QUEUE: VISIBLE}), metrics).region())
+    assert [finding.command for finding in found.findings] == [command]
+
+
+def test_commands_for_the_emulator_do_not_reach_an_account() -> None:
+    (finding,) = seen(metrics={("function", "Errors"): [1.0]}).findings
+    command = str(finding.for_emulator("http://127.0.0.1:1", "us-east-1").command)
+    assert command.count("aws ") == command.count("aws --endpoint-url http://127.0.0.1:1 --region us-east-1 ") == 2
+
+
+@pytest.mark.parametrize(
+    "deleted, dead_lettered, done",
+    [([10, 200], [0, 200], [10, 0]), ([0, 5, 7], [5, 0, 0], [0, 0, 7]), ([0, 0, 3], [9, 0, 0], [0, 0, 3])],
+    ids=["same minute", "deleted a minute later", "dead letters of another queue"],
+)
+def test_dead_lettered_messages_do_not_count_as_out(deleted, dead_lettered, done) -> None:
+    found = seen(
+        metrics={
+            ("documents", "NumberOfMessagesDeleted"): deleted,
+            ("documents-dlq", "NumberOfMessagesSent"): dead_lettered,
+        }
+    )
+    assert (found.curves["done"], found.out_per_minute) == (done, sum(done) / 10)

@@ -27,7 +27,7 @@ def test_status_of_a_healthy_consumer(command: Command) -> None:
     assert (code, out.splitlines()) == (
         0,
         [
-            "healthy: 1 of 1 components",
+            "healthy: 1 of 1 component",
             "account 123456789012, us-east-1, 2026-07-06T10:15:30Z",
             "",
             "  consumer   documents  oldest 2 min",
@@ -39,7 +39,7 @@ def test_status_of_one_that_needs_attention(command: Command) -> None:
     command.services.sqs.queues[DLQ] = VISIBLE
     code, out, _ = command.run("status")
     assert code == 1
-    assert out.startswith("unhealthy: consumer documents (1 of 1 components)\n")
+    assert out.startswith("unhealthy: consumer documents (1 of 1 component)\n")
     assert out.endswith("! consumer   documents\n    dead-lettered messages: 1\n      claim-check dlq list\n")
     code, out, _ = command.run("status", "--json")
     found = json.loads(out)
@@ -52,7 +52,7 @@ def test_what_could_not_be_read_is_not_taken_for_healthy(command: Command, code:
     command.services.sqs.error = code
     exit_code, out, _ = command.run("status")
     assert exit_code == 2
-    assert out.startswith("unknown: consumer documents (1 of 1 components)\n")
+    assert out.startswith("unknown: consumer documents (1 of 1 component)\n")
     assert f"queue unknown: SQS {error}" in out
     command.rows(row("FAILED", "a", updated_at=START - 3601))
     assert command.run("status")[0] == 1, "something is wrong for certain"
@@ -82,7 +82,7 @@ def test_the_status_names_a_command_that_lists_what_it_calls_stuck(command: Comm
         row("DEAD_LETTERED", "e", updated_at=START - 9000),
     )
     (finding,) = json.loads(command.run("status", "--json", *options)[1])["findings"]
-    assert finding["what"] == f"messages are stuck: {len(stuck)}"
+    assert finding["what"] == f"{len(stuck)} messages are stuck"
     assert command.listed(*finding["command"].split()[3:])[0] == stuck
 
 

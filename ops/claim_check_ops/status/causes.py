@@ -1,0 +1,55 @@
+"""Groups the errors that inbox and outbox rows have recorded, so that a finding can name its most frequent causes."""
+
+from __future__ import annotations
+
+import re
+from collections import defaultdict
+from collections.abc import Iterable
+from typing import TYPE_CHECKING, Final
+
+from claim_check.consume.inbox.rows import last_reason
+from claim_check.errors import ErrorCode
+from claim_check_ops.dlq.messages import redacted
+from claim_check_ops.status.model import Cause
+
+if TYPE_CHECKING:
+    from claim_check.consume.inbox import InboxRow
+    from claim_check.outbox.rows import OutboxRow
+
+MAX_CAUSES: Final = 3
+
+_RAISED: Final = re.compile(r"(?:[^:]+: )?(?:[\w<>]+\.)+(?P<type>\w+)(?P<place> at .+?:\d+(?:, .+)?)")
+"""A handler's own error: the items of a load if it has one, the type with its module, and the place in the code."""
+
+_PARTICULARS: Final = re.compile(r"^message .*?: |'[^']*'|\"[^\"]*\"|(?<!\S)[\d.,]+(?!\w)|\b[\da-f-]{16,}\b")
+"""What differs between messages that failed in the same way. Names of tables and queues do not."""
+
+
+def inbox_causes(rows: Iterable[InboxRow], *, estimated: bool = False) -> tuple[Cause, ...]:
+    """The most frequent errors of inbox rows, without object keys and URLs."""
+    errors = []
+    for row in rows:
+        code, text = last_reason(row)
+        errors.append((code, redacted(row) or "") if code == row.last_code else (code, text))
+    return _most_frequent(errors, estimated=estimated)
+
+
+def outbox_causes(rows: Iterable[OutboxRow]) -> tuple[Cause, ...]:
+    """The most frequent errors of outbox rows. A row that no relay has tried has none."""
+    return _most_frequent([(row.last_code, row.last_message or "") for row in rows if row.last_code], estimated=False)
+
+
+def _most_frequent(errors: Iterable[tuple[str, str]], *, estimated: bool) -> tuple[Cause, ...]:
+    groups = defaultdict[tuple[str, str], list[str]](list)
+    for code, text in errors:
+        if raised := _RAISED.fullmatch(text):
+            error = raised["type"] + raised["place"]
+            is_named = code in {ErrorCode.HANDLER_FAILED, raised["type"]}
+            groups[code, error].append(error if is_named else f"{code}: {error}")
+        else:
+            groups[code, _PARTICULARS.sub("*", text)].append(f"{code}: {text}" if text else code)
+    causes = [
+        Cause(count=len(texts), code=code, error=texts[0], estimated=estimated) for (code, _), texts in groups.items()
+    ]
+    causes.sort(key=lambda cause: (-cause.count, cause.error))
+    return tuple(causes[:MAX_CAUSES])

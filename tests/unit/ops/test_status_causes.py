@@ -1,0 +1,108 @@
+"""``claim-check status`` names the errors behind dead-lettered, retried, and blocking messages."""
+
+from __future__ import annotations
+
+import json
+
+import pytest
+
+from claim_check.testing.clock import START
+from claim_check_ops.status.collect import MAX_ROWS
+from tests.support.status_world import DLQ, KEY, QUEUE, Command, row
+
+TIMES = "\N{MULTIPLICATION SIGN}"
+KEY_ERROR = {"last_code": "HandlerFailed", "last_message": "builtins.KeyError at orders.py:7"}
+
+
+@pytest.fixture
+def command(monkeypatch):
+    return Command(monkeypatch)
+
+
+def findings(command, *rows, dead=0, waiting=0):
+    """The lines below the consumer."""
+    command.rows(*rows)
+    command.services.sqs.queues[DLQ] = {"ApproximateNumberOfMessages": dead}
+    command.services.sqs.queues[QUEUE] = {"ApproximateNumberOfMessagesNotVisible": waiting}
+    return [line.strip() for line in command.run("status")[1].splitlines()[4:]]
+
+
+def dead_rows(count, name="e", **fields):
+    return [row("DEAD_LETTERED", f"{name}-{number}", **fields) for number in range(count)]
+
+
+def test_dead_lettered_messages_have_their_cause(command):
+    assert findings(command, *dead_rows(200, **KEY_ERROR), dead=200) == [
+        "dead-lettered messages: 200",
+        f"200 {TIMES} KeyError at orders.py:7",
+        "claim-check dlq list",
+    ]
+    (finding,) = json.loads(command.run("status", "--json")[1])["findings"]
+    assert finding["causes"] == [
+        {"count": 200, "code": "HandlerFailed", "error": "KeyError at orders.py:7", "estimated": False}
+    ]
+
+
+@pytest.mark.parametrize(
+    "code, texts, expected",
+    [
+        ("Cancelled", ["shop.Cancelled at a.py:3"] * 2, "Cancelled at a.py:3"),
+        ("NoStock", ["shop.errors.SoldOut at a.py:3"] * 2, "NoStock: SoldOut at a.py:3"),
+        ("HandlerFailed", [f"item {n}: builtins.KeyError at a.py:3" for n in (1, 2)], "KeyError at a.py:3"),
+        ("InvalidPayload", ["line 3: no 'a'", "line 41: no 'b'"], "InvalidPayload: line 3: no 'a'"),
+        ("MissingPayload", ["see https://s3/a?signature"] * 2, "MissingPayload: see (URL)"),
+        ("MissingPayload", [f"no {KEY}-other"] * 2, "MissingPayload: no key "),
+    ],
+    ids=["own error", "own code", "items of loads", "other values", "URL", "object key"],
+)
+def test_messages_that_failed_in_the_same_way_are_one_cause(command, code, texts, expected):
+    rows = [row("DEAD_LETTERED", f"e-{n}", last_code=code, last_message=text) for n, text in enumerate(texts)]
+    _, cause, _ = findings(command, *rows, dead=2)
+    assert cause.startswith(f"2 {TIMES} {expected}")
+    assert "secret" not in cause
+
+
+def test_other_lines_and_other_tables_are_other_causes(command):
+    texts = "builtins.KeyError at a.py:3", "builtins.KeyError at a.py:4", "needs put on t1", "needs put on t2"
+    rows = [row("DEAD_LETTERED", text, last_code="Code", last_message=text) for text in texts]
+    assert findings(command, *rows, dead=4)[1:-1] == [
+        f"1 {TIMES} Code: KeyError at a.py:3",
+        f"1 {TIMES} Code: KeyError at a.py:4",
+        f"1 {TIMES} Code: needs put on t1",
+        "and 1 more",
+    ]
+
+
+def test_rows_of_messages_that_are_gone_are_no_cause(command):
+    deleted = dead_rows(3, "deleted", last_code="Deleted", last_message="a note", updated_at=START)
+    purged = dead_rows(5, "purged", last_code="Old", updated_at=START - 9000)
+    present = dead_rows(2, **KEY_ERROR)
+    assert findings(command, *deleted, *present, dead=2)[1:-1] == [f"2 {TIMES} KeyError at orders.py:7"]
+    assert findings(command, *purged, *present, dead=2)[1:-1] == [f"about 2 {TIMES} KeyError at orders.py:7"]
+    assert findings(command, *purged, *present, dead=0) == []
+
+
+def test_only_so_many_rows_are_read(command):
+    assert findings(command, *dead_rows(MAX_ROWS + 5, **KEY_ERROR), dead=MAX_ROWS + 5)[1:-1] == [
+        f"1,000 {TIMES} KeyError at orders.py:7",
+        "and 5 more",
+    ]
+
+
+def test_retries_are_a_note_with_their_cause(command):
+    rows = row("FAILED", "a", **KEY_ERROR), row("FAILED", "b", **KEY_ERROR), row("FAILED", "c", last_code="Rerun")
+    assert findings(command, *rows, waiting=3) == [
+        "2 messages failed and will be retried",
+        f"2 {TIMES} KeyError at orders.py:7",
+        "claim-check inbox list --state FAILED",
+    ]
+    assert command.run("status")[0] == 0
+    assert findings(command, *rows, waiting=0) == [], "their messages are gone"
+
+
+def test_a_blocked_group_has_its_cause_once(command, monkeypatch):
+    monkeypatch.delenv("CLAIM_CHECK_DLQ_URL")
+    assert findings(command, row("FAILED", "a", attempts=5, **KEY_ERROR), waiting=1)[:-1] == [
+        "1 message group is blocked",
+        f"1 {TIMES} KeyError at orders.py:7",
+    ]
