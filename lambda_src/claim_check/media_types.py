@@ -55,6 +55,11 @@ _COMMON: Final = {
 """`mimetypes` depends on the version of Python, on files of the system, and on Windows on the installed programs."""
 
 
+def has_extension(media_type: str) -> bool:
+    """Whether a common file extension implies this media type."""
+    return media_type in _COMMON.values()
+
+
 def media_type_of(name: str) -> str:
     """The media type of a file's extension. That of a compressed file would describe its content, not its bytes."""
     if common := _COMMON.get(PurePath(name).suffix.lower()):

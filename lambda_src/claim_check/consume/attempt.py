@@ -18,6 +18,7 @@ from claim_check.consume.orms import watching_orms
 from claim_check.consume.payload_reader import handle_payload
 from claim_check.consume.progress import Progress
 from claim_check.consume.races import error_of_refusal, errors_of_consistent_reads, repeat_lost_races
+from claim_check.consume.replacement import dropped_file, replacement_note
 from claim_check.consume.rerun import is_rerun
 from claim_check.payloads.payload import verified
 from claim_check.payloads.verified_stream import open_stream
@@ -91,6 +92,7 @@ class Attempt:
         if self.envelope.idempotency_key.startswith(TEST_PREFIX):
             handler = _handle_test_message
         check_before_download(handler, self.envelope)
+        replaced_file = dropped_file(self.delivery, self.envelope, self.payloads.drop_locations)
         payload = self.payloads.open(self.envelope, self.permit)
         self.log.step("payload opened")
         row = self.held.lease.row
@@ -106,6 +108,7 @@ class Attempt:
             delivery=self.delivery,
         )
         message._log = self.log  # noqa: SLF001 - not for handlers
+        message.payload = replaced_file or message.payload
         self.progress = progress = Progress(
             start=row.position,
             deadline=self.deadline,
@@ -115,6 +118,7 @@ class Attempt:
             transaction=partial(self._transaction, message),
             advance=self._advance,
             is_rerun=is_rerun(self.delivery),
+            is_replacement=row.position.loops > 0 and replacement_note(self.delivery) is not None,
             has_failed_before=self.conflicts > 0 or row.last_code not in {None, PAUSED},
         )
         with self._transaction(message) as transaction:

@@ -13,6 +13,7 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Any, Final
 
 from claim_check.consume.dead_lettering import dropped_attributes
+from claim_check.consume.replacement import replacement_note
 from claim_check.consume.rerun import is_rerun
 from claim_check.messages.delivery import reason_attributes
 from claim_check.messages.envelope import unknown_fields
@@ -51,6 +52,8 @@ def attributes_of(delivery: Delivery, envelope: Envelope) -> dict[str, Any] | No
     if is_rerun(delivery):
         return _restored(document)
     sent = dropped_attributes(delivery) | dict(delivery.attributes)
+    if _is_envelope_of(document, envelope) and replacement_note(delivery) is not None:
+        return _merged(_restored(document) or {}, sent, envelope)
     if _is_envelope_of(document, envelope) and ATTRIBUTE_CLAIM_CHECK not in sent:
         return _merged(unknown_fields(document, envelope), sent, envelope)
     from claim_check.foreign.other_fields import beside_payload  # noqa: PLC0415 - shortens the usual cold start
@@ -60,7 +63,7 @@ def attributes_of(delivery: Delivery, envelope: Envelope) -> dict[str, Any] | No
 
 
 def kept_fields(attributes: Mapping[str, Any]) -> dict[str, Any]:
-    """The fields from which `attributes_of` restores attributes in a rerun."""
+    """The fields from which `attributes_of` restores attributes in a rerun, or after `dlq replace`."""
     values = {}
     binary = {}
     for name, value in attributes.items():

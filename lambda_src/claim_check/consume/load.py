@@ -130,8 +130,7 @@ class Loads:
             self._items += len(batch)
             self._progress.deadline.check()
         if self._items > start.items or (is_last and self._position_after(Batch()) != start):
-            self._progress.place = None
-            raise InvalidSetting(_OTHER_ITEMS.format(start.items))
+            raise self._progress.other_items(_OTHER_ITEMS.format(start.items))
 
     def _apply_all(self, source: ItemSource, apply: Callable[..., object], size: BatchSize) -> None:
         progress = self._progress

@@ -139,6 +139,7 @@ class PayloadReader:
         self._settings = settings
         self._objects = objects
         self._runtime = runtime
+        self.drop_locations = settings.load_from
 
     def open(self, envelope: Envelope, permit: Permit) -> Payload | None:
         """Open the payload of an event: one GET for a claim. None for a consumer that never opens payloads.

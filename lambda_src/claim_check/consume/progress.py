@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any, Final, Protocol, TypeVar
 
 from claim_check.consume.duplicate_events import DuplicateEvents, current_duplicates
 from claim_check.consume.inbox.rows import PAUSED, Position
-from claim_check.errors import ConsumeError, DeadlineExceeded, InvalidSetting, LostLease, WorkerStopped
+from claim_check.errors import ConsumeError, DeadlineExceeded, InvalidPayload, InvalidSetting, LostLease, WorkerStopped
 from claim_check.payloads.room import StartOver
 
 if TYPE_CHECKING:
@@ -20,6 +20,12 @@ PAUSE_SECONDS: Final = 2.0
 """Time that is left for pausing, in addition to twice the time of the slowest step."""
 
 SKIP_FIX: Final = "or complete the event as it is with claim-check inbox skip"
+
+_REPLACEMENT_DIFFERS: Final = (
+    "the new file does not begin with the {} items that are already committed, so nothing of it was written. "
+    "Fix: run claim-check dlq replace again, with the original file or one that changes only later items. "
+    "Earlier rows that were rejected must stay rejected. Publishing it under a new ID would load these items twice"
+)
 
 _Loader = TypeVar("_Loader", bound="Loader")
 
@@ -58,6 +64,7 @@ class Progress:
         transaction: Opens another transaction in the store of the inbox.
         advance: Commits writes together with a position; returns the number of a refused write.
         is_rerun: Whether the event was completed before, and an operator has reopened it.
+        is_replacement: Whether ``start`` may have been committed from another file, which an operator has replaced.
         has_failed_before: Whether the previous call failed. A load then commits early, to get as far as it can.
         pauses_early: Whether a load is interrupted often, which tests ask for.
         committed: What is committed now.
@@ -75,6 +82,7 @@ class Progress:
     advance: Callable[[Any, Position], int | None]
     is_rerun: bool
     has_failed_before: bool
+    is_replacement: bool = False
     pauses_early: bool = False
     committed: Position = field(init=False)
     place: str | None = field(default=None, init=False)
@@ -128,11 +136,17 @@ class Progress:
 
     def _check_reached(self, reached: Position) -> None:
         if reached.loops < self.start.loops or reached.items < self.start.items:
-            self.place = None
-            raise InvalidSetting(
+            raise self.other_items(
                 f"an earlier attempt has committed {self.start.items} items of a load, but the handler returned after "
                 f"{reached.items}. Fix: load the same items in each attempt, {SKIP_FIX}"
             )
+
+    def other_items(self, text: str) -> Exception:
+        """The error for items that differ from the committed ones. A handler can be rolled back, so that is retried."""
+        self.place = None
+        if self.is_replacement:
+            return InvalidPayload(_REPLACEMENT_DIFFERS.format(self.start.items))
+        return InvalidSetting(text)
 
     def loader(self, kind: type[_Loader], *arguments: object) -> _Loader:
         """The loader of this call, which is created at the first use.

@@ -87,6 +87,11 @@ class CsvTable:
             del row[""]
         return row
 
+    @property
+    def heading(self) -> str:
+        """The keys of the columns as one string: under other names, the same cells are other rows."""
+        return self.source(self._keys) + "\n"
+
     def source(self, cells: list[str]) -> str:
         """The cells as one string. No cell contains a null character."""
         return "\0".join(cells[: len(self._keys)])

@@ -68,9 +68,11 @@ class Rows(Generic[_Row_co]):
 
     def __claim_check_sources__(self) -> Iterator[tuple[_Row_co, str, int]]:
         """For ``tx.load``: each accepted row, its cells as a string that does not depend on the model, and its line."""
+        heading = "" if isinstance(self._table, JsonLinesTable) else self._table.heading
         for line, record in self._table.records():
             if line not in self._rejected_lines:
-                yield self._row(line, record), self._table.source(record), line
+                yield self._row(line, record), heading + self._table.source(record), line
+                heading = ""
 
     def _row(self, line: int, record: object) -> Any:  # noqa: ANN401 - a dict, or an instance of the model
         values = self._table.values(record)

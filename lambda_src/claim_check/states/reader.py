@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Final
 
 from claim_check import tables
 from claim_check._former import former_arguments
+from claim_check.consume.inbox.rows import replaced_key
 from claim_check.errors import ErrorCode, InvalidSetting, Unavailable
 from claim_check.messages.event import Id, shown
 from claim_check.retry import Backoff
@@ -132,7 +133,8 @@ class EventStates:
             # A redrive leaves the record of the refusal behind, and then changes the row of the event.
             is_refused = refusal.code == ErrorCode.CONFLICT or _is_later(refusal, state)
             return refusal if is_refused else state
-        if query.fingerprint != row.event_fingerprint:
+        is_other_content = query.fingerprint != row.event_fingerprint
+        if is_other_content and self._read_row(replaced_key(row, query.fingerprint)) is None:
             # The gate will refuse it. Behind a topic its SQS id is not known, so that its refusal cannot be awaited.
             return self._refusal(query) or EventState(status="dead-lettered", code=ErrorCode.CONFLICT)
         is_earlier_message = row.sqs_message_id != query.sqs_message_id and row.updated_at < query.published_at

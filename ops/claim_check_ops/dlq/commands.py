@@ -44,6 +44,8 @@ from claim_check_ops.dlq.pace import Limit
 from claim_check_ops.dlq.planner import Planned, RedrivePlanner
 from claim_check_ops.dlq.queue import DeadLetterQueue, Sample, find_dlq, selected_messages
 from claim_check_ops.dlq.redrive import OnProgress, Redrive, RedriveOptions
+from claim_check_ops.dlq.replacement import Replacement, may_need_another_file
+from claim_check_ops.dlq.replacement_views import show_plan, show_result
 from claim_check_ops.dlq.report import Report
 from claim_check_ops.dlq.role import ConsumerRole
 from claim_check_ops.inbox.loads import what_stays
@@ -349,6 +351,59 @@ def redrive(
                 raise typer.Exit(terminal.FAILED)
 
 
+@app.command(name="replace")
+def replace_(
+    context: typer.Context,
+    identity: Identity,
+    file: Annotated[
+        Path, typer.Argument(help="The corrected or restored file.", metavar="FILE", exists=True, dir_okay=False)
+    ],
+    *,
+    dry_run: Go = True,
+    content_type: Annotated[
+        str | None, typer.Option(help="Media type. Default: the event's, unless the file's extension implies another.")
+    ] = None,
+    settle: Annotated[
+        float, typer.Option(parser=parse_duration, metavar="AGE", help="How long to wait for the outcome.")
+    ] = cast("float", "2m"),
+    function: Function = None,
+    consumer: Consumer = None,
+    dlq_url: DlqUrl = None,
+    source_queue: SourceQueue = None,
+    archive: Archive = True,
+    archive_bucket: ArchiveBucket = None,
+    as_json: AsJson = False,
+) -> None:
+    """Give a dead-lettered event a corrected or restored file. Without --go, print what would be done.
+
+    The event keeps its IDs, tenant, type, domainRef, attributes, and message group. Its old message is deleted, and the
+    consumer ignores any copy of it. The old object stays in S3, and other consumers are not affected.
+
+    A partial load resumes after its committed items. If the file changes any of them, the consumer writes nothing and
+    dead-letters the event again; you can then replace the file with another one.
+
+    If the command is interrupted, run it again. It needs the permissions of `redrive`, those of a publisher, and write
+    access to the inbox.
+
+    Exits with 0 if the event is completed or its load is advancing, with 1 if it was not found, failed again, has no
+    outcome yet, or an AWS service refuses or does not answer, with 2 if the file cannot be replaced and nothing was
+    changed, with 130 if it was interrupted.
+    """
+    with _dlq(function, consumer, None, dlq_url, archive_bucket, archive=archive, source_queue=source_queue) as dlq:
+        sample = _sample(dlq, None, keep=lambda message: identity in message.ids)
+        if not sample.messages:
+            terminal.echo("If you have already replaced its file, `claim-check inbox show` has the outcome.", err=True)
+        named = _named(context, sample, identity)
+        with Replacement.of(dlq, named, file, content_type=content_type) as replacement:
+            if dry_run:
+                show_plan(replacement, as_json=as_json)
+                return
+            with terminal.progress(Console(stderr=True), "") as on_step:
+                result = replacement.run(settle_seconds=settle, on_step=on_step)
+        show_result(replacement, result, as_json=as_json)
+        _exit(sample, failed=not result.succeeded)
+
+
 @app.command()
 def stop(
     *,
@@ -396,7 +451,8 @@ def delete(
 
     A copy of each is first written to a new file in the current folder: a line of JSON with its body and attributes.
     Payloads in S3 stay until they expire. If you may write to the inbox, the row of each shows your note, and expires
-    after a day. Items that tx.load has committed stay.
+    after a day. Items that tx.load has committed stay, and sending the file again as a new event would load them twice:
+    use `replace` to correct it instead.
 
     Exits with 0, with 1 if some were not deleted or could not be received, an --id matches nothing, or an AWS service
     refuses or does not answer, with 2 if the command is used wrongly and nothing was deleted, with 130 if it was
@@ -523,6 +579,9 @@ def _next_commands(context: typer.Context, message: DeadLetteredMessage) -> Iter
     if message.refusal is None:
         yield "To see whether it can be sent back:"
         yield from wrapped_command(_command(context, "redrive", "--id", message.id), indent=4)
+    if may_need_another_file(message):
+        yield "To see whether it can continue with a corrected or restored file:"
+        yield from wrapped_command(_command(context, "replace", message.id, "FILE"), indent=4)
 
 
 def _plan(dlq: DeadLetterQueue, planner: RedrivePlanner, options: RedriveOptions, *, as_json: bool) -> None:
@@ -602,7 +661,7 @@ def _command(context: typer.Context, name: str, *arguments: str) -> str:
     """A command for the same queue as the present one."""
     options = []
     for parameter in ("consumer", "ingest", "function", "dlq_url", "source_queue", "archive_bucket"):
-        if value := context.params[parameter]:
+        if value := context.params.get(parameter):
             options += [f"--{parameter.replace('_', '-')}", value]
     if not context.params["archive"]:
         options.append("--no-archive")

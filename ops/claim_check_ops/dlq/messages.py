@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Final, Literal
 from claim_check import object_keys, tables
 from claim_check.consume.acceptance import read
 from claim_check.consume.inbox import is_paused, last_reason
+from claim_check.consume.inbox.rows import replaced_key
 from claim_check.dead_letters.archive import UnreadableDelivery
 from claim_check.dead_letters.messages import DeadLetterReason, dead_letter_reason
 from claim_check.errors import AccessDenied, ErrorCode, PermanentError, Unavailable, UntrustedReference
@@ -84,6 +85,7 @@ class DeadLetteredMessage:
         by_decoder: Whether the consumer passes it to its own decoder. Envelope and refusal are then what the consumer
             has recorded, and both are None if it has recorded nothing.
         of_files: Whether it is about dropped files. Envelope and refusal are None if it is about several, or none.
+        replaced: Whether ``dlq replace`` has given its event another payload.
     """
 
     delivery: Delivery
@@ -96,6 +98,7 @@ class DeadLetteredMessage:
     origin: Origin = "unsure"
     by_decoder: bool = False
     of_files: bool = False
+    replaced: bool = False
 
     @property
     def id(self) -> str:
@@ -145,6 +148,12 @@ class DeadLetteredMessage:
         if self.row is not None and self.row.last_code == self.reason:
             return redacted(self.row) or ""
         return "" if self.refusal is None else str(self.refusal)
+
+    @property
+    def is_conflict(self) -> bool:
+        """Whether the inbox knows other content under the identity of its event."""
+        row = self.row
+        return row is not None and self.envelope is not None and row.event_fingerprint != self.envelope.fingerprint
 
     @property
     def code_location(self) -> str | None:
@@ -264,7 +273,14 @@ class MessageInspector:
         """Decode messages and look up their inbox rows."""
         messages = [self._decode(delivery, source) for delivery in deliveries]
         rows = self._inbox.rows([message.inbox_key for message in messages if message.inbox_key is not None])
-        return [self._with_row(message, rows.get(message.inbox_key or "")) for message in messages]
+        messages = [self._with_row(message, rows.get(message.inbox_key or "")) for message in messages]
+        keys = {
+            message.id: replaced_key(message.row, message.envelope.fingerprint)
+            for message in messages
+            if message.row and message.envelope and message.is_conflict
+        }
+        records = self._inbox.rows(list(keys.values())) if keys else {}
+        return [replace(message, replaced=True) if keys.get(message.id) in records else message for message in messages]
 
     def check_payloads(self, messages: Sequence[DeadLetteredMessage]) -> list[PayloadCheck]:
         """Send a HEAD request for the payload of each message."""

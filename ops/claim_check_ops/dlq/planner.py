@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Final, Literal
 
-from claim_check.consume.inbox.rows import unknown_state_of
+from claim_check.consume.inbox.rows import awaits_replacement, unknown_state_of
 from claim_check.errors import ErrorCode, InvalidSetting, Stale
 from claim_check.limits import DAY_SECONDS
 from claim_check.messages.envelope import PinnedClaim
@@ -19,24 +19,29 @@ if TYPE_CHECKING:
 Action = Literal["send", "stay", "done"]
 """``done``: its work is completed, so the message is deleted."""
 
+_RESTORE: Final = "restore it with `claim-check dlq replace`"
+
 _PAYLOAD_PROBLEMS: Final[dict[PayloadState, tuple[str, str]]] = {
-    "missing": (
-        ErrorCode.MISSING_PAYLOAD,
-        "its payload no longer exists; publish the event again",
-    ),
+    "missing": (ErrorCode.MISSING_PAYLOAD, f"its payload no longer exists; {_RESTORE}"),
     "denied": (ErrorCode.ACCESS_DENIED, "S3 denies you access to its payload; fix the policy or the key"),
     "role denied": (
         ErrorCode.ACCESS_DENIED,
         "the consumer's role may not read its payload; if a bucket policy allows it, use --no-check-role",
     ),
-    "size differs": ("SizeDiffers", "the size of its payload has changed; publish the event again"),
-    "hash differs": (ErrorCode.CHECKSUM_MISMATCH, "its payload is not what was published; publish the event again"),
+    "size differs": ("SizeDiffers", f"the size of its payload has changed; {_RESTORE}"),
+    "hash differs": (ErrorCode.CHECKSUM_MISMATCH, f"its payload is not what was published; {_RESTORE}"),
     "unknown": (ErrorCode.UNAVAILABLE, "S3 did not answer; try again"),
     "untrusted": (ErrorCode.UNTRUSTED_REFERENCE, "its consumer does not read from there"),
 }
 _FILE_PROBLEMS: Final[dict[PayloadState, tuple[str, str]]] = {
     **_PAYLOAD_PROBLEMS,
-    "missing": (ErrorCode.MISSING_PAYLOAD, "its file was overwritten or deleted; drop it again, or delete the message"),
+    "missing": (
+        ErrorCode.MISSING_PAYLOAD,
+        (
+            f"its file was overwritten or deleted; {_RESTORE}, or delete the message. "
+            "Dropping it again creates a new event, which repeats whatever this one has committed"
+        ),
+    ),
 }
 _DECODED_AGAIN: Final = "DecodedAgain"
 _TEMPORARY: Final = frozenset({ErrorCode.ACCESS_DENIED, ErrorCode.UNAVAILABLE})
@@ -101,10 +106,8 @@ class RedrivePlanner:
         destination = self._destination(message)
         if message.row is not None and (error := unknown_state_of(message.row)):
             return Planned(message, "stay", destination, error.code, str(error))
-        completed = message.origin == "own" and message.row is not None and message.row.state == "COMPLETED"
-        if completed and not _is_conflict(message):
-            text = "the inbox has it as completed"
-            return Planned(message, "done", destination, "AlreadyCompleted", text)
+        if settled := _settled_by_inbox(message, destination):
+            return settled
         if destination is not None and _depends_on_decoder(message):
             text = "the consumer's decoder reads it again, so neither its payload nor its completion can be checked"
             return Planned(message, "send", destination, _DECODED_AGAIN, text)
@@ -120,8 +123,10 @@ class RedrivePlanner:
         self, message: DeadLetteredMessage, payload: PayloadCheck, destination: Queue | None
     ) -> tuple[str, str] | None:
         """Why a message cannot be sent, as a code and in words."""
-        if _is_conflict(message):
+        if message.is_conflict:
             text = "the inbox knows another event with this identity; its consumer would dead-letter it again"
+            if message.row is not None and message.row.state != "COMPLETED":
+                text += ". To correct the file of that event, use `claim-check dlq replace`"
             return ErrorCode.CONFLICT, text
         if message.refusal is not None:
             return message.refusal.code, f"its consumer cannot process it: {message.refusal}"
@@ -137,7 +142,7 @@ class RedrivePlanner:
             return None
         text = (
             f"its payload is deleted in {left / DAY_SECONDS:.1f} days, but a copy may be in its queue and the "
-            f"dead-letter queue for {needed / DAY_SECONDS:.1f}; publish the event again, which renews the payload"
+            f"dead-letter queue for {needed / DAY_SECONDS:.1f}; save it with `claim-check dlq export`, and {_RESTORE}"
         )
         return "ShortLived", text
 
@@ -172,15 +177,23 @@ class RedrivePlanner:
         return self._source_queues[name]
 
 
+def _settled_by_inbox(message: DeadLetteredMessage, destination: Queue | None) -> Planned | None:
+    """The plan for a message whose event is completed, or has another payload now."""
+    row = message.row
+    if row is None or message.origin != "own":
+        return None
+    if message.replaced and awaits_replacement(row):
+        text = "its replacement was not received yet; if `claim-check dlq replace` was interrupted, repeat it"
+        return Planned(message, "stay", destination, "BeingReplaced", text)
+    if message.replaced:
+        return Planned(message, "done", destination, "Replaced", "its event has another payload now")
+    if row.state == "COMPLETED" and not message.is_conflict:
+        return Planned(message, "done", destination, "AlreadyCompleted", "the inbox has it as completed")
+    return None
+
+
 def _depends_on_decoder(message: DeadLetteredMessage) -> bool:
     """Whether the decoder's result is unknown or was refused. The decoder may have been corrected since."""
     if not message.by_decoder or isinstance(message.refusal, Stale):
         return False
-    return message.envelope is None or message.refusal is not None or _is_conflict(message)
-
-
-def _is_conflict(message: DeadLetteredMessage) -> bool:
-    """Whether the inbox knows another event with the identity of this one."""
-    row = message.row
-    envelope = message.envelope
-    return row is not None and envelope is not None and row.event_fingerprint != envelope.fingerprint
+    return message.envelope is None or message.refusal is not None or message.is_conflict

@@ -12,13 +12,15 @@ from rich.filesize import decimal
 from rich.text import Text
 
 from claim_check.dead_letters.exported import ENVELOPE_FILE, MESSAGE_FILE, UNVERIFIED_PAYLOAD_FILE
+from claim_check.errors import ErrorCode
 from claim_check.limits import DAY_SECONDS
 from claim_check.messages.envelope import compression_of, header
 from claim_check.object_keys import key_hash
 from claim_check.wire_format import COMPRESSED_ENVELOPE_VERSION
 from claim_check_ops import terminal
 from claim_check_ops.dlq.planner import RedrivePlanner
-from claim_check_ops.inbox.loads import committed_items
+from claim_check_ops.dlq.replacement import may_need_another_file
+from claim_check_ops.inbox.loads import LOADED_TWICE, committed_items
 from claim_check_ops.inbox.views import row_document
 from claim_check_ops.terminal import format_duration, iso, wrapped, wrapped_command
 
@@ -44,6 +46,8 @@ WHY_UNSEEN: Final = (
 _NAMES: Final = 3
 _EXAMPLES: Final = 10
 
+_DEPEND_ON_SETTINGS: Final = frozenset({ErrorCode.INVALID_ENVELOPE, ErrorCode.UNTRUSTED_REFERENCE})
+
 _ACTIONS: Final = {"send": "send", "stay": "leave", "done": "delete"}
 
 
@@ -53,7 +57,7 @@ class _Group:
     tenants: Counter[str] = field(default_factory=Counter)
     types: Counter[str] = field(default_factory=Counter)
     moved_by_sqs: int = 0
-    committed_items: int = 0
+    committed_items: dict[str, int] = field(default_factory=dict)
     payload_bytes: int = 0
     first_at: float = math.inf
     last_at: float = 0.0
@@ -80,7 +84,8 @@ class Groups:
         group.tenants[message.tenant_id] += 1
         group.types[message.event_type] += 1
         group.moved_by_sqs += message.dead_lettered is None
-        group.committed_items += committed_items(message.row) or 0
+        if message.row is not None and (items := committed_items(message.row)):
+            group.committed_items[message.row.key] = items
         group.payload_bytes += message.payload_bytes
         group.first_at = min(group.first_at, at)
         group.last_at = max(group.last_at, at)
@@ -99,12 +104,15 @@ class Groups:
             selection = {"reason": first.reason, **location, "cause": first.cause}
             selected = [word for name, value in selection.items() for word in (f"--{name}", value)]
             selected += filters
+            positions = list(group.committed_items.values())
+            replaceable = next(filter(may_need_another_file, group.examples), None)
             yield {
                 "reason": first.reason,
                 "error": first.error or None,
                 "messages": group.types.total(),
                 "movedBySqs": group.moved_by_sqs,
-                "committedItems": group.committed_items or None,
+                "partlyLoaded": len(positions),
+                "committedItems": positions[0] if len(positions) == 1 else None,
                 "firstAt": iso(group.first_at),
                 "lastAt": iso(group.last_at),
                 "tenants": len(group.tenants),
@@ -117,6 +125,7 @@ class Groups:
                 "selection": selection,
                 "examples": {example.id: example.event_id for example in group.examples[:_NAMES]},
                 "next": command("show", first.id) if can_be_sent_back == "no" else command("redrive", *selected),
+                "replace": None if replaceable is None else command("replace", replaceable.id, "FILE"),
             }
 
 
@@ -133,6 +142,9 @@ def group_lines(document: Document) -> Iterator[str]:
     for line in group_facts(document):
         yield from wrapped(line, indent=4)
     yield from wrapped_command(document["next"], indent=6)
+    if document["replace"]:
+        yield from wrapped("if the file is at fault, give its event a corrected or restored one", indent=4)
+        yield from wrapped_command(document["replace"], indent=6)
 
 
 def group_facts(document: Document) -> Iterator[str]:
@@ -141,12 +153,21 @@ def group_facts(document: Document) -> Iterator[str]:
     times = " to ".join(dict.fromkeys((document["firstAt"], document["lastAt"])))
     yield f"{times}, tenants: {document['tenants']} ({names})"
     if document["committedItems"]:
-        yield f"partly loaded, committed items: {document['committedItems']}"
+        yield f"partly loaded, committed items: {document['committedItems']}. {LOADED_TWICE}"
+    elif document["partlyLoaded"]:
+        yield (
+            f"{document['partlyLoaded']} events are partly loaded; --messages lists the committed items of each. "
+            f"{LOADED_TWICE}"
+        )
     back = {"yes": "can be sent back", "some": "some can be sent back", "no": "cannot be sent back"}
     why = f" ({', '.join(document['why'])})" if document["why"] else ""
+    if _DEPEND_ON_SETTINGS.intersection(document["why"]):
+        why = f" with the consumer's current settings{why}"
     days = document["retentionLeftDays"]
     kept = "" if days is None else f", data is kept for {days:.1f} d"
     yield f"{back[document['canBeSentBack']]}{why}{kept}"
+    if _DEPEND_ON_SETTINGS.intersection(document["why"]):
+        yield "if another producer sent them, change the consumer's ForeignMessages to accept them, deploy, and redrive"
 
 
 def summary(sample: Sample) -> str:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 from claim_check.consume.inbox import is_paused
 
@@ -10,6 +10,12 @@ if TYPE_CHECKING:
     from collections.abc import Iterable
 
     from claim_check.consume.inbox import InboxRow
+
+LOADED_TWICE: Final = (
+    "Sending or dropping the file again as a new event would load them twice. "
+    "To correct a dead-lettered file and continue its load, use `claim-check dlq replace`."
+)
+"""Follows a sentence about the committed items of a load."""
 
 
 def shown_state(row: InboxRow) -> str:
@@ -27,5 +33,7 @@ def what_stays(rows: Iterable[InboxRow | None]) -> str:
     items = {row.key: row.position.items for row in rows if row is not None and row.position.items}
     if not items:
         return ""
-    events = "The event is" if len(items) == 1 else f"{len(items)} events are"
-    return f"{events} partly loaded. The committed items ({sum(items.values())}) stay in your tables."
+    if len(items) > 1:
+        return f"{len(items)} events are partly loaded. Their committed items stay in your tables. {LOADED_TWICE}"
+    (count,) = items.values()
+    return f"The event is partly loaded. The committed items ({count}) stay in your tables. {LOADED_TWICE}"

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from claim_check.consume.attributes import KEPT_FIELDS, attributes_of, kept_fields
 from claim_check.consume.inbox.rows import SKIPPED, InboxRow
+from claim_check.consume.replacement import REPLACEMENT, replacement_note
 from claim_check.errors import ConsumeError
 from claim_check.limits import KIB
 from claim_check.messages.envelope import Inline, dump, from_document, to_document
@@ -37,6 +38,8 @@ def kept_message(envelope: Envelope, row: InboxRow, delivery: Delivery | None = 
     rest = _without(to_document(envelope), fields)
     if "payloadRef" in rest:
         rest["payloadRef"] = _without(rest["payloadRef"], reference)
+    if delivery is not None and (note := replacement_note(delivery)):
+        rest[REPLACEMENT] = note
     attributes = None if delivery is None else attributes_of(delivery, envelope)
     if attributes == {}:
         return _if_it_fits(rest, end=_NO_ATTRIBUTES) or _if_it_fits(rest)
@@ -62,7 +65,8 @@ def message_of(row: InboxRow) -> str:
         attributes = {name: document[name] for name in KEPT_FIELDS if name in document}
         if row.message and row.message.endswith(_NO_ATTRIBUTES):
             attributes = kept_fields({})
-        return dump(to_document(from_document(document, binary=True)) | attributes)
+        note = {REPLACEMENT: document[REPLACEMENT]} if REPLACEMENT in document else {}
+        return dump(to_document(from_document(document, binary=True)) | attributes | note)
     except (ConsumeError, TypeError, ValueError):
         return ""
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Final, NamedTuple
 
+from claim_check import tables
 from claim_check.errors import ErrorCode, UnsupportedVersion
 from claim_check.tables import INBOX_STATES, InboxState, unknown_state
 
@@ -22,6 +23,9 @@ ERASED: Final = "Erased"
 
 PAUSED: Final = "Paused"
 """Code of a row whose load was stopped at a commit, until the next delivery continues it."""
+
+REPLACING: Final = "replacing-"
+"""How the owner of a row begins whose payload was replaced, until the new message is received."""
 
 POSITION_MARK: Final = "@"
 DIGEST_MARK: Final = "~"
@@ -117,6 +121,17 @@ def is_erased(row: InboxRow) -> bool:
 def is_paused(row: InboxRow) -> bool:
     """Whether a load waits for the next delivery of its message. Nothing has failed."""
     return row.state == "FAILED" and row.last_code == PAUSED
+
+
+def awaits_replacement(row: InboxRow) -> bool:
+    """Whether the payload of an event was replaced, and its new message is not received, or was never sent."""
+    return row.state == "DEAD_LETTERED" and row.owner.startswith(REPLACING)
+
+
+def replaced_key(row: InboxRow, fingerprint: str) -> str:
+    """Key of the row that exists if this payload of an event was replaced. It has no data, like an erased row."""
+    consumer, tenant_id, _ = row.key.split("#")
+    return tables.inbox_key(consumer=consumer, tenant_id=tenant_id, idempotency_key=f"{row.key}\0{fingerprint}")
 
 
 def last_reason(row: InboxRow) -> tuple[str, str]:

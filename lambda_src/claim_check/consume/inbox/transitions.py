@@ -18,7 +18,17 @@ from typing import TYPE_CHECKING, Any, Final
 from claim_check import tables
 from claim_check.consume.inbox.gate import UNLIMITED_ATTEMPTS, Verdict, judge
 from claim_check.consume.inbox.kept_messages import kept_message
-from claim_check.consume.inbox.rows import ERASED, RERUN, SKIPPED, InboxRow, Position, unknown_state_of
+from claim_check.consume.inbox.rows import (
+    ERASED,
+    REPLACING,
+    RERUN,
+    SKIPPED,
+    InboxRow,
+    Position,
+    awaits_replacement,
+    replaced_key,
+    unknown_state_of,
+)
 from claim_check.consume.inbox.store import (
     Guard,
     HandlerTransaction,
@@ -172,10 +182,35 @@ class Inbox:
         if _is(reply.row, wanted.owner, "IN_PROGRESS"):  # the answer to our own gate was lost: the lease is ours
             return Lease(reply.row, possibly_crashing=reply.row.attempts > 1)  # what was there before is unknown
         verdict = judge(reply.row, wanted, now=now, max_attempts=max_attempts)
+        if verdict is Verdict.CONFLICT and self._was_replaced(reply.row, wanted.fingerprint):
+            return NotTaken(Verdict.DUPLICATE, reply.row)
         lacks_message = self._keep_messages and reply.row.last_code == SKIPPED and reply.row.message is None
         if verdict is Verdict.DUPLICATE and (lacks_message or self._expiry(delivery.sent_at) > reply.row.ttl):
             self._remember_longer(reply.row, wanted, envelope, delivery)
         return NotTaken(verdict, reply.row)
+
+    def _was_replaced(self, row: InboxRow, fingerprint: str) -> bool:
+        """Whether a message can be dropped, because one with another payload has taken its place.
+
+        Until that one is received, this may be the event's only message. A consumer may not read rows, but a refused
+        write returns the present one.
+        """
+        if awaits_replacement(row):
+            return False
+        refused = self._table.replace(self._record_of(row, fingerprint), guard=Guard(owner="nobody", state="FAILED"))
+        return refused is not None and refused.row is not None
+
+    def _record_of(self, row: InboxRow, fingerprint: str) -> InboxRow:
+        record = InboxRow(
+            key=replaced_key(row, fingerprint),
+            state="COMPLETED",
+            consumer=row.consumer,
+            sqs_message_id=row.sqs_message_id,
+            fingerprint=fingerprint,
+            owner=row.owner,
+            last_code=ERASED,
+        )
+        return self._changed(record)
 
     def _remember_longer(self, row: InboxRow, newest: InboxRow, envelope: Envelope, delivery: Delivery) -> None:
         """Keep a completed row as long as its newest message can come again, and point it at that one's payload."""
@@ -393,6 +428,37 @@ class Inbox:
         )
         self._replace(skipped, _guard(row, row.state))
 
+    def unreceived_row(self, envelope: Envelope, delivery: Delivery) -> InboxRow:
+        """The row of a dead-lettered event that has none. It is not written."""
+        row = self._wanted(envelope, delivery, now=self._runtime.now(), lease_until=0.0)
+        return dataclasses.replace(row, state="DEAD_LETTERED")
+
+    def record_replaced(self, row: InboxRow) -> None:
+        """Let messages with the present payload of a row count as duplicates, once the row has another payload."""
+        refused = self._table.replace(self._record_of(row, row.event_fingerprint), guard=None)
+        if refused is not None and refused.row is not None:
+            self.erase(refused.row)  # renews its time to live
+
+    def replace_payload(self, row: InboxRow, envelope: Envelope, *, exists: bool) -> InboxRow:
+        """Bind a row to another payload of its event. It keeps the position of a load, with its digest."""
+        claim = None if isinstance(envelope.payload, Inline) else envelope.payload
+        replaced = self._changed(
+            row,
+            state="DEAD_LETTERED",
+            owner=REPLACING + self._runtime.new_id(),
+            fingerprint=envelope.fingerprint + row.fingerprint.removeprefix(row.event_fingerprint),
+            lease_until=0.0,
+            attempts=0,
+            attempts_spent=row.attempts or row.attempts_spent,
+            payload_bucket=claim.bucket if claim else None,
+            payload_key=claim.key if claim else None,
+            payload_version=claim.version_id if claim else None,
+            payload_bytes=envelope.payload.content_length,
+            message=None,
+        )
+        self._replace(replaced, _guard(row, row.state, with_lease=True) if exists else None)
+        return replaced
+
     def mark_deleted(self, row: InboxRow, *, note: str) -> None:
         """Let the row of a dead-lettered message that was deleted expire in a day, unless it has changed.
 
@@ -425,7 +491,7 @@ class Inbox:
             refused = self._table.replace(self._changed(erased), guard=_guard(present, present.state))
             present = refused.row if refused else None
 
-    def _replace(self, row: InboxRow, guard: Guard) -> None:
+    def _replace(self, row: InboxRow, guard: Guard | None) -> None:
         reply = self._table.replace(row, guard=guard)
         if reply is not None and not _is(reply.row, row.owner, row.state):
             raise LostLease("another worker has taken this message over")

@@ -1,0 +1,48 @@
+"""Recognizes the messages of `claim-check dlq replace`, which give an event another payload."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from typing import TYPE_CHECKING, Any, Final
+
+from claim_check.errors import UntrustedReference
+from claim_check.messages.envelope import Envelope, PinnedClaim, from_document, header
+
+if TYPE_CHECKING:
+    from claim_check.messages.delivery import Delivery
+    from claim_check.settings import DropLocation
+
+REPLACEMENT: Final = "claimCheckReplacement"
+"""Field of such an envelope. It is an empty object, or has the ``payloadRef`` of the dropped file that it replaces."""
+
+_MARK: Final = f'"{REPLACEMENT}":{{'
+
+
+def replacement_note(delivery: Delivery) -> Mapping[str, Any] | None:
+    """The value of `REPLACEMENT`; None for any other message."""
+    if _MARK in delivery.body:  # other messages are not parsed again
+        with suppress(ValueError, RecursionError, AttributeError):
+            note = json.loads(delivery.body).get(REPLACEMENT)
+            return note if isinstance(note, dict) else None
+    return None
+
+
+def dropped_file(delivery: Delivery, envelope: Envelope, locations: Sequence[DropLocation]) -> PinnedClaim | None:
+    """The dropped file that a message replaces. Handlers know such an event by the key of that file.
+
+    Raises:
+        PermanentError: The message names a file that is not the one of its event.
+    """
+    note = replacement_note(delivery) if locations else None
+    if not note:
+        return None
+    from claim_check.foreign.drops import event_of  # noqa: PLC0415 - shortens the cold start of other consumers
+
+    claim = from_document(header(envelope) | {"payloadRef": note.get("payloadRef")}, binary=True).payload
+    if isinstance(claim, PinnedClaim):
+        event = event_of(claim, locations, dropped_at=None, published_at=None)
+        if (event.tenant_id, event.idempotency_key) == (envelope.tenant_id, envelope.idempotency_key):
+            return claim
+    raise UntrustedReference(f"{REPLACEMENT}: names a file that is not the one of this event")

@@ -1,0 +1,318 @@
+"""Gives a dead-lettered event another file.
+
+1. The inbox records that the old payload is replaced. This has no effect until step 3.
+2. The file is written to a new object. The old one is left alone, because other consumers may need it.
+3. One conditional write binds the inbox row to the new payload, and keeps the position of its load. This is the commit:
+   from now on only a message with that payload passes the gate, and a competing operator starts from a stale row.
+4. The new message is sent.
+5. The old messages are deleted.
+
+Wherever the process dies, an old message is still dead-lettered or the new one is sent, so the command can be repeated.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager, suppress
+from dataclasses import dataclass, replace
+from datetime import UTC, datetime
+from typing import TYPE_CHECKING, Final, Literal, Self
+
+from claim_check import object_keys, tables
+from claim_check.consume.inbox.rows import ERASED, SKIPPED, awaits_replacement, is_paused
+from claim_check.errors import ClaimCheckError, ConsumeError, ErrorCode, LostLease, PublishError
+from claim_check.limits import DAY_SECONDS
+from claim_check.messages.envelope import Claim, Envelope, Inline, PinnedClaim, compression_of, required_etag
+from claim_check.payloads.source import json_text, opened
+from claim_check.payloads.text import charset_of
+from claim_check.payloads.writer import PayloadWriter
+from claim_check.publish.preparation import SMALL_BYTES
+from claim_check.publish.sending import send_all
+from claim_check.retry import Retry
+from claim_check_ops.aws import get_queue
+from claim_check_ops.dlq import replacement_checks as checks
+from claim_check_ops.dlq.messages import redacted
+from claim_check_ops.dlq.replacement_message import content_type_for, outgoing, with_envelope
+
+if TYPE_CHECKING:
+    from pathlib import Path
+
+    from claim_check.consume.inbox import InboxRow
+    from claim_check.payloads.source import PayloadSource
+    from claim_check_ops.dlq.messages import DeadLetteredMessage
+    from claim_check_ops.dlq.queue import DeadLetterQueue, Source
+
+Outcome = Literal["completed", "loading", "waiting", "retrying", "dead-lettered", "overtaken"]
+"""``loading``: the consumer has committed items of the new file. ``overtaken``: another replacement has won."""
+
+_FILE_ERRORS: Final = frozenset(
+    {
+        ErrorCode.CHECKSUM_MISMATCH,
+        ErrorCode.INVALID_PAYLOAD,
+        ErrorCode.MISSING_PAYLOAD,
+        ErrorCode.PAYLOAD_TOO_LARGE,
+        ErrorCode.UNSUPPORTED_CONTENT_TYPE,
+    }
+)
+_RETRY: Final = Retry(attempts=4, base=0.5, cap=2.0)
+_POLL_SECONDS: Final = 1.0
+_DERIVED_GENERATION: Final = 1
+"""See `PayloadReader.derive`."""
+
+
+class Unfinished(ClaimCheckError):
+    """A step of the replacement failed. Repeating the command is safe."""
+
+
+def may_need_another_file(message: DeadLetteredMessage) -> bool:
+    """Whether to suggest a replacement for a message."""
+    row = message.row
+    if row is None or row.state == "COMPLETED" or message.origin != "own" or message.refusal is not None:
+        return False
+    if message.is_conflict:
+        return message.replaced and awaits_replacement(row)
+    return bool(row.position.digest) or message.reason in _FILE_ERRORS
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Result:
+    """What became of the new file.
+
+    Attributes:
+        row: The row that shows the outcome.
+        not_deleted: IDs of old messages that are still dead-lettered.
+    """
+
+    outcome: Outcome
+    row: InboxRow
+    not_deleted: Sequence[str]
+
+    @property
+    def succeeded(self) -> bool:
+        """Whether the consumer has accepted the file, and no old message is left."""
+        return self.outcome in {"completed", "loading"} and not self.not_deleted
+
+    @property
+    def error(self) -> str | None:
+        """Why the new file failed."""
+        if self.outcome not in {"retrying", "dead-lettered"}:
+            return None
+        return ": ".join(filter(None, (self.row.last_code, redacted(self.row))))
+
+
+class Replacement:
+    """A replacement that has passed all checks. Nothing is changed until `run`.
+
+    Attributes:
+        old: The event as it was dead-lettered.
+        new: The event with the new file. The key and the compression of a claim are only final once it is written.
+        row: The event's inbox row before the replacement.
+    """
+
+    def __init__(
+        self,
+        dlq: DeadLetterQueue,
+        messages: Sequence[DeadLetteredMessage],
+        source: PayloadSource,
+        *,
+        old: Envelope,
+        content_type: str,
+        writer: PayloadWriter,
+    ) -> None:
+        """See `of`."""
+        self._dlq = dlq
+        self._messages = messages
+        self._source = source
+        self._writer = writer
+        self._queue = get_queue(dlq.sqs, dlq.settings.queue_url)
+        self.message = message = messages[0]
+        self.old = old
+        now = dlq.runtime.now()
+        payload = self._inline(content_type) or self._expected_claim(content_type)
+        self.new = replace(old, payload=payload, published_at=datetime.fromtimestamp(now, UTC))
+        self.row = message.row or dlq.inbox_changes.unreceived_row(old, message.delivery)
+        if not self.is_received:
+            checks.check_row(self.row, message, self.new, now=now)
+            checks.check_accepted(dlq, with_envelope(message.delivery, old, self.new), self.new)
+
+    @classmethod
+    @contextmanager
+    def of(
+        cls, dlq: DeadLetterQueue, named: Sequence[DeadLetteredMessage], file: Path, *, content_type: str | None = None
+    ) -> Iterator[Self]:
+        """Check a replacement for the messages that an ID names, and keep its file open.
+
+        Raises:
+            InvalidSetting: The file cannot be replaced.
+        """
+        messages = checks.messages_of_one_event(named)
+        old = checks.checked_event(dlq, messages[0])
+        checks.check_size(dlq, file.stat().st_size)
+        writer = PayloadWriter(
+            dlq.objects,
+            bucket=dlq.settings.bucket,
+            before_send_seconds=DAY_SECONDS,
+            runtime=dlq.runtime,
+            compression=compression_of(old.payload),
+        )
+        with opened(file, max_bytes=dlq.settings.max_payload_bytes, part_size=writer.part_size) as source:
+            content_type = content_type or _content_type(dlq, old, file, source)
+            yield cls(dlq, messages, source, old=old, content_type=content_type, writer=writer)
+
+    @property
+    def is_received(self) -> bool:
+        """Whether an earlier run has sent this file and the consumer has it, so that only old messages are left."""
+        has_file = self.row.event_fingerprint == self.new.fingerprint
+        if self.row.last_code in {ERASED, SKIPPED} or not has_file:
+            return False
+        return self.row.state == "COMPLETED" or (self.message.replaced and self.row.state != "DEAD_LETTERED")
+
+    def run(self, *, settle_seconds: float, on_step: Callable[[str], object] = lambda _: None) -> Result:
+        """Replace the file, and wait up to so many seconds for the outcome.
+
+        Raises:
+            ClaimCheckError: A step failed, or the event has changed since it was checked.
+        """
+        row = self.row
+        sqs_message_id = row.sqs_message_id
+        if not self.is_received:
+            on_step("Uploading the file")
+            row, new = self._commit()
+            sqs_message_id = self._send(new, row)
+        on_step("Deleting the old message")
+        not_deleted = self._delete_old_messages()
+        deadline = self._dlq.runtime.monotonic() + settle_seconds
+        while True:
+            outcome, row = self._outcome(row, sqs_message_id)
+            if outcome not in {"waiting", "loading"} or self._dlq.runtime.monotonic() >= deadline:
+                return Result(outcome=outcome, row=row, not_deleted=not_deleted)
+            on_step(f"Loading: {row.position.items:,} items" if outcome == "loading" else "Waiting for the consumer")
+            self._dlq.runtime.sleep(_POLL_SECONDS)
+
+    # --- The new payload --------------------------------------------------------------------------------------------
+
+    def _inline(self, content_type: str) -> Inline | None:
+        """A payload travels in the message only if the old one did: a sensitive one must not."""
+        if not isinstance(self.old.payload, Inline):
+            return None
+        text = json_text(self._source, content_type, min(SMALL_BYTES, self._queue.max_message_bytes // 4))
+        return None if text is None else Inline(content_type=content_type, body=text)
+
+    def _generation(self) -> int:
+        """Later than that of the old object, which may be damaged although the new file has its SHA-256."""
+        claim = self.message.claim
+        parts = None if claim is None else object_keys.parse_object_key(claim.key)
+        return max(_DERIVED_GENERATION, parts.generation if parts else 0) + 1
+
+    def _expected_claim(self, content_type: str) -> Claim:
+        key = object_keys.object_key(
+            tenant_id=self.old.tenant_id,
+            event_type=self.old.event_type,
+            idempotency_key=self.old.idempotency_key,
+            sha256=self._source.sha256,
+            generation=self._generation(),
+        )
+        return Claim(
+            bucket=self._writer.bucket,
+            key=key,
+            content_type=content_type,
+            content_length=self._source.content_length,
+            sha256=self._source.sha256,
+        )
+
+    def _upload(self) -> Envelope:
+        if isinstance(self.new.payload, Inline):
+            return self.new
+        claim = self._writer.put(
+            self._source,
+            tenant_id=self.old.tenant_id,
+            event_type=self.old.event_type,
+            idempotency_key=self.old.idempotency_key,
+            message_id=self.old.message_id,
+            content_type=self.new.payload.content_type,
+            generation=self._generation(),
+        )
+        return replace(self.new, payload=claim)
+
+    # --- The steps --------------------------------------------------------------------------------------------------
+
+    def _commit(self) -> tuple[InboxRow, Envelope]:
+        inbox = self._dlq.inbox_changes
+        inbox_rights = "dynamodb:PutItem on the inbox (grant_rerun), or INSERT and UPDATE on it in PostgreSQL"
+        with _step("The inbox was not changed", needs=inbox_rights):
+            inbox.record_replaced(self.row)
+        with _step("The file was not uploaded", needs="s3:PutObject and s3:GetObject on the payloads (grant_publish)"):
+            new = self._upload()
+        with _step("The inbox did not confirm the replacement", needs=inbox_rights):
+            return inbox.replace_payload(self.row, new, exists=self.message.row is not None), new
+
+    def _send(self, new: Envelope, row: InboxRow) -> str:
+        dlq = self._dlq
+        delivery = with_envelope(self.message.delivery, self.old, new)
+        message = outgoing(delivery, self._queue, reason=self.message.reason, token=row.owner, now=dlq.runtime.now())
+        with _step("The file is replaced, but its message was not sent", needs="sqs:SendMessage on the queue"):
+            (result,) = send_all(dlq.queue, self._queue.url, [message], retry=_RETRY, runtime=dlq.runtime)
+            if result.sqs_message_id is None:
+                raise PublishError(result.error_code)
+        return result.sqs_message_id
+
+    def _delete_old_messages(self) -> list[str]:
+        """They are received again, so that none is hidden during the upload. Returns the IDs of those that stay."""
+        old = {message.id for message in self._messages}
+        deleted: set[str] = set()
+        refused: set[str] = set()
+
+        def delete(source: Source, messages: Sequence[DeadLetteredMessage]) -> None:
+            found = [message.delivery for message in messages if message.id in old]
+            if found:
+                refused.update(source.remove(found))
+                deleted.update(delivery.sqs_message_id for delivery in found)
+
+        self._dlq.sample(visit=delete, keep=lambda _: False)
+        return sorted((old - deleted) | refused)
+
+    def _outcome(self, last_seen: InboxRow, sqs_message_id: str) -> tuple[Outcome, InboxRow]:
+        rejection_key = tables.dead_letter_key(sqs_message_id)
+        rows = self._dlq.inbox.rows([self.row.key, rejection_key])
+        row = rows.get(self.row.key, last_seen)
+        if row.event_fingerprint != self.new.fingerprint:
+            return "overtaken", row
+        if row.state == "COMPLETED":
+            return "completed", row
+        if rejection_key in rows:
+            return "dead-lettered", rows[rejection_key]
+        if row.sqs_message_id == sqs_message_id and not awaits_replacement(row):
+            if row.state == "DEAD_LETTERED":
+                return "dead-lettered", row
+            if row.state == "FAILED" and not is_paused(row) and row.last_code != ErrorCode.UNAVAILABLE:
+                return "retrying", row
+        return "loading" if row.position.items > self.row.position.items else "waiting", row
+
+
+def _content_type(dlq: DeadLetterQueue, old: Envelope, file: Path, source: PayloadSource) -> str:
+    payload = old.payload
+    if isinstance(payload, Claim | Inline) and payload.sha256 == source.sha256:
+        return payload.content_type
+    old_type = payload.content_type
+    if isinstance(payload, PinnedClaim):  # only its object names its encoding
+        with suppress(ConsumeError):
+            stored = dlq.objects.head(
+                bucket=payload.bucket, key=payload.key, version_id=payload.version_id, etag=required_etag(payload)
+            )
+            if stored is not None and (charset := charset_of(stored.content_type)):
+                old_type += f"; charset={charset}"
+    return content_type_for(file.name, old_type)
+
+
+@contextmanager
+def _step(problem: str, *, needs: str) -> Iterator[None]:
+    try:
+        yield
+    except LostLease:
+        raise Unfinished(
+            "Another operator or the consumer has just changed the event, so its file was not replaced. "
+            "Fix: check its state with `claim-check inbox show`, and run the command again if it is still dead-lettered"
+        ) from None
+    except ClaimCheckError as error:
+        cause = str(error).partition(". Fix: ")[0]
+        raise Unfinished(f"{problem}: {cause}. Fix: run the same command again. It needs {needs}") from None

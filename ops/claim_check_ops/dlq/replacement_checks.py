@@ -1,0 +1,139 @@
+"""Whether the file of a dead-lettered event can be replaced. Each check raises `InvalidSetting` with the fix."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import TYPE_CHECKING, Final
+
+from claim_check.consume.acceptance import read
+from claim_check.consume.inbox.rows import SKIPPED, is_erased, unknown_state_of
+from claim_check.consume.payload_reader import check_content_type
+from claim_check.errors import InvalidSetting, Stale, UnsupportedContentType
+from claim_check.messages.envelope import Claim
+from claim_check.wire_format import is_webhook_delivery
+from claim_check_ops.dlq.replacement_message import note_for
+
+if TYPE_CHECKING:
+    from claim_check.consume.inbox import InboxRow
+    from claim_check.messages.delivery import Delivery
+    from claim_check.messages.envelope import Envelope
+    from claim_check_ops.dlq.messages import DeadLetteredMessage
+    from claim_check_ops.dlq.queue import DeadLetterQueue
+
+_CANNOT: Final = "The file cannot be replaced"
+
+
+def cannot(problem: str, fix: str) -> InvalidSetting:
+    """The error of a check."""
+    return InvalidSetting(f"{_CANNOT}: {problem}. Fix: {fix}")
+
+
+def messages_of_one_event(named: Sequence[DeadLetteredMessage]) -> list[DeadLetteredMessage]:
+    """The messages that a replacement supersedes; the first one has the metadata.
+
+    A message that was rejected as a conflict can be another event with the same ID, so it is left out.
+    """
+    if len({message.inbox_key or message.id for message in named}) > 1:
+        choices = ", ".join(f"{message.id} (tenant {message.tenant_id}, {message.reason})" for message in named)
+        raise cannot(f"{len(named)} messages of different events have this ID", f"name one of these: {choices}")
+    own = [message for message in named if message.origin == "own"]
+    if not own:
+        raise cannot(
+            "the message may not be from this consumer's queue",
+            "choose its consumer with --consumer, or redrive it with --to, and replace the file if it fails again",
+        )
+    accepted = [message for message in own if message.replaced or not message.is_conflict]
+    if not accepted:
+        raise cannot(
+            "the message was rejected because the inbox knows other content under its ID",
+            "name the event's own dead-lettered message. If that was deleted, publish the original file again with the "
+            "same ID, and replace it once it is dead-lettered",
+        )
+    return sorted(accepted, key=lambda message: (message.replaced, -message.dead_lettered_at))
+
+
+def checked_event(dlq: DeadLetterQueue, message: DeadLetteredMessage) -> Envelope:
+    """The event of a message, if its consumer would accept it with another payload."""
+    if dlq.ingest is not None:
+        raise cannot("an ingest has notifications, not payloads", "upload the corrected object to its bucket")
+    refusal = message.refusal
+    if isinstance(refusal, Stale) and message.row is None:
+        raise cannot(
+            "the event is so old that the inbox no longer knows whether it was processed",
+            "check what your tables have of it, and send the rest as a new event",
+        )
+    if refusal is not None and not isinstance(refusal, Stale):
+        raise cannot(
+            f"the consumer rejects the message whatever its file is ({refusal.code}: {refusal})",
+            "change the consumer's settings and redrive it, or correct the producer",
+        )
+    event = message.envelope
+    if event is None:
+        raise cannot(
+            "SQS moved the message before the consumer recorded which event it is",
+            "redrive it, and replace the file if it is dead-lettered again",
+        )
+    if is_webhook_delivery(event.message_id, event.idempotency_key, event.domain_ref):
+        raise cannot(
+            "it is the delivery to one webhook endpoint, and the others have received the original",
+            "publish a new event with the correction",
+        )
+    if dlq.settings.payload_access == "none" and note_for(message.delivery, event):
+        raise cannot(
+            "this consumer opens no payloads, so its handler would still read the dropped file",
+            "drop the corrected file as a new event, and delete this message",
+        )
+    return event
+
+
+def check_row(row: InboxRow, message: DeadLetteredMessage, new: Envelope, *, now: float) -> None:
+    """Check that the event is idle and unfinished, and that its load can verify the new file."""
+    if error := unknown_state_of(row):
+        raise error
+    if is_erased(row):
+        raise cannot("the event was erased", "delete the message with `claim-check dlq delete`")
+    if row.state == "COMPLETED" and row.last_code == SKIPPED:
+        raise cannot(
+            "the event was skipped",
+            "reopen it with `claim-check inbox rerun --id`, and replace the file once it is dead-lettered",
+        )
+    if row.state == "COMPLETED":
+        raise cannot(
+            "the event is already completed",
+            "remove the message with `claim-check dlq redrive`. Sending the file as a new event would process it again",
+        )
+    if row.lease_until > now or (message.replaced and row.state != "DEAD_LETTERED"):
+        raise cannot("the event is being processed", "wait until it is completed or dead-lettered again")
+    position = row.position
+    if position.loops and not position.digest and new.fingerprint != row.event_fingerprint:
+        raise cannot(
+            f"its {position.items} committed items were loaded with tx.resumable(), which cannot verify that another "
+            "file begins with them",
+            f"pass the identical file, or fix the handler and redrive. Otherwise send only the items after the first "
+            f"{position.items} as a new event; the whole file would load these twice",
+        )
+
+
+def check_size(dlq: DeadLetterQueue, size: int) -> None:
+    """Check the size of the new file, before it is read."""
+    limit = dlq.settings.max_payload_bytes
+    if size > limit:
+        raise cannot(
+            f"the new one has {size:,} bytes, and the consumer accepts up to {limit:,}",
+            "pass a smaller file, or raise max_payload_bytes and deploy",
+        )
+
+
+def check_accepted(dlq: DeadLetterQueue, delivery: Delivery, new: Envelope) -> None:
+    """Check that the consumer would accept the new message, and may read its payload."""
+    try:
+        check_content_type(new.payload.content_type, dlq.settings)
+    except UnsupportedContentType as error:
+        raise cannot(f"its type is {new.payload.content_type} ({error})", "pass --content-type") from None
+    if refusal := read(delivery, dlq.settings, dlq.runtime).error:
+        raise cannot(f"the consumer would reject the new message ({refusal})", "change its settings, and deploy")
+    if isinstance(new.payload, Claim) and dlq.role.may_read(new.payload) is False:
+        raise cannot(
+            f"the consumer's role may not read this event's payloads in {new.payload.bucket}",
+            "allow it s3:GetObject there, for example with the bucket's grant_read",
+        )

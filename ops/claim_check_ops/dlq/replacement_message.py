@@ -1,0 +1,57 @@
+"""The message that carries another payload for a dead-lettered event, with the metadata of the old one."""
+
+from __future__ import annotations
+
+import hashlib
+from dataclasses import replace
+from typing import TYPE_CHECKING, Any, Final
+
+from claim_check.consume.attributes import attributes_of, kept_fields
+from claim_check.consume.replacement import REPLACEMENT, replacement_note
+from claim_check.dead_letters.messages import redriven_copy
+from claim_check.media_types import UNKNOWN_TYPE, has_extension, media_type_of
+from claim_check.messages.envelope import PinnedClaim, dump, payload_document, to_document
+from claim_check.wire_format import ATTRIBUTE_CLAIM_CHECK, ATTRIBUTE_NODE_POINTER, FOREIGN_ATTRIBUTES
+
+if TYPE_CHECKING:
+    from claim_check.messages.delivery import Delivery, OutgoingMessage
+    from claim_check.messages.envelope import Envelope
+    from claim_check_ops.aws import Queue
+
+_OF_POINTERS: Final = FOREIGN_ATTRIBUTES | {ATTRIBUTE_CLAIM_CHECK, ATTRIBUTE_NODE_POINTER}
+"""They would make a consumer read the new body in another producer's format."""
+
+
+def content_type_for(name: str, old_type: str) -> str:
+    """The event's media type, unless the name of the file shows that its format has changed."""
+    implied = media_type_of(name)
+    old_format = old_type.partition(";")[0].strip().lower()
+    if implied in {old_format, UNKNOWN_TYPE, "text/plain"} or not has_extension(old_format):
+        return old_type
+    return implied
+
+
+def note_for(delivery: Delivery, old: Envelope) -> dict[str, Any]:
+    """The value of `REPLACEMENT`. A dropped file stays in it, however often it is replaced."""
+    if isinstance(old.payload, PinnedClaim):
+        return payload_document(old.payload)
+    return dict(replacement_note(delivery) or {})
+
+
+def with_envelope(delivery: Delivery, old: Envelope, new: Envelope) -> Delivery:
+    """A message of any format as an envelope of this library, from which a handler reads the same attributes."""
+    document = to_document(new) | {REPLACEMENT: note_for(delivery, old)}
+    handlers_attributes = attributes_of(delivery, old)
+    if handlers_attributes is not None:
+        document |= kept_fields(handlers_attributes)
+    attributes = {name: value for name, value in delivery.attributes.items() if name not in _OF_POINTERS}
+    return replace(delivery, body=dump(document), attributes=attributes)
+
+
+def outgoing(delivery: Delivery, queue: Queue, *, reason: str, token: str, now: float) -> OutgoingMessage:
+    """The message to send. ``token`` differs for each replacement, so that a FIFO queue drops none of them."""
+    unique = hashlib.sha256(token.encode()).hexdigest()
+    copy = redriven_copy(
+        delivery, reason=reason, run=unique[:12], now=now, fifo=queue.fifo, max_bytes=queue.max_message_bytes
+    )
+    return replace(copy, deduplication_id=unique if queue.fifo else None)

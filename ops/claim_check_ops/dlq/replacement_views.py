@@ -1,0 +1,114 @@
+"""What ``claim-check dlq replace`` prints."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import TYPE_CHECKING, Any, Final
+
+from rich.filesize import decimal
+
+from claim_check.messages.envelope import Inline
+from claim_check_ops import terminal
+from claim_check_ops.dlq.replacement_message import note_for
+from claim_check_ops.inbox.loads import committed_items
+
+if TYPE_CHECKING:
+    from rich.table import Table
+
+    from claim_check.messages.envelope import Payload
+    from claim_check_ops.dlq.replacement import Outcome, Replacement, Result
+
+_FOLLOW: Final = "`claim-check inbox show` has its progress."
+_OUTCOMES: Final[dict[Outcome, str]] = {
+    "completed": "The file was replaced, and the event is completed.",
+    "loading": f"The file was replaced, and its load continues. {_FOLLOW}",
+    "waiting": f"The file was replaced, but the consumer has not reported an outcome yet. {_FOLLOW}",
+    "retrying": "The file was replaced, but its first attempt failed. The consumer will retry it.",
+    "dead-lettered": "The event was dead-lettered again with the new file. You can replace that one, too.",
+    "overtaken": "Another operator has replaced the file in the meantime, so the event continues with theirs.",
+}
+
+
+def show_plan(replacement: Replacement, *, as_json: bool) -> None:
+    """Print what a replacement would do."""
+    lines = [*_consequences(replacement), "Nothing was changed. To replace the file, add --go."]
+    terminal.show({"dryRun": True, **_document(replacement)}, _table(replacement), *lines, as_json=as_json)
+
+
+def show_result(replacement: Replacement, result: Result, *, as_json: bool) -> None:
+    """Print what became of a replacement."""
+    document = {
+        "dryRun": False,
+        **_document(replacement),
+        "outcome": result.outcome,
+        "error": result.error,
+        "notDeleted": list(result.not_deleted),
+    }
+    lines = [_OUTCOMES[result.outcome]]
+    if result.error:
+        lines.append(result.error)
+    if result.not_deleted:
+        lines.append(
+            f"The old message was not deleted: {', '.join(result.not_deleted)}. "
+            "`claim-check dlq redrive` removes it once the consumer has received the new one."
+        )
+    terminal.show(document, _table(replacement), *lines, as_json=as_json)
+
+
+def _document(replacement: Replacement) -> dict[str, Any]:
+    event = replacement.new
+    return {
+        "sqsMessageId": replacement.message.id,
+        "messageId": event.message_id,
+        "tenantId": event.tenant_id,
+        "eventType": event.event_type,
+        "committedItems": committed_items(replacement.row),
+        "payloadBytes": event.payload.content_length,
+        "contentType": event.payload.content_type,
+    }
+
+
+def _table(replacement: Replacement) -> Table:
+    event = replacement.new
+    return terminal.fields(
+        {
+            "event": event.message_id,
+            "type": event.event_type,
+            "tenant": event.tenant_id,
+            "old file": _in_words(replacement.old.payload),
+            "new file": _in_words(event.payload),
+            "already committed": _items(replacement),
+        }
+    )
+
+
+def _items(replacement: Replacement) -> str | None:
+    count = committed_items(replacement.row)
+    if count is None:
+        return None
+    return "1 item" if count == 1 else f"{count:,} items"
+
+
+def _in_words(payload: Payload) -> str:
+    return f"{decimal(payload.content_length)}, {payload.content_type}"
+
+
+def _consequences(replacement: Replacement) -> Iterator[str]:
+    if replacement.is_received:
+        yield "The consumer has already received this file, so only the old message would be deleted."
+        return
+    if replacement.row.event_fingerprint == replacement.new.fingerprint:
+        yield "The file has the content that the inbox expects for this event."
+    elif items := _items(replacement):
+        yield (
+            f"The load resumes if the new file begins with the same {items}. Only the consumer can check that; if they "
+            "differ, it writes nothing and dead-letters the event again."
+        )
+    if note_for(replacement.message.delivery, replacement.old):
+        yield "Your handler reads the new file, but message.payload still names the dropped one, which is not changed."
+    elif isinstance(replacement.old.payload, Inline):
+        yield "The old payload is deleted with its message. To keep it, run `claim-check dlq export` first."
+    else:
+        yield "The old object stays in S3 until it expires. message.payload names the new one."
+    if replacement.message.delivery.sequence_number is not None:
+        yield "The event is processed after the messages that its group has now."

@@ -1,0 +1,417 @@
+"""``claim-check dlq replace`` on the fakes."""
+
+import json
+from dataclasses import replace
+from datetime import UTC, datetime
+
+import pytest
+
+from claim_check import EventStates, Inline, PermanentError
+from claim_check._compat.resumable import resumable
+from claim_check.consume.inbox import message_of
+from claim_check.errors import InvalidSetting, PublishError, Unavailable
+from claim_check.foreign.extended_client import POINTER_CLASS
+from claim_check.messages.delivery import MessageAttribute
+from claim_check.object_keys import parse_object_key
+from claim_check.publish.sender import Published
+from claim_check_ops.dlq.replacement import Unfinished
+from claim_check_ops.dlq.replacement_message import content_type_for
+from tests.support.dlq_command import Command
+from tests.support.drop_world import DROPS, LOCATIONS, notification
+from tests.support.foreign_world import FOREIGN, FOREIGN_BUCKET, size, text
+from tests.support.harness import BUCKET, CONSUMER, EVENT_TYPE, TTL_SECONDS
+from tests.support.replacements import BAD, BROKEN, CORRECTED, ReplacementWorld, Row, csv_file, load, save
+
+COMMITTED = dict.fromkeys(range(1, BAD), 1)
+
+
+@pytest.fixture
+def world(tmp_path):
+    return ReplacementWorld(tmp_path)
+
+
+@pytest.fixture
+def run(world, tmp_path, monkeypatch):
+    command = Command(world, tmp_path, monkeypatch)
+
+    def run_command(*arguments, code=0):
+        output = command.run(*map(str, arguments), code=code)
+        return " ".join(output.split()) if isinstance(output, str) else output
+
+    return run_command
+
+
+def recording(seen, handler=load):
+    def handle(message, tx):
+        seen.append(message)
+        handler(message, tx)
+
+    return handle
+
+
+def needs_ok(message, _tx):
+    if b"ok" not in message.read():
+        raise PermanentError
+
+
+def metadata(message):
+    names = "message_id idempotency_key tenant_id event_type event_version correlation_id occurred_at domain_ref"
+    return [getattr(message, name) for name in names.split()], dict(message.attributes), message.effect_token
+
+
+# --- The command ----------------------------------------------------------------------------------------------------
+
+
+def test_a_dry_run_changes_nothing(world, run):
+    world.fail()
+    before = dict(world.table.rows), world.dead_ids(), world.objects.keys(BUCKET)
+    output = run("replace", "file", world.file(CORRECTED))
+    assert "begins with the same 5 items" in output
+    assert "add --go" in output
+    assert (world.table.rows, world.dead_ids(), world.objects.keys(BUCKET)) == before
+    assert world.queued() == []
+
+
+def test_the_operator_sees_a_rejection_and_tries_again(world, run):
+    world.fail()
+    output = run("replace", "file", world.file(csv_file(row2=7)), "--go", code=1)
+    assert "does not begin with the 5 items" in output
+    assert run("replace", "file", world.file(CORRECTED), "--go", "--json")["outcome"] == "completed"
+    world.assert_loaded()
+    assert "inbox show" in run("replace", "file", world.file(CORRECTED), "--go", code=1)
+
+
+def test_a_stopped_consumer_is_not_reported_as_success(world, run):
+    world.fail()
+    world.busy.meanwhile = lambda: None
+    assert run("replace", "file", world.file(CORRECTED), "--go", "--json", code=1)["outcome"] == "waiting"
+
+
+def test_list_show_and_delete_name_it_for_a_partial_load(world, run):
+    world.fail()
+    (dead,) = world.dead_ids()
+    assert f"dlq replace {dead} FILE" in run("list")
+    assert f"dlq replace {dead} FILE" in run("show", "file")
+    assert "would load them twice" in run("delete", "--id", "file")
+
+
+def test_list_does_not_add_up_positions(world, run):
+    for name in "ab":
+        world.send(world.envelope(BROKEN, identity=name, content_type="text/csv"))
+    world.work()
+    (group,) = run("list", "--json")["groups"]
+    assert (group["partlyLoaded"], group["committedItems"]) == (2, None)
+    assert "2 events are partly loaded" in run("list")
+
+
+def test_list_says_that_settings_can_admit_a_foreign_message(world, run):
+    world.send_body("plain")
+    world.work()
+    assert "ForeignMessages" in run("list")
+    world.options["foreign"] = FOREIGN
+    assert run("list", "--json")["groups"][0]["canBeSentBack"] == "yes"
+
+
+# --- Loads ----------------------------------------------------------------------------------------------------------
+
+
+@pytest.mark.parametrize("fifo", [False, True])
+def test_a_load_continues_with_the_same_metadata(tmp_path, fifo):
+    seen = []
+    world = ReplacementWorld(tmp_path, recording(seen), fifo=fifo)
+    attributes = {"origin": text("erp"), "raw": MessageAttribute(data_type="Binary", value=b"\xff")}
+    sent = world.fail(group="ann", attributes=attributes)
+    assert world.replace(CORRECTED).succeeded
+    world.assert_loaded()
+    assert metadata(seen[-1]) == metadata(seen[0])
+    row = world.row(sent)
+    assert (row.group_id, world.dead_ids()) == ("ann", [])
+    assert world.objects.content(BUCKET, sent.envelope.payload.key) == BROKEN
+    assert world.objects.content(BUCKET, row.payload_key) == CORRECTED
+    assert row.key.endswith(parse_object_key(row.payload_key).id_hash), "erase and reconcile find it by its key"
+
+
+@pytest.mark.parametrize(
+    "content",
+    [csv_file(row5=2), csv_file(4), csv_file(0), csv_file(header="amount,id"), csv_file(row2="x")],
+    ids=["changed", "shorter", "empty", "columns renamed", "a committed row is now rejected"],
+)
+def test_other_committed_items_are_rejected_at_once(world, content):
+    seen = []
+    world.fail()
+    world.handler = recording(seen)
+    result = world.replace(content)
+    assert (result.outcome, len(seen), world.written()) == ("dead-lettered", 1, COMMITTED)
+    assert result.error.startswith("InvalidPayload: the new file does not begin with the 5 items")
+    assert world.replace(BROKEN).error.startswith("Negative"), "the original is accepted again"
+    assert world.replace(CORRECTED).succeeded
+    world.assert_loaded()
+
+
+def test_a_file_may_end_at_the_position(world):
+    world.fail()
+    assert world.replace(csv_file(5)).succeeded
+    world.assert_loaded(5)
+
+
+def test_a_rejected_row_before_the_position_must_stay_rejected(world):
+    world.fail(csv_file(row2="x", row6=-1))
+    assert "must stay rejected" in world.replace(CORRECTED).error
+    assert world.replace(csv_file(row2="x")).succeeded
+    assert world.written() == {number: 1 for number in range(10) if number != 2}
+
+
+def test_each_of_several_loads_is_verified(world):
+    def two_loads(message, tx):
+        rows = list(message.rows(Row))
+        tx.load([row for row in rows if row.id % 2], save)
+        tx.load([row for row in rows if not row.id % 2], save)
+
+    world.handler = two_loads
+    world.fail()
+    committed = world.written()
+    for content in (csv_file(row9=2), csv_file(11), csv_file(8)):
+        assert world.replace(content).outcome == "dead-lettered"
+    assert world.written() == committed
+    assert world.replace(csv_file(10)).succeeded
+    assert world.written() == dict.fromkeys(range(1, 11), 1)
+
+
+def test_a_handler_that_returns_before_its_load_is_rejected(world):
+    world.fail()
+    world.handler = lambda *_: None
+    assert "does not begin with" in world.replace(CORRECTED).error
+
+
+def test_a_position_without_a_digest_takes_only_the_same_file(world):
+    def loop(message, tx):
+        for row in resumable(tx, message.rows(Row)):
+            save([row], tx)
+
+    world.handler = loop
+    world.fail()
+    with pytest.raises(InvalidSetting, match=r"5 committed items were loaded with tx.resumable"):
+        world.replace(CORRECTED)
+    assert world.replace(BROKEN).error.startswith("Negative")
+    assert world.written() == COMMITTED
+
+
+# --- The old message ------------------------------------------------------------------------------------------------
+
+
+def test_the_old_message_is_a_duplicate_afterwards(world):
+    sent = world.fail()
+    world.replace(csv_file(row8=-1))
+    for content in (CORRECTED, None):
+        before = world.row(sent), world.dead_ids()
+        world.send(sent.envelope)
+        world.work()
+        assert (world.row(sent), world.dead_ids()) == before
+        if content:
+            world.replace(content)
+    world.assert_loaded()
+    assert json.loads(message_of(world.row(sent)))["payloadRef"]["key"] == world.row(sent).payload_key
+
+
+def test_its_publisher_sees_the_outcome(world):
+    sent = world.fail()
+    world.replace(CORRECTED)
+    published = Published(
+        message_id="file",
+        idempotency_key="file",
+        sqs_message_id=sent.sqs_message_id,
+        payload=sent.envelope.payload,
+        envelope=sent.envelope,
+    )
+    assert EventStates(world.table.rows.get, consumer=CONSUMER).get(published).status == "completed"
+
+
+def test_it_is_deleted_from_the_archive(world):
+    world.fail()
+    archive = world.archive_all()
+    assert world.replace(CORRECTED).succeeded
+    assert (world.dead_ids(), archive.count("documents-dlq", None)) == ([], 0)
+
+
+def test_other_content_under_the_same_id_is_still_a_conflict(world):
+    world.fail()
+    world.replace(CORRECTED)
+    world.fail(csv_file(3))
+    assert world.reasons() == ["Conflict"]
+    with pytest.raises(InvalidSetting, match="other content under its ID"):
+        world.replace(CORRECTED)
+
+
+def test_a_correction_that_was_published_with_the_same_id_does_not_get_in_the_way(world):
+    world.fail()
+    world.fail(CORRECTED)
+    assert world.replace(CORRECTED).succeeded
+    world.redriver().run()
+    assert world.dead_ids() == []
+    world.assert_loaded()
+
+
+# --- Kinds of messages ----------------------------------------------------------------------------------------------
+
+
+@pytest.mark.parametrize("reason", ["MissingPayload", "ChecksumMismatch"])
+def test_a_payload_is_restored(world, reason):
+    sent = world.send(world.envelope(CORRECTED, content_type="text/csv"))
+    key = sent.envelope.payload.key
+    world.lose_payload(sent)
+    if reason == "ChecksumMismatch":
+        world.objects._write(BUCKET, key, CORRECTED[::-1], "text/csv", {})
+    damaged = world.objects.content(BUCKET, key)
+    world.work()
+    assert world.reasons() == [reason]
+    assert world.replace(CORRECTED, "restored.json").succeeded
+    world.assert_loaded()
+    assert world.objects.content(BUCKET, key) == damaged
+
+
+@pytest.mark.parametrize("content,inline", [(b'"ok"', True), (b'"%s"' % (b"ok" * 9000), False)], ids=["small", "large"])
+def test_an_inline_payload(world, content, inline):
+    seen = []
+    world.handler = recording(seen, needs_ok)
+    world.send(world.envelope(b'"bad"', inline=True))
+    world.work()
+    assert world.replace(content, "new.json").succeeded
+    assert isinstance(seen[-1].payload, Inline) == inline
+
+
+def test_a_compressed_payload_stays_compressed(world):
+    seen = []
+    world.handler = recording(seen, needs_ok)
+    sent = world.send(world.envelope(compression="gzip"))
+    world.moved_by_sqs(sent)
+    assert world.replace(b"ok" * 5000).succeeded, "although the event has no inbox row"
+    assert seen[-1].payload.compression == "gzip"
+
+
+def test_a_dropped_file_keeps_its_key_for_the_handler(tmp_path):
+    seen = []
+    world = ReplacementWorld(tmp_path, recording(seen), load_from=LOCATIONS)
+    dropped = notification(world.drop("acme/orders.csv", BROKEN, content_type="text/csv; charset=cp1252"))
+    world.send_body(dropped)
+    world.work()
+    world.replace(csv_file(row8=-1))
+    assert world.replace(CORRECTED).succeeded
+    world.send_body(dropped)
+    world.work()
+    world.assert_loaded()
+    assert (world.dead_ids(), world.objects.content(DROPS, "acme/orders.csv")) == ([], BROKEN)
+    assert seen[-1].content_type == "text/csv; charset=cp1252"
+
+    row = world.table.rows[seen[0].effect_token]
+    world.inbox().rerun(row)
+    world.send_body(message_of(row))
+    world.work()
+    assert [message.payload for message in seen] == [seen[0].payload] * 4
+
+    world.inbox().rerun(world.table.rows[row.key])
+    world.send_body(message_of(row).replace("acme/orders.csv", "acme/other.csv"))
+    world.work()
+    assert world.reasons() == ["UntrustedReference"]
+
+
+CLOUD_EVENT = {"specversion": "1.0", "id": "1", "source": "erp", "type": EVENT_TYPE, "subject": "s", "data": ["bad"]}
+POINTER = [POINTER_CLASS, {"s3BucketName": FOREIGN_BUCKET, "s3Key": "in/1"}]
+
+
+@pytest.mark.parametrize(
+    "body,attributes",
+    [(CLOUD_EVENT, {}), (POINTER, {"ExtendedPayloadSize": size(3)}), ("bad", {})],
+    ids=["CloudEvent", "Extended Client", "plain body"],
+)
+def test_a_foreign_message(tmp_path, body, attributes):
+    seen = []
+    world = ReplacementWorld(tmp_path, recording(seen, needs_ok), foreign=replace(FOREIGN, detect_formats=True))
+    world.objects._write(FOREIGN_BUCKET, "in/1", b"bad", "binary/octet-stream", {})
+    world.send_body(json.dumps(body), attributes={"origin": text("erp"), **attributes})
+    world.work()
+    assert world.replace(b'["ok"]', "new").succeeded
+    assert metadata(seen[-1]) == metadata(seen[0])
+    assert seen[-1].attributes["origin"] == "erp"
+
+
+@pytest.mark.parametrize(
+    "name,old,new",
+    [
+        ("new.csv", "text/csv; charset=cp1252", "text/csv; charset=cp1252"),
+        ("new.jsonl", "text/csv", "application/x-ndjson"),
+        ("new.txt", "text/csv", "text/csv"),
+        ("payload", "text/csv", "text/csv"),
+        ("new.json", "application/vnd.acme+json", "application/vnd.acme+json"),
+    ],
+)
+def test_the_content_type(name, old, new):
+    assert content_type_for(name, old) == new
+
+
+# --- What is rejected -----------------------------------------------------------------------------------------------
+
+
+@pytest.mark.parametrize(
+    "options,problem",
+    [
+        ({"max_payload_bytes": 10}, "accepts up to 10. Fix: pass a smaller file"),
+        ({"content_types": ("application/pdf",)}, "--content-type"),
+        ({"tenants": ("other",)}, "whatever its file is"),
+        ({"queue_url": "https://sqs/000000000000/another"}, None),
+    ],
+)
+def test_what_the_consumer_would_reject_is_not_sent(world, run, options, problem):
+    world.fail()
+    rows = dict(world.table.rows)
+    world.options |= options
+    output = run("replace", "file", world.file(CORRECTED), "--go", code=2 if problem else 1)
+    assert (problem or "is not among") in output
+    assert (world.table.rows, world.queued()) == (rows, [])
+
+
+def test_a_payload_over_the_limit_is_replaced_with_a_smaller_one(tmp_path):
+    world = ReplacementWorld(tmp_path, max_payload_bytes=100)
+    world.fail(csv_file(100))
+    assert world.replace(CORRECTED).succeeded
+    world.assert_loaded()
+
+
+@pytest.mark.parametrize(
+    "change,problem",
+    [
+        ({"state": "COMPLETED"}, "already completed"),
+        ({"state": "COMPLETED", "last_code": "Erased"}, "was erased"),
+        ({"state": "COMPLETED", "last_code": "Skipped"}, "was skipped"),
+        ({"state": "IN_PROGRESS", "lease_until": 2.0**32}, "being processed"),
+    ],
+)
+def test_an_event_that_is_finished_or_running_is_left_alone(world, change, problem):
+    row = world.row(world.fail())
+    world.table.rows[row.key] = replace(row, **change)
+    with pytest.raises(InvalidSetting, match=problem):
+        world.replace(CORRECTED)
+
+
+def test_an_event_that_the_inbox_may_have_forgotten_is_left_alone(world):
+    long_ago = datetime.fromtimestamp(world.clock.now() - 2 * TTL_SECONDS, UTC)
+    world.send(replace(world.envelope(), published_at=long_ago))
+    world.work()
+    with pytest.raises(InvalidSetting, match="no longer knows"):
+        world.replace(CORRECTED)
+
+
+@pytest.mark.parametrize(
+    "call,error,action",
+    [
+        ("replace", Unavailable("denied"), "dynamodb:PutItem"),
+        ("put_if_absent", PublishError("denied"), "s3:PutObject"),
+        ("send_batch", PublishError("denied"), "sqs:SendMessage"),
+    ],
+)
+def test_a_denied_step_names_its_permission(world, call, error, action):
+    world.fail()
+    world.faults.fail(call, error)
+    with pytest.raises(Unfinished, match=action):
+        world.replace(CORRECTED)
+    assert world.replace(CORRECTED).succeeded
+    world.assert_loaded()
