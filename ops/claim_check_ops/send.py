@@ -29,6 +29,7 @@ from claim_check.runtime import Runtime
 from claim_check.settings import ProducerSettings, WireFormat
 from claim_check_ops import terminal
 from claim_check_ops.deployments import producer_settings
+from claim_check_ops.inbox.loads import LOADED_TWICE
 from claim_check_ops.inventory import current_inventory
 from claim_check_ops.options import parse_duration
 from claim_check_ops.send_outcomes import Awaited, awaited_behind, outcomes, state_document, state_text
@@ -103,6 +104,8 @@ def send(
 
     The pipeline is the one of --pipeline, --function or --queue-url, else the one of the environment variables
     CLAIM_CHECK_BUCKET and CLAIM_CHECK_QUEUE_URL, else the only one in this account and Region.
+
+    To correct a dead-lettered file, use `dlq replace`. A new event would repeat what a partial load has committed.
 
     Exits with 0 if every file was published, 1 if one was not, 2 if the command is used wrongly and nothing was sent,
     130 if it was interrupted. With --wait, it exits with 0 if every file was completed, 1 also if one was
@@ -283,6 +286,8 @@ def _wait(awaited: Awaited, sent: list[Sent], *, seconds: float, as_json: bool) 
                 sent[index] = replace(sent[index], state=state)
                 if not as_json:
                     terminal.echo(f"{published[index].message_id}  {state_text(state)}  {sent[index].file.name}")
+                if state.items and state.status == "dead-lettered":
+                    terminal.echo(f"{published[index].message_id} has committed items. {LOADED_TWICE}", err=True)
     except KeyboardInterrupt:
         terminal.echo("Interrupted. The files that were sent are still processed.", err=True)
         return True

@@ -43,6 +43,7 @@ class CsvTable:
         self._unnamed = [index for index in range(first_checked, self._width) if not column_key(self._header[index])]
         self._has_gaps = "" in self._keys
         self._match_keys = [match_key(key) for key in self._keys]
+        self.heading = self.source(self._match_keys) + "\n"
         self._quotes_names = f'"{self._header[-1]}"' in "".join(first_lines)
         self.usual_for_numbers = _USUAL_FOR_NUMBERS.get(self._separator) if self._width > 1 else None
 
@@ -86,11 +87,6 @@ class CsvTable:
         if self._has_gaps:
             del row[""]
         return row
-
-    @property
-    def heading(self) -> str:
-        """The keys of the columns as one string: under other names, the same cells are other rows."""
-        return self.source(self._keys) + "\n"
 
     def source(self, cells: list[str]) -> str:
         """The cells as one string. No cell contains a null character."""

@@ -30,9 +30,11 @@ class Table(Protocol):
 
     Attributes:
         usual_for_numbers: The convention that files of this format tend to have, if any.
+        heading: What gives all records their meaning, as a string: under other column names, they are other rows.
     """
 
     usual_for_numbers: str | None
+    heading: str
 
     def records(self) -> Iterator[tuple[int, Any]]:
         """The line and the record of each row, from the start of the file."""

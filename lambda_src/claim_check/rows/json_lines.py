@@ -17,6 +17,7 @@ class JsonLinesTable:
 
     def __init__(self, file: TextFile, *, exact: bool) -> None:
         self.usual_for_numbers: str | None = DECIMAL_POINT
+        self.heading = ""
         self._file = file
         self._decoder = json.JSONDecoder(
             parse_float=exact_number if exact else None, parse_constant=_reject_constant, object_pairs_hook=_object

@@ -68,7 +68,7 @@ class Rows(Generic[_Row_co]):
 
     def __claim_check_sources__(self) -> Iterator[tuple[_Row_co, str, int]]:
         """For ``tx.load``: each accepted row, its cells as a string that does not depend on the model, and its line."""
-        heading = "" if isinstance(self._table, JsonLinesTable) else self._table.heading
+        heading = self._table.heading
         for line, record in self._table.records():
             if line not in self._rejected_lines:
                 yield self._row(line, record), heading + self._table.source(record), line

@@ -98,6 +98,10 @@ def _summary(settings: ConsumerSettings, counts: Mapping[str, int], remembered_s
     if counts["unfinished"]:
         unfinished = counted(counts["unfinished"], "is in progress or has failed", "are in progress or have failed")
         sentences.append(f"{unfinished}; see `{for_consumer('inbox list', settings)}`.")
+        sentences.append(
+            "To correct a dead-lettered file, use `claim-check dlq replace`: "
+            "dropping it again creates a new event, which repeats what a partial load has committed."
+        )
     if counts["tooOld"]:
         sentences.append(
             f"{counted(counts['tooOld'], 'was', 'were')} written before {remembered_since} and left out, because the "

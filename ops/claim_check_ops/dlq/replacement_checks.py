@@ -46,7 +46,7 @@ def messages_of_one_event(named: Sequence[DeadLetteredMessage]) -> list[DeadLett
     if not accepted:
         raise cannot(
             "the message was rejected because the inbox knows other content under its ID",
-            "name the event's own dead-lettered message. If that was deleted, publish the original file again with the "
+            "name the event's own dead-lettered message. If that was deleted, publish its file again with the "
             "same ID, and replace it once it is dead-lettered",
         )
     return sorted(accepted, key=lambda message: (message.replaced, -message.dead_lettered_at))

@@ -178,7 +178,8 @@ def skip(
     """Skip a failed event that blocks its message group. Without --go, print its group, error and next attempt.
 
     The inbox records the event as completed. At its next attempt the message is deleted, and the group continues.
-    Items that tx.load has committed stay.
+    Items that tx.load has committed stay, and sending the file again as a new event would load them twice. To correct
+    the file of a dead-lettered event, use `dlq replace`.
 
     Exits with 0, with 1 if an AWS service refuses or does not answer, with 2 if there is no such event.
     """
@@ -228,6 +229,9 @@ def rerun(
     Events whose messages the inbox has not kept are listed with the reason: the message has more than 2 KiB, its
     payload was not verified, or the pipeline has keep_messages=False.
 
+    A completed load starts again at its first item, and a skipped one resumes at its position. To correct the file of a
+    dead-lettered event, use `dlq replace`.
+
     To continue, run the same command again: events that were completed again are not selected.
 
     Exits with 0 if all selected events are done, with 1 if some are not or an AWS service refuses or does not answer,
@@ -258,6 +262,8 @@ def rerun(
             terminal.echo(f"{counted(len(lost), 'event')} {text}", err=True)
             for entry in lost:
                 terminal.echo(f"{entry['messageId']} of tenant {entry['tenantId']}: {entry['reason']}", err=True)
+            if warning := what_stays(row for row in rows if not message_of(row)):
+                terminal.echo(warning, err=True)
         planner = RerunPlanner(events)
         limit = Limit(rate=rate, bytes_per_second=max_bytes_per_second)
         if dry_run:
