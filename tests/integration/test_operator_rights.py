@@ -17,12 +17,13 @@ from botocore.exceptions import ClientError
 from claim_check.aws.dynamodb import to_dynamodb
 from claim_check.aws.inbox_table import DynamoDbInbox, inbox_item
 from claim_check.consume.inbox import RERUN, Inbox
-from claim_check.errors import ReadRefused
+from claim_check.errors import ClaimCheckError, ReadRefused
 from claim_check.tables import OPEN_INDEX
 from claim_check_cdk import InboxTable
 from claim_check_ops.local import EmbeddedAws
 from claim_check_ops.local.embedded_aws import ACCOUNT_ID
 from demo.waiting import wait_until
+from tests.support.harness import Fakes
 from tests.support.inbox_rows import row_of
 
 if TYPE_CHECKING:
@@ -111,6 +112,19 @@ def test_completed_rows_are_found_and_reopened(looked: Looked) -> None:
     assert list(allowed.completed_rows("orders", after=0.0, before=row.updated_at + 1)) == [row]
     Inbox(allowed, consumer="orders", ttl_seconds=86_400).rerun(row)
     assert [one.last_code for one in allowed.open_rows("orders")] == [RERUN]
+
+
+def test_a_payload_is_replaced_with_the_grant_for_reruns(looked: Looked) -> None:
+    row = row_of("DEAD_LETTERED", key="files#t-1#1", consumer="files")
+    looked.aws.dynamodb.put_item(TableName=looked.table, Item=to_dynamodb(inbox_item(row)))
+    with pytest.raises(ClaimCheckError, match="AccessDenied"):
+        Inbox(looked.reader, consumer="files", ttl_seconds=86_400).record_replaced(row)
+    allowed = Looked(looked.aws, looked.table, "rerun").reader
+    inbox = Inbox(allowed, consumer="files", ttl_seconds=86_400)
+    corrected = Fakes().envelope()
+    inbox.record_replaced(row)
+    inbox.replace_payload(row, corrected, exists=True)
+    assert allowed.rows([row.key])[row.key].event_fingerprint == corrected.fingerprint
 
 
 def rows_by_key(looked: Looked) -> object:

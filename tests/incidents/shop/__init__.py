@@ -37,6 +37,18 @@ def _book(message: Message, content: str, tx: Transaction) -> None:
     tx.update(EFFECTS, {"pk": message.message_id}, "ADD applied :one", values={":one": 1})
 
 
+def loads(message: Message, tx: Transaction) -> None:
+    """Count the rows of a CSV file, and add up their amounts."""
+
+    def save(rows: list[dict[str, str]], tx: Transaction) -> None:
+        if not all(row["amount"].isdigit() for row in rows):
+            raise Cancelled
+        for name, value in {"rows": len(rows), "amount": sum(int(row["amount"]) for row in rows)}.items():
+            tx.update(EFFECTS, {"pk": name}, "ADD applied :value", values={":value": value})
+
+    tx.load(message.rows(), save)
+
+
 def hangs(*_: object) -> None:
     """Never return."""
     threading.Event().wait()
