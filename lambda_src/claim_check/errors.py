@@ -1,43 +1,43 @@
-"""Errors of the library, and how the consumer treats each.
+"""The library's exceptions, and how the consumer treats each one.
 
 ::
 
     ClaimCheckError
-    ├── PublishError                    the producer could not publish; safe to repeat
-    │   ├── PayloadConflict             the event's key holds other content: repeating cannot help
-    │   └── Overtaken                   not sent, since an earlier event of its group was not
-    ├── InvalidEvent                    the caller's event was refused before anything was written
-    │   ├── EventTooLarge               payload over the configured maximum
-    │   └── UploadRefused               a direct upload was refused; nothing was published
-    ├── InvalidSetting                  a setting (environment variable) is missing or malformed
-    ├── MalformedBatch                  the invocation is no batch of SQS records
-    ├── ReceiveRefused                  SQS refuses to return messages of the queue
-    ├── ReadRefused                     a table or bucket cannot be read, or does not exist
-    ├── ArchiveRefused                  the archive of dead-lettered messages cannot be written or read
-    ├── InvalidArchivedMessage          an archived message that cannot be read
-    ├── InfrastructureUnavailable       the infrastructure failed for every record of a batch: Lambda's poller backs off
-    ├── TransactionLimit                a write does not fit into the transaction
-    └── ConsumeError                    why one message was not processed; `code` is its error code
-        ├── PermanentError              dead-lettered at once; handlers raise it (or a subclass) themselves
-        │   ├── InvalidNotification
-        │   ├── InvalidEnvelope, UnsupportedVersion, UntrustedReference, UnverifiedPayload, Conflict, Stale
+    ├── PublishError                publishing failed; safe to retry
+    │   ├── PayloadConflict         the S3 key holds different content; retrying won't help
+    │   └── Overtaken               not sent because an earlier event in its group failed
+    ├── InvalidEvent                the event was rejected before anything was written
+    │   ├── EventTooLarge           the payload exceeds the configured maximum
+    │   └── UploadRefused           a direct upload was rejected; nothing was published
+    ├── InvalidSetting              a setting or argument is missing or invalid
+    ├── MalformedBatch              the Lambda event isn't a batch of SQS records
+    ├── ReceiveRefused              SQS rejected the request to receive messages
+    ├── ReadRefused                 a table or bucket is missing or can't be read
+    ├── ArchiveRefused              the dead-letter archive can't be read or written
+    ├── InvalidArchivedMessage      an archived message can't be parsed
+    ├── InfrastructureUnavailable   an outage failed the whole batch; Lambda backs off
+    ├── TransactionLimit            a write is invalid or doesn't fit in the transaction
+    └── ConsumeError                one message failed; `code` is its error code
+        ├── PermanentError          dead-lettered immediately; raise it in your handler
+        │   ├── InvalidEnvelope, InvalidNotification, UnsupportedVersion
+        │   ├── UntrustedReference, UnverifiedPayload, Conflict, Stale
         │   ├── AlreadyStaged, ClaimMismatch, EndpointRefused
         │   ├── ChecksumMismatch, PayloadTooLarge, UnsupportedContentType
-        │   └── InvalidPayload          the content is malformed, or does not validate
+        │   └── InvalidPayload      the payload is malformed or fails validation
         │       └── InvalidJson, InvalidEncoding
-        ├── MissingPayload              retried, then dead-lettered
-        ├── AccessDenied                one short retry, then dead-lettered
-        ├── DeadlineExceeded            retried
-        │   ├── NoTurn                  other messages used the memory: retried, the attempt is refunded
-        │   └── WorkerStopped           the worker was asked to stop: retried, the attempt is refunded
-        ├── HandlerFailed
-        │   └── RetryLater              a handler chooses the time of the next attempt
+        ├── MissingPayload          retried, then dead-lettered
+        ├── AccessDenied            one quick retry, then dead-lettered
+        ├── DeadlineExceeded        the handler ran out of time; retried
+        │   ├── NoTurn              waited too long for memory; the attempt doesn't count
+        │   └── WorkerStopped       the worker is stopping; the attempt doesn't count
+        ├── HandlerFailed           the handler raised an exception; retried
+        │   └── RetryLater          raise it to choose when the next attempt runs
         │       └── EndpointFailed, EndpointPaused
         ├── HandlerCrashed, CommitFailed, OutboxFull
-        ├── Unavailable                 the infrastructure failed: retried, the attempt is refunded
-        └── LostLease                   another worker owns the row: nothing more is written
+        ├── Unavailable             an outage or throttling; the attempt doesn't count
+        └── LostLease               another consumer took over; nothing more is written
 
-Error texts never hold payloads, object keys or presigned URLs.
+Error messages never contain payloads, object keys, or presigned URLs.
 """
 
 from __future__ import annotations
@@ -52,7 +52,7 @@ from claim_check.retry_after import retry_after_seconds
 
 
 class ErrorCode:
-    """Error codes: the same in logs, metrics, the inbox and the DLQ."""
+    """The error codes used in logs, metrics, the inbox, and the dead-letter queue."""
 
     MISSING_PAYLOAD: Final = "MissingPayload"
     ACCESS_DENIED: Final = "AccessDenied"
@@ -93,19 +93,19 @@ ERROR_CODES: Final = frozenset(value for name, value in vars(ErrorCode).items() 
 
 
 class ClaimCheckError(Exception):
-    """Base of everything this library raises on purpose."""
+    """The base class of this library's exceptions."""
 
 
 class PublishError(ClaimCheckError):
-    """The event was not published, or it is unknown whether it was; publishing it again is safe."""
+    """Publishing failed, or its outcome is unknown. It's safe to publish the event again with the same ID."""
 
 
 class PayloadConflict(PublishError):
-    """The object at the event's key has other content: publishing it again cannot help."""
+    """An object with different content already exists at the event's S3 key. Retrying won't help."""
 
 
 class Overtaken(PublishError):
-    """Not sent, to keep the order: an earlier event of the same group in the batch was not published."""
+    """The event was held back to preserve order, because an earlier event in its group and batch failed."""
 
 
 _Reason = Literal["empty", "malformed", "unknown", "too many", "reserved", "tampered"]
@@ -114,16 +114,16 @@ _Reason = Literal["empty", "malformed", "unknown", "too many", "reserved", "tamp
 
 @former("way_out", arguments=True)
 class InvalidEvent(ClaimCheckError, ValueError):
-    """An event was refused before anything was written.
+    """The event was rejected before anything was written.
 
     Attributes:
-        field: The field at fault.
-        limit: What is allowed.
-        fix: What to do.
+        field: The name of the invalid field.
+        limit: A description of the values that the field allows.
+        fix: How to correct the problem.
     """
 
     def __init__(self, field: str, problem: str, *, limit: str, fix: str, _reason: _Reason | None = None) -> None:
-        """Name the field and what is wrong with it; its value too, unless that is a payload."""
+        """Describe the problem with a field. ``problem`` may quote the value, but never a payload."""
         super().__init__(f"{field}: {problem}. Allowed: {limit}. Fix: {fix}")
         self.field = field
         self.limit = limit
@@ -142,11 +142,12 @@ class EventTooLarge(InvalidEvent):
 
 @former(arguments=True)
 class UploadRefused(InvalidEvent):
-    """A direct upload was refused; nothing was published.
+    """A direct upload was rejected, and nothing was published.
 
     Attributes:
-        status: 403: the caller may not publish this. 404: nothing was uploaded. 409: what was uploaded is not what
-            was declared. 410: it was not confirmed in time and is about to be deleted. 429: the quota is used up.
+        status: The HTTP status to return: 403 if the caller isn't allowed to publish the event, 404 if nothing was
+            uploaded, 409 if the upload doesn't match what was declared, 410 if it wasn't confirmed in time and is about
+            to be deleted, or 429 if the quota is exhausted.
     """
 
     def __init__(
@@ -157,30 +158,30 @@ class UploadRefused(InvalidEvent):
 
 
 class InvalidSetting(ClaimCheckError, ValueError):
-    """A setting is missing or malformed; the text names the environment variable, the value and what is allowed."""
+    """A setting or argument is missing or invalid. The message names it, its value, and what is allowed."""
 
 
 class MalformedBatch(ClaimCheckError, ValueError):
-    """The invocation's event is not a batch of SQS records; raised before any side effect."""
+    """The Lambda event isn't a batch of SQS records. Raised before anything is processed."""
 
 
 class ReceiveRefused(ClaimCheckError):
-    """SQS refuses to return messages: the URL of the queue or a permission is wrong, and a retry cannot succeed."""
+    """SQS rejected the request to receive messages. The queue URL or a permission is wrong, so retrying won't help."""
 
 
 class ReadRefused(ClaimCheckError):
-    """A table or a bucket cannot be read, or does not exist: its name or a permission is wrong."""
+    """A table or bucket doesn't exist or can't be read. Check its name and your permissions."""
 
 
 class ArchiveRefused(ClaimCheckError):
-    """The archive of dead-lettered messages refuses access: its permissions or its configuration are wrong."""
+    """The dead-letter archive can't be read or written. Check its permissions and configuration."""
 
 
 class InvalidArchivedMessage(ClaimCheckError, ValueError):
-    """An archived dead-lettered message cannot be read.
+    """A message in the dead-letter archive can't be parsed.
 
     Attributes:
-        field: The field at fault.
+        field: The name of the invalid field.
     """
 
     def __init__(self, field: str, problem: str) -> None:
@@ -192,21 +193,23 @@ class InvalidArchivedMessage(ClaimCheckError, ValueError):
 
 
 class InfrastructureUnavailable(ClaimCheckError):
-    """All records of a batch failed for the infrastructure; raised so that Lambda's poller backs off."""
+    """An outage failed every record in the batch. Raising this makes Lambda's poller back off."""
 
 
 class TransactionLimit(ClaimCheckError, ValueError):
-    """A write was refused when it was added to the transaction; the text names the limit and the fix."""
+    """A write is invalid or doesn't fit in the transaction. The message names the limit and the fix."""
 
 
 class ConsumeError(ClaimCheckError):
-    """Why one message was not processed.
+    """The base class for errors that fail a single message.
 
     Attributes:
-        code: The error code in logs, metrics, the inbox and the DLQ: up to 128 letters, digits and ``. _ -``.
-        permanent: Dead-lettered at once instead of retried.
-        refunded: The infrastructure failed, so the attempt does not count.
-        attempt_limit: Attempts after which this error is dead-lettered, if fewer than the consumer's own maximum.
+        code: The error code shown in logs, metrics, the inbox, and the dead-letter queue. Up to 128 letters, digits,
+            and ``. _ -``.
+        permanent: Whether the message is dead-lettered immediately instead of retried.
+        refunded: Whether the attempt is left out of the count, because the message wasn't at fault.
+        attempt_limit: The number of attempts after which this error dead-letters the message, if that's lower than the
+            consumer's maximum.
     """
 
     code: ClassVar[str] = ErrorCode.HANDLER_FAILED
@@ -216,82 +219,82 @@ class ConsumeError(ClaimCheckError):
 
 
 class PermanentError(ConsumeError):
-    """Retrying cannot help: the message is dead-lettered at once with its reason.
+    """A failure that retrying won't fix. The message is dead-lettered immediately, with the reason.
 
-    Handlers raise it, or a subclass with a `code` of their own.
+    Raise it in your handler, or raise a subclass that sets its own `code`.
     """
 
     permanent = True
 
 
 class InvalidEnvelope(PermanentError):
-    """The body is not an envelope."""
+    """The message body isn't a valid envelope."""
 
     code = ErrorCode.INVALID_ENVELOPE
 
 
 class InvalidNotification(PermanentError):
-    """The body is not a valid S3 event notification."""
+    """The message body isn't a valid S3 event notification."""
 
     code = ErrorCode.INVALID_NOTIFICATION
 
 
 class UnsupportedVersion(PermanentError):
-    """This consumer does not support the version of the envelope or of the event."""
+    """The consumer doesn't support the envelope version, the event type, or the event version."""
 
     code = ErrorCode.UNSUPPORTED_VERSION
 
 
 class UntrustedReference(PermanentError):
-    """The tenant is not accepted by this consumer, or the claim refers to the payload of another event."""
+    """The consumer doesn't accept the tenant, or the claim points to another event's payload."""
 
     code = ErrorCode.UNTRUSTED_REFERENCE
 
 
 class UnverifiedPayload(PermanentError):
-    """A message of an Extended Client has no SHA-256, and this consumer does not accept such messages."""
+    """An Extended Client message has no SHA-256, and the consumer doesn't accept unverified messages."""
 
     code = ErrorCode.UNVERIFIED_PAYLOAD
 
 
 class Conflict(PermanentError):
-    """An event with the same id but different content was received before."""
+    """An event with the same ID but different content was already received."""
 
     code = ErrorCode.CONFLICT
 
 
 class AlreadyStaged(PermanentError):
-    """The event is already in the outbox: its transaction was committed before."""
+    """The event is already in the outbox, which means that its transaction was committed earlier."""
 
     code = ErrorCode.ALREADY_STAGED
 
 
 class ClaimMismatch(PermanentError):
-    """The claim differs from the one that the application has recorded."""
+    """The message's claim differs from the one that your application recorded."""
 
     code = ErrorCode.CLAIM_MISMATCH
 
 
 class Stale(PermanentError):
-    """The message is older than the retention of the inbox, so that a duplicate could not be detected."""
+    """The message is older than the inbox retention period, so the consumer can't tell whether it's a duplicate."""
 
     code = ErrorCode.STALE
 
 
 class ChecksumMismatch(PermanentError):
-    """The size or SHA-256 of the payload differs from the claim."""
+    """The payload's size or SHA-256 doesn't match its claim."""
 
     code = ErrorCode.CHECKSUM_MISMATCH
 
 
 class PayloadTooLarge(PermanentError):
-    """The payload exceeds the maximum of this consumer, or its memory or temporary storage."""
+    """The payload exceeds the consumer's size limit, memory, or temporary storage."""
 
     code = ErrorCode.PAYLOAD_TOO_LARGE
 
 
 class UnsupportedContentType(PermanentError):
-    """This consumer does not accept the media type of the payload."""
+    """The consumer doesn't accept the payload's media type."""
 
     code = ErrorCode.UNSUPPORTED_CONTENT_TYPE
 
@@ -299,9 +302,9 @@ class UnsupportedContentType(PermanentError):
 @former_attributes("field", "limit", "way_out", advice="catch InvalidEvent for a payload that cannot be published")
 @former(arguments=True)
 class InvalidPayload(PermanentError, ValueError):
-    """The content of the payload is malformed, or does not validate.
+    """The payload is malformed or fails validation.
 
-    Handlers can raise it, too. Its text is logged: name the line or the field, but no value.
+    You can raise this in your handler too. The error message is logged, so name the line or field but not its value.
     """
 
     code = ErrorCode.INVALID_PAYLOAD
@@ -314,7 +317,7 @@ class InvalidJson(InvalidPayload, JSONDecodeError):
     """The payload is not valid JSON."""
 
     def __str__(self) -> str:
-        """The place and the cause."""
+        """Describe the position and cause of the error."""
         return f"payload: not valid JSON in line {self.lineno}, column {self.colno}: {self.msg.removesuffix(' at')}"
 
 
@@ -322,7 +325,7 @@ class InvalidEncoding(InvalidPayload, UnicodeDecodeError):
     """The payload is not valid text in its encoding."""
 
     def __init__(self, error: UnicodeDecodeError, text: str) -> None:
-        """Take over the attributes of Python's error, whose own text and arguments quote the payload."""
+        """Copy the attributes of Python's error, but not its message and arguments, which quote the payload."""
         UnicodeDecodeError.__init__(self, error.encoding, error.object, error.start, error.end, error.reason)
         self.args = (text,)
 
@@ -332,7 +335,7 @@ class InvalidEncoding(InvalidPayload, UnicodeDecodeError):
 
 
 class MissingPayload(ConsumeError):
-    """The payload does not exist in S3 (404, or 405 for a delete marker)."""
+    """The payload doesn't exist in S3 (a 404 response, or 405 for a delete marker)."""
 
     code = ErrorCode.MISSING_PAYLOAD
 
@@ -345,75 +348,81 @@ class AccessDenied(ConsumeError):
 
 
 class HandlerFailed(ConsumeError):
-    """The handler raised an exception that is not a `PermanentError`."""
+    """The handler raised an exception other than a `PermanentError`."""
 
     code = ErrorCode.HANDLER_FAILED
 
 
 class RetryLater(HandlerFailed):
-    """A handler raises it to choose the time of the next attempt, such as that of a header ``Retry-After``.
+    """Raise this in your handler to choose when the next attempt runs, for example to honor a ``Retry-After`` header.
 
     Attributes:
-        seconds: Time until the next attempt; up to 11 hours. None leaves the usual pause.
+        seconds: The delay before the next attempt, up to 11 hours. None means the normal backoff.
     """
 
     def __init__(self, text: str, *, seconds: float | str | None) -> None:
-        """Give the reason, and the time: seconds, or the text of the header, which can be a date or be missing."""
+        """Request a retry after a delay.
+
+        Args:
+            text: The reason for the retry.
+            seconds: The delay in seconds, or the value of a ``Retry-After`` header, which can be an HTTP date. Pass
+                None to use the normal backoff.
+        """
         super().__init__(text)
         self.seconds = retry_after_seconds(seconds, time.time())
 
 
 class EndpointFailed(RetryLater):
-    """The endpoint of a webhook did not accept an event."""
+    """A webhook endpoint didn't accept the event."""
 
     code = ErrorCode.ENDPOINT_FAILED
 
 
 class EndpointPaused(RetryLater):
-    """The endpoint of a webhook has failed repeatedly, so the event waits."""
+    """A webhook endpoint has failed repeatedly, so deliveries to it are paused."""
 
     code = ErrorCode.ENDPOINT_PAUSED
     refunded = True
 
 
 class EndpointRefused(PermanentError):
-    """The endpoint of a webhook refused an event with a status code that is final."""
+    """A webhook endpoint rejected the event with a status code that isn't retried."""
 
     code = ErrorCode.ENDPOINT_REFUSED
 
 
 class HandlerCrashed(ConsumeError):
-    """An earlier attempt did not end: the process crashed or timed out."""
+    """An earlier attempt never finished because the process crashed or timed out."""
 
     code = ErrorCode.HANDLER_CRASHED
 
 
 class CommitFailed(ConsumeError):
-    """The transaction failed for a reason that the handler did not declare."""
+    """The transaction failed, and the handler didn't declare its own error for that failure."""
 
     code = ErrorCode.COMMIT_FAILED
 
 
 class OutboxFull(ConsumeError):
-    """Too many messages of one FIFO group wait in the outbox. Nothing was committed."""
+    """Too many messages in one FIFO group are waiting in the outbox. Nothing was committed."""
 
     code = ErrorCode.OUTBOX_FULL
 
 
 class DeadlineExceeded(ConsumeError):
-    """The time of the function is used up; payload streams and the transaction can no longer be used."""
+    """The handler ran out of time and can no longer read the payload or use the transaction."""
 
     code = ErrorCode.DEADLINE_EXCEEDED
 
 
 class NoTurn(DeadlineExceeded):
-    """Other messages used the memory or the temporary storage for too long. This one is delivered again."""
+    """The message waited too long for memory or temporary storage that others were using. It will be redelivered."""
 
     refunded = True
 
 
 class WorkerStopped(DeadlineExceeded):
-    """The worker was stopped before this message was processed. It is delivered again."""
+    """The worker stopped before it finished the message, which will be redelivered."""
 
     code = "WorkerStopped"
     refunded = True
@@ -423,14 +432,14 @@ class WorkerStopped(DeadlineExceeded):
 
 
 class Unavailable(ConsumeError):
-    """S3, SQS or the database throttled the request, failed or did not respond."""
+    """S3, SQS, or the database throttled the request, failed, or didn't respond."""
 
     code = ErrorCode.UNAVAILABLE
     refunded = True
 
 
 class LostLease(ConsumeError):
-    """Another consumer has taken over the message, so this one can no longer change its inbox row."""
+    """Another consumer took over the message, so this one can no longer update its inbox row."""
 
     code = "LostLease"
 

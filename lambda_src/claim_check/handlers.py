@@ -61,18 +61,21 @@ def _seconds(context: LambdaContext) -> float:
 
 
 def lambda_handler(handle: Handler | None = None) -> _Handler:
-    """The entry point of a Lambda function of your own, which an SQS queue invokes.
+    """Create the entry point for your own SQS-triggered Lambda function.
 
     ::
 
         handler = claim_check.lambda_handler(handle)
 
-    It is wired from the environment variables that `ClaimCheckPipeline.add_consumer` sets. Where they are missing, as
-    in your tests, your module can still be imported: the first invocation reports the mistake.
+    It's configured from the environment variables that `ClaimCheckPipeline.add_consumer` sets. If they're missing, the
+    error is raised on the first invocation rather than on import, so your tests can still import the module.
 
     Args:
-        handle: Your handler, a function of a message and its transaction. By default the one that the environment
-            variable ``CLAIM_CHECK_HANDLER`` names.
+        handle: Your handler, ``handle(message, tx)``. Defaults to the function named by the ``CLAIM_CHECK_HANDLER``
+            environment variable.
+
+    Returns:
+        A function ``(event, context)`` for Lambda to call.
     """
 
     def make() -> Any:  # noqa: ANN401 - a consumer, whose module is not imported here

@@ -96,23 +96,23 @@ class TelemetrySettings(Settings):
 @former("pipeline", arguments=True)
 @dataclass(frozen=True, kw_only=True)
 class ProducerSettings(TelemetrySettings):
-    """Settings of a producer.
+    """Settings for a producer.
 
     Attributes:
-        bucket: Bucket of the payloads.
-        queue_url: URL of the queue, or ARN of a topic or an event bus.
-        before_send_seconds: Maximum age of the object in S3 when its message is sent.
-        inline: ``never`` stores every payload in S3.
-        inline_limit_bytes: Maximum size of a message with an inline payload.
-        max_message_bytes: Maximum message size of the queue.
-        max_payload_bytes: Maximum size of a payload.
-        multipart_threshold_bytes: Larger payloads are uploaded in parallel parts; at most 5 GiB.
-        fair_queues: On a standard queue, use the tenant as message group of events that have none.
-        tenant_groups: Whether message groups begin with the tenant: ``tenant#group``. With ``false`` the ``group_id``
-            of an event is used as it is, as in version 0.1.
+        bucket: The bucket that payloads are stored in.
+        queue_url: The queue's URL, or the ARN of a topic or event bus.
+        before_send_seconds: The maximum age of an S3 object at the time its message is sent.
+        inline: ``auto`` lets small JSON payloads travel in the message. ``never`` stores every payload in S3.
+        inline_limit_bytes: The largest message that can carry its payload inline.
+        max_message_bytes: The queue's maximum message size.
+        max_payload_bytes: The largest payload to accept.
+        multipart_threshold_bytes: Payloads larger than this are uploaded in parallel parts. At most 5 GiB.
+        fair_queues: On a standard queue, use the tenant as the message group for events without a ``group_id``.
+        tenant_groups: Whether to prefix message groups with the tenant, as in ``tenant#group``. If ``false``, each
+            ``group_id`` is used unchanged, as in version 0.1.
         wire_format: ``extended-client`` writes messages that Amazon's Extended Client Libraries can read.
-        direct_calls: Whether sends to SQS bypass the client of boto3, which saves CPU time.
-        compression: ``gzip`` compresses payloads in S3, except in the format of the Extended Clients. Default: none.
+        direct_calls: Whether to bypass the boto3 client when sending to SQS, which saves CPU time.
+        compression: ``gzip`` compresses payloads in S3, except with the ``extended-client`` format. Default: none.
     """
 
     bucket: str
@@ -135,15 +135,15 @@ class ProducerSettings(TelemetrySettings):
 @former("producer", "grant_seconds", "confirm_seconds", "tenant_claim", arguments=True)
 @dataclass(frozen=True, kw_only=True)
 class UploadSettings(ProducerSettings):
-    """Settings of the function behind an upload API, which publishes what is confirmed.
+    """Settings for the upload API's function, which publishes confirmed uploads.
 
     Attributes:
-        upload_grant_seconds: Time in which an upload must begin after it was allowed.
-        upload_confirm_seconds: Maximum age of an upload when it is confirmed.
-        upload_tenant_claim: Claim of the caller's token that contains the tenant. Without it, any tenant is accepted.
-        upload_event_types: Event types that callers can publish. Default: any.
-        upload_quota: Maximum requests per tenant and hour. Default: no limit.
-        upload_quota_table: Table that counts the requests: the inbox.
+        upload_grant_seconds: How long a client has to start an upload after it's granted.
+        upload_confirm_seconds: The maximum age of an upload at the time it's confirmed.
+        upload_tenant_claim: The claim in the caller's token that holds the tenant. If unset, any tenant is accepted.
+        upload_event_types: The event types that callers can publish. Default: any.
+        upload_quota: The maximum number of requests per tenant per hour. Default: no limit.
+        upload_quota_table: The table that counts requests for the quota, which is the inbox table.
     """
 
     upload_grant_seconds: Annotated[int, Range(1, UPLOAD_GRANT_MAX_SECONDS)] = UPLOAD_GRANT_SECONDS
@@ -176,23 +176,25 @@ def is_foreign_prefix(prefix: str) -> bool:
 @former("from_environment")
 @dataclass(frozen=True, kw_only=True)
 class ForeignMessages:
-    """Which messages of other producers a consumer accepts.
+    """Which messages a consumer accepts from producers that don't use this library.
 
     Attributes:
-        tenant_id: Tenant of messages that name none. By default they are refused.
-        event_type: Event type of messages that name none. By default they are refused.
-        event_version: Version of the payload's schema, for messages that name none.
-        buckets: Where their payloads may be: each ``bucket`` or ``bucket/prefix``; nothing else is ever read. In a
-            prefix, ``{tenant}/`` stands for the tenant of the message. A prefix without it is for the claims of
+        tenant_id: The tenant to assume for messages that don't name one. By default, those messages are rejected.
+        event_type: The event type to assume for messages that don't name one. By default, those messages are rejected.
+        event_version: The schema version to assume for messages that don't name one.
+        buckets: The only locations that payloads are read from, each as ``bucket`` or ``bucket/prefix``. In a prefix,
+            ``{tenant}/`` stands for the message's tenant. A prefix without it is for claims that belong to
             ``tenant_id``.
-        any_tenant: Whether claims of every tenant may point below a prefix without ``{tenant}``.
-        content_type: Media type of payloads whose messages name none.
-        decode: ``package.module:function`` that reads messages of any other format: a `claim_check.foreign.Decoder`.
-        detect_formats: Whether hand-written claims, CloudEvents and events of EventBridge are read. By default they
-            are, unless the consumer takes plain bodies.
-        allow_unverified: Whether messages without identity and hash are taken, as Amazon's Extended Clients send them.
-        plain_bodies: With ``allow_unverified``, whether a body of no known format is taken for a small payload; False
-            for clients that offload everything, so that a malformed message never becomes data.
+        any_tenant: Whether any tenant's claims may point under a prefix that doesn't contain ``{tenant}``.
+        content_type: The media type to assume for messages that don't name one.
+        decode: Your decoder for any other message format, as ``package.module:function``. See
+            `claim_check.foreign.Decoder`.
+        detect_formats: Whether to recognize hand-written claims, CloudEvents, and EventBridge events. On by default,
+            unless the consumer accepts plain bodies.
+        allow_unverified: Whether to accept messages that have no event ID or checksum, like the ones Amazon's Extended
+            Clients send.
+        plain_bodies: With ``allow_unverified``, whether to treat a body in no known format as an inline payload. Set it
+            to False if your clients offload every payload, so that a malformed message is never mistaken for data.
     """
 
     tenant_id: str | None = None
@@ -225,23 +227,23 @@ class ForeignMessages:
 
     @property
     def bucket_names(self) -> frozenset[str]:
-        """The buckets, without prefixes."""
+        """The names in ``buckets``, without their prefixes."""
         return frozenset(entry.partition("/")[0] for entry in self.buckets)
 
     @property
     def takes_plain_bodies(self) -> bool:
-        """Whether a body of no known format reaches the handler."""
+        """Whether a body in no known format is passed to the handler."""
         return self.allow_unverified and self.plain_bodies
 
     @property
     def detects_formats(self) -> bool:
-        """The value of ``detect_formats``, or its default: a handler of plain bodies expects them as they are."""
+        """The effective value of ``detect_formats``, after applying its default."""
         if self.detect_formats is None:
             return not self.takes_plain_bodies
         return self.detect_formats
 
     def locations(self, tenant_id: str, *, own_only: bool = False) -> list[tuple[str, str]]:
-        """The buckets and prefixes that can have payloads of a tenant; with ``own_only``, those for its claims."""
+        """List the buckets and prefixes that can hold a tenant's payloads. ``own_only`` limits this to its claims."""
         owns_all = self.any_tenant or tenant_id == self.tenant_id
         locations = []
         for entry in self.buckets:
@@ -251,7 +253,7 @@ class ForeignMessages:
         return locations
 
     def allows(self, bucket: str, key: str, tenant_id: str = TENANT_PLACEHOLDER, *, own_only: bool = False) -> bool:
-        """Whether an object is in one of the `locations` of a tenant."""
+        """Return whether an object is in one of a tenant's `locations`."""
         locations = self.locations(tenant_id, own_only=own_only)
         return any(bucket == name and key.startswith(prefix) for name, prefix in locations)
 
@@ -304,42 +306,43 @@ def memory_for_payloads(memory_mib: int | None = None) -> int:
 @former(arguments=True)
 @dataclass(frozen=True, kw_only=True)
 class ConsumerSettings(TelemetrySettings):
-    """Settings of a consumer.
+    """Settings for a consumer.
 
     Attributes:
-        consumer: Name of the consumer.
-        bucket: The only bucket from which payloads are read.
-        queue_url: Queue of the messages.
-        dlq_url: Dead-letter queue. Without one, messages are retried until they expire.
-        inbox_table: Table of the inbox: the name of a DynamoDB table, or the URL of a PostgreSQL database.
-        inbox_ttl_seconds: Retention of inbox rows.
-        handler: ``package.module:function``. Default: the function that the code passes.
-        payload_access: ``stream`` allows every way of reading. ``memory`` and ``file`` reserve room for each payload in
-            advance. ``none`` opens no payloads.
-        memory_budget_bytes: Memory for payloads. Default: in Lambda the function's memory less 192 MiB,
-            elsewhere 320 MiB.
-        temp_budget_bytes: Temporary storage for payloads.
-        direct_calls: Whether frequent calls to DynamoDB and SQS bypass the clients of boto3, which saves CPU time.
-        expansion: Memory or storage that the handler needs for each byte of a payload, with ``memory`` and ``file``.
-        concurrency: Messages that are processed at the same time.
-        max_attempts: Attempts before a message is dead-lettered.
-        visibility_seconds: Visibility timeout of the queue; 0 if it is not known.
-        max_payload_bytes: Maximum size of a payload.
-        content_types: Accepted media types. Default: any.
-        event_types: Accepted event types with their versions: ``{"DocumentUploaded": [1, 2]}``. Default: any.
-        tenants: Accepted tenants. Default: any.
-        foreign: Which messages of other producers are accepted. Default: none.
-        load_from: Where dropped files become events: ``[{"bucket": "drops", "prefix": "in/", "tenant_id": "acme"}]``.
-            Each can also have a ``suffix`` and an ``event_type``. Default: nowhere.
-        payload_role: ARN of a role that is assumed to read payloads, limited to the tenant of each message. Default:
-            payloads are read with the consumer's own role.
-        tracebacks: Whether errors are logged with their tracebacks and texts, which can quote payloads.
-        keep_messages: Whether completed inbox rows keep their message so that ``inbox rerun`` can send it again.
-        compression: ``gzip`` compresses what ``message.derive`` writes. Compressed payloads are read with any value.
-        max_receive_count: ``maxReceiveCount`` of the queue, at which an unfinished load is dead-lettered with its
-            reason; 0 if it is not known.
-        retry_for_seconds: How long a failing message is retried at least, even after ``max_attempts``. Default: only
-            the attempts count.
+        consumer: The consumer's name. Each consumer has its own rows in the inbox.
+        bucket: The only bucket that payloads are read from.
+        queue_url: The URL of the queue to consume.
+        dlq_url: The URL of the dead-letter queue. Without one, messages are retried until they expire.
+        inbox_table: Where the inbox is: a DynamoDB table name or a PostgreSQL database URL.
+        inbox_ttl_seconds: How long inbox rows are kept, and therefore how long duplicates are detected.
+        handler: The handler, as ``package.module:function``. Default: the function that your code passes in.
+        payload_access: ``stream`` allows every way of reading. ``memory`` and ``file`` reserve memory or disk space for
+            each payload up front. ``none`` never opens payloads.
+        memory_budget_bytes: The memory available for payloads. Default: the function's memory minus 192 MiB in Lambda,
+            and 320 MiB elsewhere.
+        temp_budget_bytes: The temporary storage available for payloads.
+        direct_calls: Whether to bypass the boto3 clients for frequent DynamoDB and SQS calls, which saves CPU time.
+        expansion: With ``memory`` or ``file`` access, how many bytes the handler needs per byte of payload.
+        concurrency: How many messages to process at once.
+        max_attempts: The number of attempts before a message is dead-lettered.
+        visibility_seconds: The queue's visibility timeout, or 0 if unknown.
+        max_payload_bytes: The largest payload to accept.
+        content_types: The media types to accept. Default: any.
+        event_types: The event types and versions to accept, such as ``{"DocumentUploaded": [1, 2]}``. Default: any.
+        tenants: The tenants to accept. Default: any.
+        foreign: Which messages to accept from other producers. Default: none.
+        load_from: The S3 locations where new files become events, such as
+            ``[{"bucket": "drops", "prefix": "in/", "tenant_id": "acme"}]``. Each can also have a ``suffix`` and an
+            ``event_type``. Default: none.
+        payload_role: The ARN of a role to assume for reading payloads, scoped to each message's tenant. Default: the
+            consumer's own role is used.
+        tracebacks: Whether to log errors with their messages and tracebacks, which can quote payloads.
+        keep_messages: Whether completed inbox rows keep their message, so that ``inbox rerun`` can send it again.
+        compression: ``gzip`` compresses what ``message.derive`` writes. Compressed payloads can be read regardless.
+        max_receive_count: The queue's ``maxReceiveCount``, or 0 if unknown. An unfinished load that reaches it is
+            dead-lettered with the reason.
+        retry_for_seconds: The minimum time to keep retrying a failing message, even after ``max_attempts``. Default:
+            only attempts count.
     """
 
     consumer: str

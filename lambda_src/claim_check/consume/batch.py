@@ -49,12 +49,12 @@ class _Batch:
 
 @former("lane_of", "process", arguments=True)
 class Consumer:
-    """Handles batches of SQS messages with one processor.
+    """Processes batches of SQS messages. `lambda_handler` and the CLI's worker create one for you.
 
     Attributes:
-        processor: Handles single messages.
-        queue_url: The queue the messages come from.
-        fifo: Whether it is a FIFO queue.
+        processor: Processes each individual message.
+        queue_url: The URL of the queue that the messages come from.
+        fifo: Whether that queue is a FIFO queue.
     """
 
     def __init__(
@@ -67,15 +67,15 @@ class Consumer:
         visibility_seconds: int = 0,
         runtime: Runtime = Runtime(),
     ) -> None:
-        """Wire a consumer.
+        """Assemble a consumer from its parts.
 
         Args:
-            processor: Handles single messages.
-            queue: Hides messages that are delivered again later.
-            queue_url: The queue the batches come from; ``.fifo`` at its end makes message groups ordering groups.
-            concurrency: Ordering groups worked on side by side.
-            visibility_seconds: The queue's visibility timeout; 0 if it is not known.
-            runtime: Time, logs and metrics.
+            processor: Processes each individual message.
+            queue: Changes the visibility timeout of messages that will be retried.
+            queue_url: The URL of the source queue. If it ends in ``.fifo``, each message group is processed in order.
+            concurrency: How many ordering groups to process at once. Messages within a group run one at a time.
+            visibility_seconds: The queue's visibility timeout, or 0 if unknown.
+            runtime: Provides the clock, logs, and metrics.
         """
         self.processor = processor
         self.queue_url = queue_url
@@ -88,18 +88,19 @@ class Consumer:
         self._last_batch_was_quick = False
 
     def handle_lambda(self, event: Any, *, remaining_seconds: float) -> dict[str, list[dict[str, str]]]:  # noqa: ANN401 - whatever Lambda hands over
-        """Handle the event of an SQS event source mapping with ReportBatchItemFailures.
+        """Process a Lambda event from an SQS event source mapping that has ``ReportBatchItemFailures`` enabled.
 
         Args:
-            event: The invocation's event.
-            remaining_seconds: Until Lambda ends the process.
+            event: The event that Lambda passed to the function.
+            remaining_seconds: The time left before the invocation times out.
 
         Returns:
-            The partial batch response.
+            The partial batch response, which lists the messages to redeliver.
 
         Raises:
-            MalformedBatch: No batch of SQS records, or a record has no id to answer with; nothing was done.
-            InfrastructureUnavailable: Every record failed for the infrastructure.
+            MalformedBatch: The event isn't a batch of SQS records, or a record has no message ID. Nothing was
+                processed.
+            InfrastructureUnavailable: Every record failed because of an outage.
         """
         deliveries, non_sqs_records = _records(event)
         outcomes = self.handle(deliveries, remaining_seconds=remaining_seconds)
@@ -113,11 +114,14 @@ class Consumer:
         return {"batchItemFailures": [{"itemIdentifier": name} for name in dict.fromkeys([*failed, *non_sqs_records])]}
 
     def handle(self, deliveries: Sequence[Delivery], *, remaining_seconds: float) -> list[Outcome]:
-        """Handle received messages: one outcome each, in order. Visibility is changed, nothing is deleted.
+        """Process messages that you've already received. This changes their visibility but never deletes them.
 
         Args:
-            deliveries: The messages.
-            remaining_seconds: Until this process's time ends.
+            deliveries: The messages received from the queue.
+            remaining_seconds: The time available to process them.
+
+        Returns:
+            An outcome for each message, in the same order.
         """
         began = self._runtime.monotonic()
         batch = _Batch(ends_at=began + remaining_seconds)
@@ -136,7 +140,7 @@ class Consumer:
         return outcomes
 
     def read(self, delivery: Delivery) -> Reading[Any]:
-        """Decode a received message, and count it and its age. Any error of the decoding is that of this message."""
+        """Decode a received message and record its metrics. A decoding error fails only that message."""
         telemetry = self._runtime.telemetry
         if delivery.sent_at:
             telemetry.count(Metric.MESSAGE_AGE, max(0.0, self._runtime.now() - delivery.sent_at))
@@ -155,7 +159,7 @@ class Consumer:
         return Reading(delivery, f"#{delivery.sqs_message_id}", None, problem)
 
     def ordering_group(self, reading: Reading[Any]) -> str:
-        """Name of a message's ordering group."""
+        """Return the name of a message's ordering group. Messages in the same group run one at a time."""
         if self.fifo:
             return reading.delivery.group_id or ""
         return reading.identity

@@ -39,18 +39,22 @@ _Handler = TypeVar("_Handler", bound=Callable[..., Any])
 
 
 def expecting(find: ExpectedClaim) -> Callable[[_Handler], _Handler]:
-    """Run a handler only if the claim of the message is the one that the application has recorded.
+    """Decorate a handler so that it runs only if the message's claim matches the one your application recorded.
 
     ::
 
         @expecting(recorded_claim)
         def handle(message, tx): ...
 
-    The claims are compared before the payload is fetched. If they differ, the handler is not called, and the message is
-    dead-lettered with the error `ClaimMismatch`. An error that ``find`` raises counts as the handler's.
+    The claims are compared before the payload is downloaded. If they differ, the handler isn't called and the message
+    is dead-lettered as `ClaimMismatch`. An exception from ``find`` is treated like one from the handler.
 
     Args:
-        find: Given the envelope, returns the claim that the domain has stored, or None if it has none.
+        find: A function that takes the `Envelope` and returns the claim that your application stored for the event, or
+            None if there isn't one.
+
+    Returns:
+        A decorator for your handler.
     """
 
     def mark(handler: _Handler) -> _Handler:

@@ -49,7 +49,7 @@ class BaseTransaction(ABC):
     def load(
         self, items: Iterable[_Item], apply: Callable[[list[_Item], Self], object], size: int | None = None
     ) -> int:
-        """Commit any number of items in batches, each item exactly once.
+        """Write any number of items in batches, committing each item exactly once.
 
         ::
 
@@ -59,22 +59,25 @@ class BaseTransaction(ABC):
 
             count = tx.load(message.rows(Order), save)
 
-        Each call of ``apply`` has a transaction of its own, which is committed with the position when it returns. After
-        an interruption your handler is called again, and the load skips the committed items. A batch that fails, does
-        not fit, or writes one key twice is split, so ``apply`` can see an item more than once.
+        Each call to ``apply`` gets its own transaction, which is committed together with the load's position when
+        ``apply`` returns. After an interruption, your handler runs again and the load resumes after the last committed
+        item. A batch that fails, is too large, or writes the same key twice is split and retried, so ``apply`` may see
+        an item more than once.
 
         Args:
-            items: The same items in the same order in each attempt: plain values, dataclasses, or pydantic models.
-            apply: Writes a batch of items to the transaction that it receives.
-            size: Maximum number of items in a batch. By default, as many as fit and take about a second.
+            items: Plain values, dataclasses, or pydantic models. Every attempt must produce the same items in the same
+                order.
+            apply: Your function ``apply(batch, tx)``, which writes a list of items to the transaction it's given.
+            size: The maximum number of items in a batch. By default, batches are sized to fit in a transaction and take
+                about a second.
 
         Returns:
-            The number of items, including those of earlier attempts. All of them are committed.
+            The total number of items committed, including those from earlier attempts.
 
         Raises:
-            InvalidSetting: The handler has written or locked something before the load, or the items differ from those
-                of an earlier attempt.
-            Exception: What ``apply`` raises for a single item. The attempt fails even if you catch it.
+            InvalidSetting: The handler wrote or locked something before the load, or the items differ from an earlier
+                attempt's.
+            Exception: Whatever ``apply`` raises for a batch of one item. The attempt fails even if you catch it.
         """
         from claim_check.consume.load import Loads  # noqa: PLC0415 - shortens the cold start of other handlers
 

@@ -37,32 +37,34 @@ def _cannot_derive(*_: object) -> Claim:
 
 
 class Message:
-    """One message to be handled.
+    """The event that your handler is processing, with its payload.
 
-    Read its payload in any way, and as often as you need. What a handler leaves unread is read and verified before
-    anything is committed: bytes that do not match the claim never lead to an effect.
+    You can read the payload in any way, as often as you need. Whatever you leave unread is read and verified before the
+    commit, so a payload that doesn't match its checksum never results in committed writes.
 
     Attributes:
-        message_id: The ID that the producer gave the event.
-        event_type: Kind of event.
-        event_version: Version of the event's schema.
-        tenant_id: Tenant.
-        correlation_id: Ties messages of one business transaction together.
-        idempotency_key: What makes two messages the same work.
-        occurred_at: When it happened.
-        published_at: When it was published.
-        domain_ref: References to domain objects.
-        payload: How the payload travelled: an `Inline` or a `Claim`, or their unverified forms.
-        content_type: Media type of the payload.
-        content_length: Bytes of the payload.
-        verified: Whether the payload is compared with what its producer said of it. False for an Extended Client's
-            message (`claim_check.ForeignMessages`): of a payload in S3 only the length, and S3's own checksum where it
-            has one, are compared.
-        attempt: 1 for the first attempt; counted anew after a redrive.
-        effect_token: Stable over every delivery of this message to this consumer. Pass it to systems outside the
-            transaction, whose effects are at-least-once.
-        redriven: Whether it was sent back from a dead-letter queue.
-        last_error: What the log says of the attempt before; None for the first.
+        message_id: The ID that the producer gave the event. This is not the SQS message ID.
+        event_type: The kind of event, such as ``OrderPlaced``.
+        event_version: The version of the payload's schema, starting at 1.
+        tenant_id: The tenant (the customer or account) that the event belongs to.
+        correlation_id: An ID shared by all events of one business transaction, for following it through the logs.
+        idempotency_key: The key that identifies duplicates within the tenant. It equals ``message_id`` unless the
+            producer set one.
+        occurred_at: When the event happened, as a timezone-aware datetime, or None if the producer didn't say.
+        published_at: When the event was published, as a timezone-aware datetime, or None if unknown.
+        domain_ref: The IDs of related business objects, such as ``{"orderId": "o-1"}``.
+        payload: Where the payload is: an `Inline` (in the message), a `Claim` (in S3), or their unverified forms. To
+            get the content, call a method such as `read` or `json`.
+        content_type: The payload's media type, such as ``text/csv``.
+        content_length: The payload's size in bytes.
+        verified: Whether the payload is checked against a SHA-256 from its producer. False for Extended Client messages
+            (see `ForeignMessages`): their S3 payloads are checked only against the length and, if there is one, S3's
+            own checksum.
+        attempt: The number of this attempt, starting at 1. A redrive resets it.
+        effect_token: A token that stays the same on every delivery of this event to this consumer. Calls to external
+            systems can be repeated, so pass it to them as an idempotency key.
+        redriven: Whether the message was redriven from a dead-letter queue.
+        last_error: The error that was logged for the previous attempt, or None on the first attempt.
     """
 
     def __init__(
@@ -79,7 +81,7 @@ class Message:
         derive: Callable[[Content, str | None], Claim] = _cannot_derive,
         delivery: Delivery | None = None,
     ) -> None:
-        """Created by the consumer; ``stream`` is None if the consumer opens no payloads."""
+        """Create a message; only the consumer does this. ``stream`` is None if payload access is ``none``."""
         self.message_id = envelope.message_id
         self.event_type = envelope.event_type
         self.event_version = envelope.event_version
@@ -110,9 +112,9 @@ class Message:
 
     @property
     def logger(self) -> LoggerAdapter[Logger]:
-        """A logger whose lines have the fields of this message, such as ``tenantId`` and ``messageId``.
+        """A logger that adds this message's fields, such as ``tenantId`` and ``messageId``, to every line.
 
-        Add fields of your own as keyword arguments: ``message.logger.info("Booked", orderId=order.id)``.
+        Pass your own fields as keyword arguments: ``message.logger.info("Booked", orderId=order.id)``.
         """
         from claim_check.consume.handler_logger import logger_for  # noqa: PLC0415 - shortens the cold start
 
@@ -120,13 +122,13 @@ class Message:
 
     @property
     def attributes(self) -> Mapping[str, Any]:
-        """Everything that the producer sent beside the payload, under the producer's own names.
+        """The metadata that the producer sent along with the payload, under the producer's own names.
 
-        These are the message attributes of SQS or SNS, as strings or bytes, and the other fields of the message's
-        JSON, such as the ``subject`` of a CloudEvent. They are not part of the event's identity, and are never logged.
+        This includes SQS or SNS message attributes, as strings or bytes, and any extra fields in the message's JSON,
+        such as a CloudEvent's ``subject``. Attributes are never logged and play no part in detecting duplicates.
 
         Raises:
-            InvalidSetting: The event is rerun, and the inbox did not keep its attributes.
+            InvalidSetting: This is a rerun, and the inbox didn't keep the event's attributes.
         """
         if self._attributes is None:
             self._attributes = {} if self._delivery is None else attributes_of(self._delivery, self._envelope)
@@ -136,12 +138,12 @@ class Message:
 
     @property
     def sha256(self) -> str:
-        """SHA-256 of the payload, hexadecimal.
+        """The payload's SHA-256, as a hexadecimal string.
 
-        An Extended Client's message does not have it, so the rest of that payload is read to compute it.
+        Extended Client messages don't carry one, so for them this reads the rest of the payload to compute it.
 
         Raises:
-            InvalidSetting: It is such a message, and this consumer opens no payloads.
+            InvalidSetting: The hash has to be computed, but the consumer's payload access is ``none``.
         """
         if not isinstance(self.payload, UnverifiedClaim):
             return self.payload.sha256
@@ -151,42 +153,54 @@ class Message:
         return str(payload.sha256)
 
     def remaining_seconds(self) -> float:
-        """Time left before streams and transaction refuse further work."""
+        """Return the seconds left before reading the payload or using the transaction raises `DeadlineExceeded`."""
         return self._deadline.remaining()
 
     def open(self) -> VerifiedStream:
-        """The payload as a binary file. Each call returns a new one, at the start of the payload.
+        """Open the payload as a binary file.
 
-        Reading it from start to end takes constant memory and no disk. If a reader seeks, as those of ZIP, Excel,
-        Parquet and PDF do, the payload goes to a temporary file.
+        Reading from start to end uses constant memory and no disk space. If the reader seeks, as ZIP, Excel, Parquet,
+        and PDF libraries do, the payload is first copied to a temporary file.
+
+        Returns:
+            A new file object, positioned at the start of the payload.
 
         Raises:
-            InvalidSetting: This consumer opens no payloads.
+            InvalidSetting: The consumer's payload access is ``none``.
         """
         return open_stream(payload_of(self._readable()))
 
     def open_text(self, encoding: str | None = None, *, errors: str = "strict") -> TextIOWrapper:
-        """The payload as a text file, in constant memory. Line ends are kept as they are, which suits `csv`.
+        """Open the payload as a text file that streams in constant memory.
 
-        Reading it raises `InvalidPayload`, with the line, if the bytes are not valid in the encoding. It also does if
-        the payload is not text at all, such as a gzip, ZIP, or Excel file.
+        Line endings aren't translated, which is what the `csv` module expects. Reading raises `InvalidPayload`, with
+        the line number, if the bytes aren't valid in the encoding, or if the payload is a binary format such as gzip,
+        ZIP, or Excel.
 
         Args:
-            encoding: The encoding of a payload without a byte order mark. By default the ``charset`` of its content
-                type, else UTF-8.
-            errors: As for Python's `open`; ``replace`` accepts invalid bytes.
+            encoding: The encoding to use if the payload has no byte order mark. Defaults to the content type's
+                ``charset``, or UTF-8 if it has none.
+            errors: How to handle invalid bytes, as in Python's built-in ``open``. Pass ``"replace"`` to accept them.
+
+        Returns:
+            A new file object, positioned at the start of the payload.
         """
         return self._readable().open_text(encoding, errors=errors)
 
     def read(self, limit: int | None = None) -> bytes:
-        """The whole payload, verified. Waits while other messages use the memory that it needs.
+        """Read the whole payload into memory and verify it.
+
+        If other messages are using the memory that it needs, this waits for them to finish.
 
         Args:
-            limit: Bytes to accept at most; by default what the function's memory can hold.
+            limit: The largest payload to accept, in bytes. Defaults to what fits in the function's memory.
+
+        Returns:
+            The payload's bytes.
 
         Raises:
-            PayloadTooLarge: The payload is longer.
-            ChecksumMismatch: The bytes are not those of the claim.
+            PayloadTooLarge: The payload exceeds the limit.
+            ChecksumMismatch: The content doesn't match the size or SHA-256 in the claim.
         """
         if limit is None:
             limit = self._read_limit
@@ -198,41 +212,53 @@ class Message:
         return parsing.read_bytes(payload_of(self._readable()), refuse=limit is None)
 
     def text(self, encoding: str | None = None, *, errors: str = "strict") -> str:
-        """The whole payload as text, without its byte order mark. Waits for memory like `read`.
+        """Read the whole payload as a string. Like `read`, this may wait for memory.
 
         Args:
-            encoding: As for `open_text`.
-            errors: As for `open_text`.
+            encoding: The encoding to use if the payload has no byte order mark. Defaults to the content type's
+                ``charset``, or UTF-8 if it has none.
+            errors: How to handle invalid bytes, as in Python's built-in ``open``. Pass ``"replace"`` to accept them.
+
+        Returns:
+            The decoded payload, without its byte order mark.
 
         Raises:
-            InvalidPayload: The bytes are not valid in the encoding. It is also a `UnicodeDecodeError`.
-            PayloadTooLarge: The text would not fit into the function's memory.
+            InvalidPayload: The bytes aren't valid in the encoding. The error is also a `UnicodeDecodeError`.
+            PayloadTooLarge: The string wouldn't fit in the function's memory.
         """
         return self._readable().text(encoding, errors=errors)
 
     def json(self, *, parse_float: Callable[[str], Any] | None = None) -> Any:  # noqa: ANN401 - any JSON
-        """The whole payload as JSON. Waits for memory like `read`.
+        """Parse the whole payload as JSON. Like `read`, this may wait for memory.
 
         Args:
-            parse_float: As for `json.loads`. Pass ``Decimal`` for money: a float keeps about 15 digits, and sums of
-                floats are not exact.
+            parse_float: Converts each number that has a fraction or exponent, as in `json.loads`. Pass ``Decimal`` for
+                money: floats keep only about 15 digits, and their sums are inexact.
+
+        Returns:
+            The parsed value, usually a dict or a list.
 
         Raises:
-            InvalidPayload: It is not valid JSON. For an error of syntax, it is also a `json.JSONDecodeError`.
-            PayloadTooLarge: The parsed values would not fit into the function's memory.
+            InvalidPayload: The payload isn't valid JSON. A syntax error is also a `json.JSONDecodeError`.
+            PayloadTooLarge: The parsed value wouldn't fit in the function's memory.
         """
         return self._readable().json(parse_float=parse_float)
 
     def parse(self, model: type[_Model]) -> _Model:
-        """The whole payload as JSON that pydantic 2 has validated. Waits for memory like `read`.
+        """Parse the whole payload as JSON and validate it with pydantic 2. Like `read`, this may wait for memory.
 
         Args:
-            model: A model of pydantic, or another type that it validates, such as a dataclass or ``list[Order]``.
+            model: A pydantic model, or any other type that pydantic can validate, such as a dataclass or
+                ``list[Order]``.
+
+        Returns:
+            An instance of ``model``.
 
         Raises:
-            InvalidPayload: It is not valid JSON, or does not validate. The text names the fields, but no values.
-            PayloadTooLarge: The model would not fit into the function's memory.
-            InvalidSetting: pydantic is not installed.
+            InvalidPayload: The payload isn't valid JSON or fails validation. The error names the invalid fields but
+                never their values.
+            PayloadTooLarge: The result wouldn't fit in the function's memory.
+            InvalidSetting: pydantic isn't installed.
         """
         return self._readable().parse(model)
 
@@ -247,67 +273,77 @@ class Message:
     def rows(
         self, model: type[_Model] | None = None, max_rejects: int = 0, *, encoding: str | None = None
     ) -> Rows[Any]:
-        """The rows of a CSV or JSON Lines file, gzipped or not, with ``len()`` and ``rejects``, in constant memory.
+        """Read the rows of a CSV or JSON Lines file, plain or gzipped, in constant memory.
 
-        The whole file is verified and checked before this returns, so a malformed file writes nothing. A payload over
-        1 MiB is kept in a temporary file.
+        The whole file is verified and validated before this returns, so a malformed file fails before you write
+        anything. Payloads over 1 MiB are buffered in a temporary file.
 
         Args:
-            model: A dataclass or a pydantic model. Columns match its fields regardless of case, spaces, hyphens, and
-                underscores. Without a model, each row is a dict; the CSV column ``Order ID`` has the key ``order_id``.
-            max_rejects: How many invalid rows may be left out.
-            encoding: The encoding of a file that has no byte order mark and is not valid UTF-8, such as
-                ``windows-1252``. By default the ``charset`` of its content type, else UTF-8.
+            model: A dataclass or pydantic model to convert each row to. Columns are matched to its fields ignoring
+                case, spaces, hyphens, and underscores. Without a model, each row is a dict, and a CSV column named
+                ``Order ID`` gets the key ``order_id``.
+            max_rejects: How many invalid rows to skip before the whole file fails.
+            encoding: The encoding to use if the file has no byte order mark and isn't valid UTF-8, such as
+                ``windows-1252``. Defaults to the content type's ``charset``, or UTF-8 if it has none.
 
         Returns:
-            The accepted rows. You can iterate over them repeatedly, and ``len()`` counts them. The attribute
-            ``rejects`` lists the other rows, each with its ``line`` and a ``reason`` that contains no values.
+            The valid rows. You can iterate over them more than once and count them with ``len()``. Their ``rejects``
+            attribute lists the skipped rows, each with a ``line`` number and a ``reason`` that never quotes values.
 
         Raises:
-            InvalidPayload: The file is malformed or ambiguous, a row has more than 1,048,576 characters, or more than
+            InvalidPayload: The file is malformed or ambiguous, a row is longer than 1,048,576 characters, or more than
                 ``max_rejects`` rows are invalid.
-            PayloadTooLarge: The payload does not fit in the temporary storage.
-            InvalidSetting: The model, or the type of one of its fields, is not supported, or the encoding is unknown.
+            PayloadTooLarge: The payload doesn't fit in temporary storage.
+            InvalidSetting: The model or one of its field types isn't supported, or the encoding is unknown.
         """
         return self._readable().rows(model, max_rejects, encoding=encoding)
 
     def derive(self, content: Content, *, content_type: str | None = None) -> Claim:
-        """Write data that the handler made from the payload, such as the text of a scan, to S3.
+        """Store data that you derived from the payload, such as the text extracted from a scan, in S3.
 
-        It becomes another object of the same event, in the bucket of the pipeline, and is kept as long as a payload.
-        The payload itself is never overwritten. If the handler runs again, equal content is not stored again.
+        The data becomes an additional object of the same event in the pipeline's bucket, with the same retention as a
+        payload. The original payload is never overwritten, and if the handler runs again, identical content isn't
+        stored twice.
 
         Args:
-            content: The content: bytes, the path of a file, or a binary file.
-            content_type: Media type. By default the one of the file's extension, else ``application/octet-stream``.
+            content: The data to store: bytes, a ``Path``, or a file opened in binary mode.
+            content_type: The media type. By default it's inferred from the file extension, falling back to
+                ``application/octet-stream``.
 
         Returns:
-            Its claim. Store it in a row as ``claim.to_json()``, and open it with `claim_check.payloads.PayloadStore`.
+            A claim for the new object. Save it in your table as ``claim.to_json()``, and open it later with
+            `PayloadStore`.
 
         Raises:
-            PublishError: It was not written, or it is unknown whether it was. The consumer's role needs the permissions
-                of ``PayloadBucket.grant_put``.
+            PublishError: The write failed, or its outcome is unknown. Check that the consumer's role has the
+                permissions from ``PayloadBucket.grant_put``.
         """
         return self._derive(content, content_type)
 
     def end_reading(self) -> None:
-        """Download and verify the rest of the payload, which stays readable. Called at the first SQL statement."""
+        """Download and verify the rest of the payload, which remains readable.
+
+        The library calls this before your first SQL statement, so you rarely need to.
+        """
         if self._stream is not None:
             payload_of(self._stream).prepare_for_transaction()
 
     def download(self, path: Path | str) -> Path:
-        """Write the payload to a file, for a library or program that needs a path. Remove the file when you are done.
+        """Save the payload to a file, for a library or program that needs a path.
 
-        When this returns, the file's bytes are verified.
+        The file has been verified by the time this returns. Delete it when you're done.
 
         Args:
-            path: File to be written.
+            path: Where to write the file. The directory must exist.
+
+        Returns:
+            The same path, as a ``Path``.
 
         Raises:
-            ChecksumMismatch: The bytes are not those of the claim; the file is removed.
-            PayloadTooLarge: The payload is larger than the disk.
-            Unavailable: The disk is full, or too many files are open: no fault of the message, so the attempt does not
-                count.
+            ChecksumMismatch: The content doesn't match the claim. The file is deleted.
+            PayloadTooLarge: The payload is larger than the whole disk.
+            Unavailable: The disk is full, or too many files are open. The message isn't at fault, so the attempt
+                doesn't count.
         """
         payload_of(self._readable()).save(Path(path))
         return Path(path)

@@ -16,7 +16,7 @@ _Handler = TypeVar("_Handler", bound=Callable[..., Any])
 
 
 class Router:
-    """A handler that calls another handler for each event type.
+    """A handler that dispatches each message to the function registered for its event type.
 
     ::
 
@@ -25,7 +25,7 @@ class Router:
         @router.on("OrderPlaced")
         def place_order(message, tx): ...
 
-    An event of another type is dead-lettered as `UnsupportedVersion` before its payload is downloaded.
+    An event with no registered function is dead-lettered as `UnsupportedVersion` without downloading its payload.
     """
 
     def __init__(self) -> None:
@@ -33,13 +33,17 @@ class Router:
         setattr(self, ROUTES, self._routes)
 
     def on(self, *event_types: str) -> Callable[[_Handler], _Handler]:
-        """Decorate the handler of these event types. The function is not changed, so you can test it alone.
+        """Register the decorated function as the handler for one or more event types.
 
         Args:
-            event_types: One or more names of event types.
+            event_types: The event types that the function handles, such as ``"OrderPlaced"``.
+
+        Returns:
+            A decorator that returns your function unchanged, so you can still test it on its own.
 
         Raises:
-            InvalidSetting: A name is not valid or has a handler already, or a call would not run the function.
+            InvalidSetting: An event type is invalid or already has a handler, or calling the function wouldn't run its
+                body, as with a generator function.
         """
         if not event_types or not all(is_name(str(name)) for name in event_types):
             raise InvalidSetting(
@@ -58,5 +62,5 @@ class Router:
         return add
 
     def __call__(self, message: Message, tx: Any) -> object:  # noqa: ANN401 - the transaction of any store
-        """Call the handler of the message's event type."""
+        """Call the handler registered for the message's event type."""
         return synchronous(route_of(self._routes, message.event_type))(message, tx)

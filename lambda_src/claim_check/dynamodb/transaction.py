@@ -1,4 +1,4 @@
-"""A handler's reads and writes, which commit together with the inbox row, and the error of a refused write."""
+"""The DynamoDB transaction in which a handler's reads and writes commit together with the inbox row."""
 
 from __future__ import annotations
 
@@ -62,15 +62,15 @@ class PendingWrites:
 
 
 class Transaction(BaseTransaction, RacingTransaction):
-    """Collects a handler's writes; nothing is written before the consumer commits them with the inbox row.
+    """Your handler's DynamoDB writes, committed atomically with the inbox row after the handler returns.
 
-    It can read and write up to 99 items and 4 MB, and write each item once. These limits, the values, and the
-    expressions are checked when you add a write. The write is copied then, so later changes to its values have no
-    effect. `load` writes more, in several transactions.
+    A transaction can read and write up to 99 items and 4 MB, and can write each item only once. To write more, use
+    `load`. Limits, values, and expressions are checked as you add each write. The write is copied at that point, so
+    changing your objects afterward has no effect on it.
     """
 
     def __init__(self, deadline: Deadline, reader: ItemReader | None = None) -> None:
-        """Created by the consumer; writes after ``deadline`` are refused."""
+        """Create a transaction; only the library does this. Writes after ``deadline`` raise `DeadlineExceeded`."""
         self._deadline = deadline
         self._reader = reader
         self._ended = False
@@ -88,16 +88,16 @@ class Transaction(BaseTransaction, RacingTransaction):
 
     @property
     def writes(self) -> tuple[TableWrite, ...]:
-        """The writes so far."""
+        """The writes added so far, in order."""
         return tuple(self._pending.writes)
 
     @property
     def has_ended(self) -> bool:
-        """Whether its handler has returned, or its block has ended."""
+        """Whether the handler has returned or the ``with`` block has exited, so that no more writes are accepted."""
         return self._ended
 
     def end(self) -> tuple[TableWrite, ...]:
-        """What is to be committed: the writes, and the conditions for what was read. Later writes raise an error."""
+        """Close the transaction and return its writes, plus a check for each item read. Only the library calls this."""
         with self._lock:
             self._ended = True
         reads = self._pending.reads
@@ -109,30 +109,30 @@ class Transaction(BaseTransaction, RacingTransaction):
         return (*writes, *checks)
 
     def get(self, table: Table, key: Attributes) -> dict[str, Any] | None:
-        """Read an item, and commit only if it has not changed since.
+        """Read an item, and commit only if it hasn't changed in the meantime.
 
         ::
 
             account = tx.get(ACCOUNTS, {"id": "a-1"})
             tx.put(ACCOUNTS, {**account, "balance": account["balance"] - 10})
 
-        If another writer changes, creates, or deletes the item first, your handler is called again. The commit
-        compares every attribute that the item had, and checks that those which you looked up or wrote are still
-        absent if they were. It does not notice other new attributes, but `put` keeps them.
+        If another writer changes, creates, or deletes the item before you commit, your handler runs again. The commit
+        compares every attribute that the item had, and checks that any missing attributes you looked up or wrote are
+        still missing. It doesn't detect other new attributes, but `put` preserves them.
 
         Args:
-            table: The table. Grant ``get`` on it.
-            key: The key, or an item that contains it.
+            table: The table to read from. The consumer needs the ``get`` grant on it.
+            key: The item's primary key, or any item that contains the key attributes.
 
         Returns:
-            A copy of the item, with numbers as `Decimal`, or None if there is no such item.
+            A copy of the item, with numbers as `Decimal`, or None if it doesn't exist.
 
         Raises:
-            TransactionLimit: This transaction has already written the item, or the item has more than 100
-                attributes, or does not fit.
-            CommitFailed: The table does not exist, or the function may not read it.
-            Unavailable: DynamoDB throttled the request or did not respond.
-            DeadlineExceeded: Time is up.
+            TransactionLimit: This transaction has already written the item, or the item has more than 100 attributes or
+                doesn't fit in the transaction.
+            CommitFailed: The table doesn't exist, or the function isn't allowed to read it.
+            Unavailable: DynamoDB throttled the request or didn't respond.
+            DeadlineExceeded: The handler has run out of time.
         """
         from claim_check.dynamodb.reads import Read  # noqa: PLC0415 - shortens the cold start of other handlers
 
@@ -160,19 +160,21 @@ class Transaction(BaseTransaction, RacingTransaction):
         condition: AnyCondition | None = None,
         if_condition_fails: ConsumeError | None = None,
     ) -> None:
-        """Write a whole item.
+        """Create an item, or replace the item that has the same key.
 
         Args:
-            table: Where to.
-            item: A dict, a dataclass or a pydantic model. The float 19.99 is stored as 19.99, dates and times as ISO
-                8601 text, a UUID as text, and an Enum as its value.
-            condition: Must hold, or nothing is committed: an expression, a comparison with boto3's ``Attr``, or a
-                `Condition`.
-            if_condition_fails: The error to raise if it does not; by default `CommitFailed`, which is retried.
+            table: The table to write to.
+            item: A dict, dataclass, or pydantic model that includes the key attributes. The float 19.99 is stored as
+                exactly 19.99, dates and times as ISO 8601 strings, a UUID as a string, and an Enum as its value.
+            condition: A condition that must hold for the transaction to commit: an expression string, a comparison
+                built with boto3's ``Attr``, or a `Condition`.
+            if_condition_fails: The error that the attempt fails with if the condition is false. Defaults to
+                `CommitFailed`, which is retried. Pass a `PermanentError` to dead-letter the message instead.
 
         Raises:
-            TransactionLimit: It does not fit, or DynamoDB does not take one of its values or expressions.
-            DeadlineExceeded: Time is up.
+            TransactionLimit: The write doesn't fit in the transaction, or has a value or expression that DynamoDB would
+                reject.
+            DeadlineExceeded: The handler has run out of time.
         """
         self._add(checked_write("Put", table, item, condition), if_condition_fails)
 
@@ -187,7 +189,26 @@ class Transaction(BaseTransaction, RacingTransaction):
         condition: AnyCondition | None = None,
         if_condition_fails: ConsumeError | None = None,
     ) -> None:
-        """Change an item with an update expression; otherwise like `put`."""
+        """Change an item with an update expression, creating the item if it doesn't exist.
+
+        ::
+
+            tx.update(TOTALS, {"id": "acme"}, "ADD #n :one", names={"#n": "count"}, values={":one": 1})
+
+        Args:
+            table: The table that holds the item.
+            key: The item's primary key.
+            expression: A DynamoDB update expression.
+            names: The attribute names for the expression's ``#name`` placeholders.
+            values: The values for the expression's ``:value`` placeholders, converted as in `put`.
+            condition: A condition that must hold for the transaction to commit, as in `put`.
+            if_condition_fails: The error that the attempt fails with if the condition is false, as in `put`.
+
+        Raises:
+            TransactionLimit: The write doesn't fit in the transaction, or has a value or expression that DynamoDB would
+                reject.
+            DeadlineExceeded: The handler has run out of time.
+        """
         write = checked_write("Update", table, key, condition, update=expression or "", names=names, values=values)
         self._add(write, if_condition_fails)
 
@@ -199,7 +220,18 @@ class Transaction(BaseTransaction, RacingTransaction):
         condition: AnyCondition | None = None,
         if_condition_fails: ConsumeError | None = None,
     ) -> None:
-        """Delete an item; otherwise like `put`."""
+        """Delete an item, if it exists.
+
+        Args:
+            table: The table that holds the item.
+            key: The item's primary key.
+            condition: A condition that must hold for the transaction to commit, as in `put`.
+            if_condition_fails: The error that the attempt fails with if the condition is false, as in `put`.
+
+        Raises:
+            TransactionLimit: The write doesn't fit in the transaction, or its key or condition is invalid.
+            DeadlineExceeded: The handler has run out of time.
+        """
         self._add(checked_write("Delete", table, key, condition), if_condition_fails)
 
     def check(
@@ -210,7 +242,18 @@ class Transaction(BaseTransaction, RacingTransaction):
         condition: AnyCondition,
         if_condition_fails: ConsumeError | None = None,
     ) -> None:
-        """Commit only if a condition holds on an item that is not written; otherwise like `put`."""
+        """Commit only if a condition holds for an item that this transaction doesn't write.
+
+        Args:
+            table: The table that holds the item.
+            key: The item's primary key.
+            condition: The condition to check, in any form that `put` accepts.
+            if_condition_fails: The error that the attempt fails with if the condition is false, as in `put`.
+
+        Raises:
+            TransactionLimit: The check doesn't fit in the transaction, or its key or condition is invalid.
+            DeadlineExceeded: The handler has run out of time.
+        """
         self._add(checked_write("ConditionCheck", table, key, condition), if_condition_fails)
 
     def append(
@@ -224,23 +267,24 @@ class Transaction(BaseTransaction, RacingTransaction):
         remove: Sequence[str] = (),
         if_full: ConsumeError | None = None,
     ) -> None:
-        """Append to a list of an item, which is made if it is not there; otherwise like `put`.
+        """Append values to a list attribute, creating the list and the item if necessary.
 
-        The list is not read first, so concurrent writers never overwrite each other. A second append to the same list
-        extends the first write.
+        The list isn't read first, so concurrent writers never overwrite each other. Appending to the same list again in
+        one transaction extends the earlier write.
 
         Args:
-            table: Where to.
-            key: Key of the item.
-            name: The list's attribute.
-            elements: The values, in order.
-            most: The list may not be longer than this before.
-            remove: Attributes to be removed.
-            if_full: What it means that the list is longer.
+            table: The table that holds the item.
+            key: The item's primary key.
+            name: The name of the list attribute.
+            elements: The values to append, in order.
+            most: The maximum length of the list before the append. If it's longer, nothing is committed.
+            remove: Attributes to remove from the item in the same write.
+            if_full: The error that the attempt fails with if the list is longer than ``most``. Defaults to
+                `CommitFailed`.
 
         Raises:
-            TransactionLimit: It does not fit, or DynamoDB does not take one of its values or expressions.
-            DeadlineExceeded: Time is up.
+            TransactionLimit: The write doesn't fit in the transaction, or has a value that DynamoDB would reject.
+            DeadlineExceeded: The handler has run out of time.
         """
         removed = {f"#remove{index}": attribute for index, attribute in enumerate(remove)}
         expression = "SET #list = list_append(if_not_exists(#list, :none), :more)"
@@ -270,7 +314,7 @@ class Transaction(BaseTransaction, RacingTransaction):
                 self._pending.writes[present] = replace(write, values={**write.values, ":more": more})
 
     def refusal(self, index: int) -> ConsumeError:
-        """What the refusal of write number ``index`` means."""
+        """Return the error for a failed condition on the write at ``index``. Only the library calls this."""
         if index >= len(self._pending.writes):  # the check of an item that was only read
             return CommitFailed(_CHANGED.format(self.end()[index].table))
         declared = self._pending.refusals[index]

@@ -57,12 +57,12 @@ class TableWrite:
 
 @dataclass(frozen=True, slots=True)
 class Table:
-    """A DynamoDB table that handlers write to.
+    """The name and key schema of a DynamoDB table that your handler reads or writes.
 
     Attributes:
-        name: Table name.
-        partition_key: Name of the partition key attribute.
-        sort_key: Name of the sort key attribute, if there is one.
+        name: The table's name in DynamoDB.
+        partition_key: The name of the partition key attribute.
+        sort_key: The name of the sort key attribute, if the table has one.
     """
 
     name: str
@@ -70,7 +70,13 @@ class Table:
     sort_key: str | None = None
 
     def key_of(self, values: Mapping[str, Any]) -> dict[str, Any]:
-        """The primary key among some attributes.
+        """Extract an item's primary key.
+
+        Args:
+            values: The item, or any mapping that contains the key attributes.
+
+        Returns:
+            The key attributes and their values.
 
         Raises:
             TransactionLimit: A key attribute is missing.
@@ -86,12 +92,12 @@ class Table:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Condition:
-    """A condition on a write.
+    """A DynamoDB condition expression together with its placeholders.
 
     Attributes:
-        expression: DynamoDB condition expression.
-        names: Expression attribute names it uses.
-        values: Expression attribute values it uses.
+        expression: The condition, such as ``#status = :open``.
+        names: The attribute names for the expression's ``#name`` placeholders.
+        values: The values for the expression's ``:value`` placeholders.
     """
 
     expression: str

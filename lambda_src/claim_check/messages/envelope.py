@@ -57,16 +57,16 @@ _PAYLOAD_FIELDS: Final = frozenset(
 @former("content_id")
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Claim:
-    """Where a payload is in S3, and what its content must be.
+    """A pointer to a payload in S3, with the size and checksum that its content must match.
 
     Attributes:
-        bucket: Bucket name.
-        key: Object key.
-        version_id: Version of the object, if the bucket keeps versions.
-        content_type: Media type.
-        content_length: Bytes of the content, before any compression.
-        sha256: SHA-256 of the whole content before any compression, 64 lower-case hexadecimal digits.
-        compression: ``gzip`` if the object holds the content compressed.
+        bucket: The name of the bucket that holds the payload.
+        key: The payload's object key.
+        version_id: The object's version ID, if the bucket is versioned.
+        content_type: The payload's media type, such as ``text/csv``.
+        content_length: The payload's size in bytes, before compression.
+        sha256: The SHA-256 of the whole payload before compression, as 64 lowercase hexadecimal digits.
+        compression: ``gzip`` if the object is stored compressed, otherwise None.
     """
 
     verified: ClassVar[bool] = True
@@ -80,16 +80,19 @@ class Claim:
     compression: Compression | None = None
 
     def to_json(self) -> str:
-        """The claim as JSON, usually 400 bytes: it fits into any message."""
+        """Serialize the claim as a JSON string. At about 400 bytes, it fits in any message."""
         return dump(_reference(self))
 
     @staticmethod
     def from_json(text: str) -> Claim:
-        """Read what `to_json` returned.
+        """Parse a claim that `to_json` serialized.
+
+        Args:
+            text: The JSON string.
 
         Raises:
-            InvalidEnvelope: It is not a claim; the text names the field, never its content.
-            UnsupportedVersion: Its compression is unknown to this library.
+            InvalidEnvelope: The JSON isn't a valid claim. The error names the field but never quotes its content.
+            UnsupportedVersion: The claim uses a compression format that this version doesn't support.
         """
         fields = _object(_parsed(text), "payloadRef")
         return _claim(fields, compressed=is_compressed_reference(fields))
@@ -102,10 +105,17 @@ class Claim:
         event_type: str | None = None,
         idempotency_key: str | None = None,
     ) -> None:
-        """Check where the claim points, since anyone who can send a message can write one; None allows any value.
+        """Check that the claim points where you expect. Anyone who can send a message can forge a claim.
+
+        Args:
+            bucket: The bucket that the payload must be in.
+            tenant_id: The tenant that it must belong to. None allows any.
+            event_type: The event type that it must belong to. None allows any.
+            idempotency_key: The idempotency key of the event that it must belong to. None allows any.
 
         Raises:
-            UntrustedReference: To another bucket, to no payload, or to the payload of something else.
+            UntrustedReference: The claim points to another bucket, to an object that isn't a payload, or to another
+                event's payload.
         """
         if self.bucket != bucket:
             raise UntrustedReference("payloadRef.bucket: not the bucket whose payloads may be read here")
@@ -138,8 +148,8 @@ class Inline:
     """A small JSON payload that travels in the message itself.
 
     Attributes:
-        content_type: Media type.
-        body: The exact text.
+        content_type: The payload's media type, such as ``application/json``.
+        body: The payload as a string, exactly as it was published.
     """
 
     verified: ClassVar[bool] = True
@@ -154,19 +164,19 @@ class Inline:
 
     @property
     def content_length(self) -> int:
-        """Bytes of the payload."""
+        """The payload's size in bytes."""
         return len(self.content)
 
     @property
     def sha256(self) -> str:
-        """SHA-256 of the payload, hexadecimal."""
+        """The payload's SHA-256, as a hexadecimal string."""
         return hashlib.sha256(self.content).hexdigest()
 
 
 @former("content_id")
 @dataclass(frozen=True, slots=True, kw_only=True)
 class UnverifiedInline(Inline):
-    """The body of an Extended Client's message that has its payload inside."""
+    """The payload of an Extended Client message that was small enough to travel in the message body."""
 
     verified: ClassVar[bool] = False
 
@@ -193,15 +203,15 @@ def inline_of(content: bytes, content_type: str) -> Inline:
 @former("content_id")
 @dataclass(frozen=True, slots=True, kw_only=True)
 class UnverifiedClaim:
-    """A payload in S3 whose producer recorded no ``sha256``: that of an Extended Client, or a file of ``load_from``.
+    """A pointer to an S3 payload with no recorded SHA-256, from an Extended Client or a ``load_from`` file.
 
     Attributes:
-        bucket: Bucket name.
-        key: Object key.
-        content_type: Media type from the consumer's settings, or from the extension of a file.
-        content_length: Bytes.
-        version_id: Version of a file, if its bucket keeps versions.
-        etag: Entity tag of a file.
+        bucket: The name of the bucket that holds the payload.
+        key: The payload's object key.
+        content_type: The media type, taken from the consumer's settings or the file extension.
+        content_length: The payload's size in bytes.
+        version_id: The file's version ID, if its bucket is versioned.
+        etag: The file's ETag in S3.
     """
 
     verified: ClassVar[bool] = False
@@ -235,19 +245,19 @@ Payload: TypeAlias = Inline | Claim | UnverifiedClaim
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Envelope:
-    """An event without its bytes, with either an inline payload or a claim.
+    """The body of a message: an event's metadata, plus either an inline payload or a claim.
 
     Attributes:
-        message_id: Identity of the event, given by the producer (not SQS's message id).
-        event_type: Kind of event.
-        event_version: Version of the event's own schema.
-        occurred_at: When it happened, if known; with a time zone.
-        published_at: When it was published, if known; with a time zone.
-        tenant_id: Tenant.
-        correlation_id: Ties messages of one business transaction together.
-        idempotency_key: What makes two messages the same work.
-        domain_ref: Small references to domain objects.
-        payload: The payload itself, or the claim of it.
+        message_id: The ID that the producer gave the event. This is not the SQS message ID.
+        event_type: The kind of event, such as ``OrderPlaced``.
+        event_version: The version of the payload's schema, starting at 1.
+        occurred_at: When the event happened, as a timezone-aware datetime, if known.
+        published_at: When the event was published, as a timezone-aware datetime, if known.
+        tenant_id: The tenant (the customer or account) that the event belongs to.
+        correlation_id: An ID shared by all events of one business transaction.
+        idempotency_key: The key that consumers use to detect duplicates within the tenant.
+        domain_ref: The IDs of related business objects, such as ``{"orderId": "o-1"}``.
+        payload: The inline payload, or a claim that points to it in S3.
     """
 
     message_id: str
@@ -263,7 +273,7 @@ class Envelope:
 
     @property
     def fingerprint(self) -> str:
-        """What the inbox binds an identity to: content, event type and version."""
+        """The content, event type, and version, which the inbox compares to tell a duplicate from a conflict."""
         payload = self.payload
         if isinstance(payload, PinnedClaim):
             return "pinned"  # its identity names the content, and its event type is a setting that can change
@@ -279,12 +289,12 @@ class Envelope:
 
     @property
     def deduplication_id(self) -> str:
-        """FIFO deduplication id, 64 characters: a retry has the same, other content under this identity another."""
+        """The 64-character FIFO deduplication ID. It's the same for a retry, but differs if the content differs."""
         return hashlib.sha256(f"{self.tenant_id}#{self.idempotency_key}#{self.fingerprint}".encode()).hexdigest()
 
     @property
     def log_fields(self) -> dict[str, str | float | None]:
-        """The fields that every log line about a message has."""
+        """Return the fields that are added to every log line about this message."""
         fields: dict[str, str | float | None] = {
             "messageId": self.message_id,
             "eventType": self.event_type,

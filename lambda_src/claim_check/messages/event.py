@@ -1,7 +1,7 @@
-"""What an application publishes.
+"""The event that an application publishes.
 
-An `Event` is checked when it is made, before anything is written: the error names the field, its value (never the
-payload), what is allowed, and how to fix it.
+An `Event` is validated on creation, before anything is written. Errors name the field, its value (never the payload),
+what is allowed, and the fix.
 """
 
 from __future__ import annotations
@@ -93,29 +93,33 @@ Content: TypeAlias = bytes | Path | BinaryIO | Upload
 
 @dataclass(frozen=True)
 class Event:
-    """One thing that happened, with its payload.
+    """An event to publish: what happened, which tenant it belongs to, and its payload.
 
-    Mappings are copied; what the caller passed is never changed and never shared. Tenant, group and the other ids may
-    be UUIDs or integers; they are converted to text.
+    Every field is validated when you create the event, and an invalid one raises `InvalidEvent`. You can pass the
+    tenant, the group, and the other IDs as UUIDs or integers; they're converted to strings. Mappings are copied, so
+    yours are never modified or shared.
 
     Attributes:
-        event_type: Kind of event.
-        tenant_id: Tenant.
-        payload: The content: bytes, the path of a file, a binary file, or FastAPI's ``UploadFile``. A file is read from
-            its current position, which is restored afterwards; one that stands at the end of its content is refused.
-            One that cannot seek is copied to temporary storage.
-        content_type: Media type. By default the one of the file's extension, else ``application/octet-stream``.
-        message_id: Identity of the event. By default the producer generates one, and publishing the event again is new
-            work: set it (or an idempotency key) if the event may be published again.
-        event_version: Version of the event's own schema.
-        occurred_at: When it happened, with a time zone.
-        correlation_id: Ties messages of one business transaction together.
-        idempotency_key: What makes two messages the same work; the message id if there is none.
-        domain_ref: A few ids of domain objects; never personal data, since it is logged.
-        attributes: Up to five additional message attributes, for filters.
-        group_id: Message group: required on FIFO queues, where it orders; spreads load fairly on standard ones. Each
-            tenant has its own groups.
-        sensitive: The payload never travels inside the message, however small.
+        event_type: The kind of event, such as ``OrderPlaced``. Up to 128 letters, digits, and ``. _ -``.
+        tenant_id: The tenant (the customer or account) that the event belongs to. If you have only one, use a constant.
+            Up to 128 letters, digits, and ``. _ -``.
+        payload: The content: bytes, a ``Path``, a file opened in binary mode, or a FastAPI ``UploadFile``. A file is
+            read from its current position, which is restored afterward; a file already at EOF raises an error. A stream
+            that can't seek is copied to temporary storage.
+        content_type: The payload's media type. By default it's inferred from the file extension, falling back to
+            ``application/octet-stream``.
+        message_id: The event's ID. By default the producer generates a new one each time, so publishing twice creates
+            two events. If you might publish the event again, set this or ``idempotency_key``.
+        event_version: The version of your payload's schema, starting at 1.
+        occurred_at: When the event happened, as a timezone-aware datetime.
+        correlation_id: An ID shared by all events of one business transaction, for following it through the logs.
+        idempotency_key: The key that consumers use to detect duplicates within the tenant. Defaults to the message ID.
+        domain_ref: The IDs of a few related business objects, such as ``{"orderId": "o-1"}``. They're logged, so never
+            include personal data.
+        attributes: Up to five extra message attributes, for use in subscription filters.
+        group_id: The message group, scoped to the tenant. FIFO queues require it and deliver each group in order.
+            Standard queues use it to share capacity fairly between groups.
+        sensitive: If true, the payload always goes to S3, even if it's small enough to travel in the message.
     """
 
     event_type: str
@@ -182,17 +186,20 @@ class Event:
 
     @classmethod
     def json(cls, document: Any, *, content_type: str = "application/json", **fields: Any) -> Self:  # noqa: ANN401 - JSON
-        """An event whose payload is a JSON document.
+        """Create an event with a JSON payload.
 
         Args:
-            document: What `json.dumps` takes, and also: Decimal (an exact number), dates and times (ISO 8601), UUID,
-                Enum, dataclasses, NumPy values, and pydantic models (as they serialize themselves, with their
-                aliases). It is encoded compactly, in the order it has.
-            content_type: JSON, or a ``+json`` type.
-            fields: The other fields of an event.
+            document: Anything that `json.dumps` accepts, plus Decimal (as an exact number), dates and times (as ISO
+                8601), UUID, Enum, dataclasses, NumPy values, and pydantic models (serialized by pydantic, using their
+                aliases). It's encoded compactly, and keys keep their order.
+            content_type: ``application/json``, or a media type that ends in ``+json``.
+            fields: The other `Event` fields, as keyword arguments. ``event_type`` and ``tenant_id`` are required.
+
+        Returns:
+            The event, ready to publish.
 
         Raises:
-            InvalidEvent: The document cannot be encoded as JSON.
+            InvalidEvent: The document can't be encoded as JSON, or a field is invalid.
         """
         event = cls(payload=encode_json(document), content_type=content_type, **fields)
         object.__setattr__(event, _ENCODED, event.payload)

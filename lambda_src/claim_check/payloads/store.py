@@ -35,22 +35,26 @@ EVENT_TYPE: Final = "Payload"
 
 @former("part_size", arguments=True)
 class PayloadStore:
-    """Puts payloads into a bucket, and opens them by their claims. Safe to share between threads."""
+    """Stores payloads in an S3 bucket and reads them back verified, with no queue or pipeline involved.
+
+    It's safe to share between threads.
+    """
 
     def __init__(
         self, bucket: str, *, objects: ObjectStore | None = None, compression: Compression | None = None
     ) -> None:
-        """Use a bucket.
+        """Create a store for one bucket.
 
         Args:
-            bucket: Its name. Payloads are below ``payloads/``.
-            objects: Where the bucket is: ``InMemoryObjects()`` of `claim_check.testing` in your tests, or
-                ``S3ObjectStore(client)`` of `claim_check.aws.s3` for a client of your own. By default S3, with the
-                credentials and the Region of this process.
-            compression: ``gzip`` makes `put` compress the payloads that shrink. `open` reads them with any value.
+            bucket: The bucket's name. Payloads are stored under the prefix ``payloads/``.
+            objects: The storage backend. Defaults to S3 with your current AWS credentials and Region. Pass
+                ``claim_check.testing.InMemoryObjects()`` in tests, or ``claim_check.aws.s3.S3ObjectStore(client)`` to
+                use your own client.
+            compression: Set to ``gzip`` to have `put` compress payloads whenever that makes them smaller. `open` reads
+                compressed payloads regardless of this setting.
 
         Raises:
-            InvalidSetting: ``compression`` is unknown.
+            InvalidSetting: ``compression`` isn't a supported value.
         """
         if objects is None:
             from claim_check.aws.wiring import payload_objects  # noqa: PLC0415 - without boto3 the rest still works
@@ -68,18 +72,24 @@ class PayloadStore:
         message_id: Id | None = None,
         content_type: str | None = None,
     ) -> Claim:
-        """Put a payload into S3. Repeating it is safe, and within a day finds the object of the first time.
+        """Store a payload in S3.
+
+        It's safe to retry: within a day, repeating the call finds the object that the first call wrote.
 
         Args:
-            payload: The content: bytes, the path of a file, or a binary file.
-            tenant_id: Tenant, which is part of the object's key.
-            message_id: Keeps equal content of different messages in separate objects. By default equal content of a
-                tenant is one object.
-            content_type: Media type. By default the one of the file's extension, else ``application/octet-stream``.
+            payload: The content: bytes, a ``Path``, or a file opened in binary mode.
+            tenant_id: The tenant that owns the payload. It becomes part of the object key.
+            message_id: Set this to give each message its own object. By default, a tenant's identical payloads share
+                one.
+            content_type: The media type. By default it's inferred from the file extension, falling back to
+                ``application/octet-stream``.
+
+        Returns:
+            The claim to pass to `open`. Use ``claim.to_json()`` to send or save it.
 
         Raises:
-            InvalidEvent: An argument is not valid; nothing was written.
-            PublishError: The payload was not written, or it is unknown whether it was; repeating it is safe.
+            InvalidEvent: An argument is invalid. Nothing was written.
+            PublishError: The upload failed, or its outcome is unknown. It's safe to retry.
         """
         event = Event(
             EVENT_TYPE,
@@ -101,19 +111,22 @@ class PayloadStore:
 
     @contextmanager
     def open(self, claim: Claim, *, tenant_id: Id | None = None) -> Iterator[VerifiedStream]:
-        """Open a payload as a binary file, which also has ``open_text``, ``text``, ``json``, ``parse`` and ``rows``.
+        """Open a payload as a binary file, for use in a ``with`` statement.
 
-        What the block leaves unread is read and verified when it ends.
+        Anything you leave unread is read and verified when the block exits.
 
         Args:
-            claim: The claim. It may come from a message that you do not trust.
-            tenant_id: The only tenant whose payload may be opened. By default any tenant's.
+            claim: The payload's claim. It's checked first, so it can come from an untrusted message.
+            tenant_id: Open the payload only if it belongs to this tenant. By default, any tenant is allowed.
+
+        Yields:
+            A `VerifiedStream`, which also has ``open_text``, ``text``, ``json``, ``parse``, and ``rows`` methods.
 
         Raises:
-            UntrustedReference: The claim points to another bucket, another tenant, or no payload at all.
-            ChecksumMismatch: The content is not the claim's. Raised by the read that would return the last byte.
-            MissingPayload, AccessDenied, Unavailable: S3 did not return it.
-            TypeError: It is no `Claim`, but for example the JSON of one.
+            UntrustedReference: The claim points to another bucket, another tenant, or an object that isn't a payload.
+            ChecksumMismatch: The content doesn't match the claim. Raised by the read that would return the last byte.
+            MissingPayload, AccessDenied, Unavailable: S3 didn't return the object.
+            TypeError: ``claim`` isn't a `Claim`. If you have its JSON, call `Claim.from_json` first.
         """
         if not isinstance(claim, Claim):
             raise TypeError(f"claim: of type {type(claim).__name__}. Fix: read JSON with Claim.from_json(text)")

@@ -26,14 +26,14 @@ _Model = TypeVar("_Model")
 
 
 class VerifiedStream(io.BufferedReader):
-    """A payload as a binary file, which is compared with its claim while it is read.
+    """A read-only binary file that verifies a payload against its claim as you read it.
 
-    Reading from start to end takes one request, constant memory, and no disk. The last bytes are returned only if the
-    content is the claim's. If a reader seeks, the payload is first copied to a temporary file and verified. A failure
-    is final: every later read raises it again.
+    Reading from start to end takes one request, constant memory, and no disk space. The final bytes are returned only
+    if the content matches the claim. If you seek, the payload is first copied to a temporary file and verified.
 
-    Reads raise `ChecksumMismatch` if the content is not the claim's, `Unavailable` if the connection breaks,
-    `DeadlineExceeded` if time is up, and `PayloadTooLarge` if the temporary file would not fit.
+    Reads raise `ChecksumMismatch` if the content doesn't match, `Unavailable` if the connection breaks,
+    `DeadlineExceeded` if time runs out, and `PayloadTooLarge` if the temporary file wouldn't fit. After a failure,
+    every later read raises the same error.
     """
 
     def __init__(
@@ -45,14 +45,14 @@ class VerifiedStream(io.BufferedReader):
         checksum: Checksum | None = None,
         checkpoint: Callable[[], None] = lambda: None,
     ) -> None:
-        """Wrap a body of your own that was not read yet. Such a stream cannot seek.
+        """Wrap an unread stream of your own. The result isn't seekable.
 
         Args:
-            body: The bytes.
-            content_length: Expected length.
-            sha256: Expected SHA-256, hexadecimal; None only if the producer did not record it.
-            checksum: The store's own checksum, compared where there is no ``sha256``.
-            checkpoint: Called before each request to the body; raises once nothing more may be read.
+            body: The stream to read from.
+            content_length: The expected size in bytes.
+            sha256: The expected SHA-256 in hexadecimal, or None if the producer didn't record one.
+            checksum: The object store's own checksum, used if ``sha256`` is None.
+            checkpoint: Called before each read from ``body``. It can raise an exception to stop the stream.
         """
         download = Download(body, length=content_length, sha256=sha256, checksum=checksum)
         self._attach(Payload(download, checkpoint=checkpoint))
@@ -72,12 +72,12 @@ class VerifiedStream(io.BufferedReader):
 
     @property
     def verified(self) -> bool:
-        """Whether every byte was read, and length and SHA-256 (or the store's checksum) match."""
+        """Whether the whole payload has been read, and its length and SHA-256 (or the store's checksum) matched."""
         return self._payload.verified
 
     @property
     def sha256(self) -> str | None:
-        """SHA-256 of the content as it was read, once all of it was."""
+        """The SHA-256 of the bytes that were read, or None until the whole payload has been read."""
         return self._payload.sha256
 
     @property
@@ -86,26 +86,26 @@ class VerifiedStream(io.BufferedReader):
         return self._payload.failure
 
     def readall(self) -> bytes:
-        """Read all that is left."""
+        """Read from the current position to the end."""
         return self.read()
 
     def open_text(self, encoding: str | None = None, *, errors: str = "strict") -> io.TextIOWrapper:
-        """The payload from its start as a text file, like `Message.open_text`."""
+        """Open the payload as a text file, from the beginning. See `Message.open_text`."""
         payload = self._payload
         start = open_stream(payload).read(text.START_BYTES)
         decoding = text.decoding_of(start, payload.content_type, encoding, errors)
         return text.open_text(_Cursor(payload), decoding, buffer_size=_buffer_size(payload))
 
     def text(self, encoding: str | None = None, *, errors: str = "strict") -> str:
-        """The whole payload as text, like `Message.text`."""
+        """Read the whole payload as a string. See `Message.text`."""
         return parsing.read_text(self._payload, encoding, errors)
 
     def json(self, *, parse_float: Callable[[str], Any] | None = None) -> Any:  # noqa: ANN401 - any JSON
-        """The whole payload as JSON, like `Message.json`."""
+        """Parse the whole payload as JSON. See `Message.json`."""
         return parsing.read_json(self._payload, parse_float)
 
     def parse(self, model: type[_Model]) -> _Model:
-        """The whole payload as a model of pydantic, like `Message.parse`."""
+        """Parse the whole payload as JSON and validate it with pydantic. See `Message.parse`."""
         return parsing.read_model(self._payload, model)
 
     @overload
@@ -119,19 +119,19 @@ class VerifiedStream(io.BufferedReader):
     def rows(
         self, model: type[_Model] | None = None, max_rejects: int = 0, *, encoding: str | None = None
     ) -> Rows[Any]:
-        """The rows of a CSV or JSON Lines file, like `Message.rows`."""
+        """Read the rows of a CSV or JSON Lines file. See `Message.rows`."""
         from claim_check.rows.reader import Rows  # noqa: PLC0415 - shortens the cold start of other handlers
 
         payload = self._payload
         return Rows(payload, lambda: _Cursor(payload), model, max_rejects, encoding)
 
     def finish(self) -> None:
-        """Read what was left unread, check it, and close; does so even after `close`."""
+        """Read and verify the rest of the payload, then close the stream. This works even after `close`."""
         self._payload.finish()
         self.close()
 
     def abandon(self) -> None:
-        """Close, and release the connection, even if not all was read."""
+        """Close the stream and release its connection without reading the rest."""
         self.close()
         self._payload.close()
 

@@ -41,7 +41,11 @@ __all__ = ["OnBatchProgress", "Prepared", "Producer", "Published", "Unpublished"
 
 @former(arguments=True)
 class Producer:
-    """Publishes events to one queue, topic or event bus. Safe to share between threads."""
+    """Publishes events to one queue, topic, or event bus.
+
+    Create one with `from_environment` in a service or `from_stack` in a script, and reuse it. It's safe to share
+    between threads.
+    """
 
     def __init__(
         self,
@@ -62,27 +66,30 @@ class Producer:
         flushes: bool = False,
         tenant_groups: bool = True,
     ) -> None:
-        """Use one destination.
+        """Assemble a producer from its parts. Most code uses `from_environment` or `from_stack` instead.
 
         Args:
-            store: Writes large payloads.
-            queue: Sends messages.
-            queue_url: URL of the queue, or ARN of a topic or an event bus. If it ends in ``.fifo``, group and
-                deduplication ids are mandatory.
-            runtime: Time, randomness, ids of events that have none, logs and metrics.
-            inline: ``never`` sends every payload to S3.
-            inline_limit: Largest whole message, attributes and reserve included, whose payload may travel inside.
-            max_message_bytes: MaximumMessageSize of the queue or topic.
-            reserve_bytes: Room for the attributes that a tracer adds.
-            max_payload_bytes: Largest payload; up to 48.8 TiB, the limit of S3.
-            fair_queues: On a standard queue, the tenant becomes the message group of events that have none.
-            wire_format: ``extended-client`` writes what Amazon's Extended Client Libraries read; their payloads are
-                text.
-            parallel: Payloads and calls of a batch that are processed at once; 1 uses no threads.
-            retry: How outages and refused entries are retried; its budget keeps FIFO retries inside SQS's
-                deduplication interval.
-            flushes: Emit metrics at the end of each call; otherwise the owner of the telemetry does.
-            tenant_groups: Whether message groups begin with the tenant; version 0.1 used each ``group_id`` as it is.
+            store: Writes payloads to S3.
+            queue: Sends the messages.
+            queue_url: The queue's URL, or the ARN of a topic or event bus. If it ends in ``.fifo``, every event needs a
+                ``group_id``.
+            runtime: Provides the clock, randomness, generated IDs, logs, and metrics.
+            inline: ``auto`` lets small JSON payloads travel in the message. ``never`` stores every payload in S3.
+            inline_limit: The largest message, in bytes, that can carry its payload inline. This counts the attributes
+                and ``reserve_bytes``.
+            max_message_bytes: The ``MaximumMessageSize`` of the queue or topic.
+            reserve_bytes: Bytes to leave free in each message for attributes that a tracer adds.
+            max_payload_bytes: The largest payload to accept, up to the S3 limit of 48.8 TiB.
+            fair_queues: On a standard queue, use the tenant as the message group for events without a ``group_id``.
+            wire_format: ``extended-client`` writes messages that Amazon's Extended Client Libraries can read. Payloads
+                must then be text.
+            parallel: How many uploads and requests of a batch run concurrently. With 1, no threads are used.
+            retry: The retry policy for outages and rejected batch entries. Its time budget keeps FIFO retries within
+                the SQS deduplication interval.
+            flushes: Whether to emit metrics at the end of each call. If false, whoever owns the telemetry must flush
+                it.
+            tenant_groups: Whether to prefix message groups with the tenant. If false, each ``group_id`` is used
+                unchanged, as in version 0.1.
         """
         self._preparation = Preparation(
             store=store,
@@ -105,10 +112,13 @@ class Producer:
 
     @staticmethod
     def from_environment(variables: Mapping[str, str] = os.environ) -> Producer:
-        """A producer with the settings of ``pipeline.producer_environment()``.
+        """Create a producer from the environment variables that ``pipeline.producer_environment()`` provides.
 
         Args:
-            variables: These settings. By default the environment variables of this process.
+            variables: The variables to read. Defaults to ``os.environ``.
+
+        Returns:
+            A producer for that pipeline.
 
         Raises:
             InvalidSetting: A variable is missing or malformed.
@@ -119,17 +129,20 @@ class Producer:
 
     @staticmethod
     def from_stack(name: str, *, pipeline: str | None = None) -> Producer:
-        """A producer for a pipeline of a deployed stack, with the credentials and the Region of this process.
+        """Create a producer for a pipeline in a deployed stack, using your current AWS credentials and Region.
 
-        It is meant for scripts: a service needs no access to CloudFormation if you set its variables.
+        This is meant for scripts. In a service, use `from_environment`, which needs no access to CloudFormation.
 
         Args:
-            name: Name of the stack.
-            pipeline: Which pipeline, if the stack has several: its ``consumer_name``, by default its construct id, or
-                its name in ``claim-check status``.
+            name: The name of the CloudFormation stack.
+            pipeline: Which pipeline to use if the stack has several. Pass its ``consumer_name`` (by default its
+                construct ID) or the name shown by ``claim-check status``.
+
+        Returns:
+            A producer for that pipeline.
 
         Raises:
-            InvalidSetting: There is no such stack or pipeline, or several pipelines match.
+            InvalidSetting: The stack or pipeline doesn't exist, or more than one pipeline matches.
         """
         from claim_check.aws import wiring  # noqa: PLC0415 - a producer can be made without boto3
 
@@ -138,17 +151,23 @@ class Producer:
     def publish(
         self, event: Event, *, trace_header: str | None = None, on_progress: OnProgress | None = None
     ) -> Published:
-        """Publish one event: its payload, and when S3 has confirmed that, the message.
+        """Publish one event.
+
+        Unless the payload travels inline, it's uploaded first, and the message is sent only after S3 confirms the
+        upload.
 
         Args:
-            event: What to publish.
-            trace_header: Value of ``_X_AMZN_TRACE_ID``, if the caller is traced.
-            on_progress: Receives the progress of a payload from a file: the step (``hash`` or ``upload``), bytes done,
-                bytes in all. Called from any thread.
+            event: The event to publish.
+            trace_header: The X-Ray trace header to pass on, usually the value of ``_X_AMZN_TRACE_ID``.
+            on_progress: Called as ``on_progress(step, done, total)`` while a file payload is processed. The step is
+                ``hash`` or ``upload``, and the counts are in bytes. It can be called from any thread.
+
+        Returns:
+            The event's IDs and the location of its payload.
 
         Raises:
-            InvalidEvent: Refused before anything was written.
-            PublishError: Not published, or unknown; publishing it again is safe.
+            InvalidEvent: The event was rejected before anything was written.
+            PublishError: Publishing failed, or its outcome is unknown. It's safe to retry with the same ID.
         """
         with self._call():
             with self._recording_failure(event):
@@ -158,19 +177,22 @@ class Producer:
     async def publish_async(
         self, event: Event, *, trace_header: str | None = None, on_progress: OnProgress | None = None
     ) -> Published:
-        """Publish one event as `publish` does, in a thread of the event loop's default executor.
+        """Publish one event without blocking the event loop. The work runs in the loop's default executor.
 
-        If the task is canceled, the upload of a file stops, and no message is sent unless sending has begun. Publishing
-        the event again with the same id is safe.
+        Canceling the task stops a file upload, and no message is sent unless sending has already begun. It's safe to
+        publish the event again with the same ID.
 
         Args:
-            event: What to publish.
-            trace_header: Value of ``_X_AMZN_TRACE_ID``, if the caller is traced.
-            on_progress: As for `publish`. It is not called in the event loop.
+            event: The event to publish.
+            trace_header: The X-Ray trace header to pass on, usually the value of ``_X_AMZN_TRACE_ID``.
+            on_progress: A progress callback, as in `publish`. It's called from another thread, not on the event loop.
+
+        Returns:
+            The event's IDs and the location of its payload.
 
         Raises:
-            InvalidEvent: Refused before anything was written.
-            PublishError: Not published, or unknown; publishing it again is safe.
+            InvalidEvent: The event was rejected before anything was written.
+            PublishError: Publishing failed, or its outcome is unknown. It's safe to retry with the same ID.
         """
         import asyncio  # noqa: PLC0415 - takes 70 ms, which other callers need not wait for
 
@@ -187,18 +209,19 @@ class Producer:
         trace_header: str | None = None,
         on_progress: OnBatchProgress | None = None,
     ) -> list[Published | Unpublished]:
-        """Publish any number of events, with as few calls as their number and bytes allow.
+        """Publish any number of events in as few requests as possible.
 
-        On FIFO queues the order within a group is kept: events after one that was not published are not sent either.
+        A failed event doesn't raise an exception, so check the results. On a FIFO queue, order is preserved within each
+        group: once an event fails, later events in its group aren't sent.
 
         Args:
-            events: What to publish. A generator is read and published in parts of up to 1,000 events or about 32 MiB
-                of payloads. If it raises, so does this method, and earlier parts stay published.
-            trace_header: Value of ``_X_AMZN_TRACE_ID``, if the caller is traced.
-            on_progress: As for `publish`, with the event's place in the order given before it.
+            events: The events to publish. A generator is consumed in chunks of up to 1,000 events or about 32 MiB of
+                payloads. If it raises, the exception propagates and earlier chunks stay published.
+            trace_header: The X-Ray trace header to pass on, usually the value of ``_X_AMZN_TRACE_ID``.
+            on_progress: A progress callback, as in `publish`, with the event's index as an extra first argument.
 
         Returns:
-            The result of each event, in the order given. One event's failure does not hide another one's success.
+            A `Published` or `Unpublished` for each event, in the order you passed them.
         """
         with self._call(len(events) if isinstance(events, Sized) else None):
             with ParallelCalls(self._parallel) as threads:
@@ -211,64 +234,78 @@ class Producer:
 
     @property
     def ordered(self) -> bool:
-        """Whether it publishes to a FIFO queue."""
+        """Whether the destination is a FIFO queue or topic."""
         return self._preparation.fifo
 
     def prepare(
         self, event: Event, *, trace_header: str | None = None, on_progress: OnProgress | None = None
     ) -> Prepared:
-        """Write an event's payload and make its message as `publish` does, but send nothing.
+        """Store an event's payload and build its message, without sending it.
 
-        For callers that store the message and send it later, such as an outbox.
+        This is for code that saves the message and sends it later, such as an outbox.
 
         Args:
-            event: What is to be published.
-            trace_header: Value of ``_X_AMZN_TRACE_ID``, if the caller is traced.
-            on_progress: As for `publish`.
+            event: The event to prepare.
+            trace_header: The X-Ray trace header to pass on, usually the value of ``_X_AMZN_TRACE_ID``.
+            on_progress: A progress callback, as in `publish`.
+
+        Returns:
+            The message, ready to send.
 
         Raises:
-            InvalidEvent: Refused before anything was written.
-            PublishError: The payload was not written, or unknown; preparing it again is safe.
+            InvalidEvent: The event was rejected before anything was written.
+            PublishError: The upload failed, or its outcome is unknown. It's safe to retry.
         """
         with span("create", queue=self._sender.queue_name):
             return self._preparation.prepare(event, trace_header, on_progress)
 
     def fingerprint(self, event: Event) -> str:
-        """What an event's identity is bound to: content, event type and version. Reads the payload, writes nothing.
+        """Compute the fingerprint that distinguishes a true duplicate from a different event with the same ID.
+
+        This reads the payload but writes nothing.
+
+        Args:
+            event: The event to fingerprint.
+
+        Returns:
+            The payload's SHA-256, the event type, and the event version, joined by colons.
 
         Raises:
-            InvalidEvent: The payload cannot be read, or is too large.
-            PublishError: Reading it failed; repeating it is safe.
+            InvalidEvent: The payload is unreadable or too large.
+            PublishError: Reading the payload failed. It's safe to retry.
         """
         with payload_source.opened(event.payload, max_bytes=self._preparation.max_payload_bytes) as source:
             return f"{source.sha256}:{event.event_type}:{event.event_version}"
 
     def check_claim(self, event: Event, claim: Claim) -> None:
-        """Check what `publish_claim` would check, and send nothing.
+        """Run the same validation as `publish_claim`, without sending anything.
 
         Args:
-            event: As for `publish_claim`.
-            claim: The payload; its object need not exist yet.
+            event: The event to validate. Its ``payload`` is ignored.
+            claim: The payload's location and checksum. The object doesn't have to exist yet.
 
         Raises:
-            InvalidEvent: The queue would not take this event.
+            InvalidEvent: The event couldn't be published to this destination.
         """
         prepared = self._preparation.message(self._preparation.draft(0, event, None, None), claim)
         self._preparation.check_size(prepared, CLAIM_SLACK_BYTES)
 
     def publish_claim(self, event: Event, claim: Claim, *, trace_header: str | None = None) -> Published:
-        """Publish the pointer to a payload that is in S3 already.
+        """Publish an event whose payload is already in S3.
 
-        The caller guarantees that the object exists, has the claim's content, and is retained long enough.
+        You're responsible for making sure that the object exists, matches the claim, and is retained long enough.
 
         Args:
-            event: What to publish; its own payload is ignored.
-            claim: The payload.
-            trace_header: Value of ``_X_AMZN_TRACE_ID``, if the caller is traced.
+            event: The event to publish. Its ``payload`` is ignored.
+            claim: The payload's location and checksum.
+            trace_header: The X-Ray trace header to pass on, usually the value of ``_X_AMZN_TRACE_ID``.
+
+        Returns:
+            The event's IDs and the location of its payload.
 
         Raises:
-            InvalidEvent: Refused; nothing was sent.
-            PublishError: Not published, or unknown; publishing it again is safe.
+            InvalidEvent: The event was rejected, and nothing was sent.
+            PublishError: Publishing failed, or its outcome is unknown. It's safe to retry with the same ID.
         """
         with self._call():
             prepared = self._preparation.message(self._preparation.draft(0, event, trace_header, None), claim)

@@ -23,13 +23,13 @@ Answer: TypeAlias = str | ClaimCheckError
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Published:
-    """An event that was published.
+    """The result of publishing an event successfully.
 
     Attributes:
-        message_id: The event's identity.
-        idempotency_key: What makes two messages the same work.
-        sqs_message_id: SQS's id of the message.
-        payload: Where the content went: into the message, or to S3.
+        message_id: The event's ID: the one you set, or the one the producer generated.
+        idempotency_key: The key that consumers use to detect duplicates. It equals ``message_id`` unless you set one.
+        sqs_message_id: The ID that SQS assigned to the message.
+        payload: Where the payload went: an `Inline` (in the message) or a `Claim` (in S3).
         envelope: The message as it was sent.
     """
 
@@ -41,22 +41,22 @@ class Published:
 
     @property
     def sha256(self) -> str:
-        """SHA-256 of the content, hexadecimal."""
+        """The payload's SHA-256, as a hexadecimal string."""
         return self.payload.sha256
 
     @property
     def content_length(self) -> int:
-        """Bytes of the content."""
+        """The payload's size in bytes."""
         return self.payload.content_length
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Unpublished:
-    """An event of a batch that was not published, or it is unknown whether it was.
+    """The result for an event in a batch that failed to publish, or whose outcome is unknown.
 
     Attributes:
-        message_id: The event's identity; publish it again under this one.
-        error: Why.
+        message_id: The event's ID. Reuse it when you retry, so that consumers can detect a duplicate.
+        error: The exception that explains the failure.
     """
 
     message_id: str | None

@@ -25,10 +25,10 @@ _REJECTS_SHOWN: Final = 3
 
 
 class Rows(Generic[_Row_co]):
-    """The accepted rows of a CSV or JSON Lines file. Each iteration starts at the first row.
+    """The valid rows of a CSV or JSON Lines file. Each iteration starts from the first row.
 
     Attributes:
-        rejects: The rows that are left out, each with its ``line`` and ``reason``.
+        rejects: The invalid rows that were skipped, each with a ``line`` number and a ``reason``.
     """
 
     def __init__(

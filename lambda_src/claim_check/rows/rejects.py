@@ -6,11 +6,11 @@ from typing import NamedTuple
 
 
 class Reject(NamedTuple):
-    """A row that was left out.
+    """An invalid row that was skipped.
 
     Attributes:
-        line: The line of the file on which the row begins, counted from 1.
-        reason: What is wrong with it. It names columns, but no values.
+        line: The line number where the row begins, starting at 1.
+        reason: Why the row is invalid. It names columns but never quotes values.
     """
 
     line: int
@@ -18,4 +18,4 @@ class Reject(NamedTuple):
 
 
 class InvalidRow(Exception):
-    """One row is invalid, which counts toward ``max_rejects``. The text is the reason."""
+    """A single invalid row, which counts toward ``max_rejects``. The error message is the reason."""

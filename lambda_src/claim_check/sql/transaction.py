@@ -54,7 +54,7 @@ _GRACE_SECONDS: Final = 5
 
 
 class Transaction(BaseTransaction):
-    """A transaction that is committed together with the inbox row of the event, or not at all.
+    """Your handler's PostgreSQL transaction, committed atomically with the inbox row after the handler returns.
 
     ::
 
@@ -84,13 +84,13 @@ class Transaction(BaseTransaction):
 
     @property
     def connection(self) -> Connection:
-        """A psycopg connection. The first statement begins the transaction.
+        """The psycopg connection to run your statements on. The first statement begins the transaction.
 
-        Do not commit. To undo some writes, use a savepoint: ``with tx.connection.transaction():``.
+        Don't commit it yourself. To undo some of your writes, use a savepoint: ``with tx.connection.transaction():``.
 
         Raises:
-            ValueError: The handler has returned.
-            DeadlineExceeded: Time is up.
+            ValueError: The handler has already returned.
+            DeadlineExceeded: The handler has run out of time.
         """
         with self._taking:
             state = self._take()
@@ -101,18 +101,19 @@ class Transaction(BaseTransaction):
             return self._connection
 
     def join(self) -> Connection:
-        """A connection in this transaction for a library that commits and rolls back by itself, such as SQLAlchemy.
+        """Get a connection in this transaction for a library that manages its own commits, such as SQLAlchemy.
 
         ::
 
             engine = sqlalchemy.create_engine("postgresql+psycopg://", creator=tx.join)
 
-        Its ``commit()`` leaves the writes to the consumer's commit. Its ``rollback()`` does nothing, unless the
-        connection has written since its last ``commit()``: then the attempt fails.
+        Returns:
+            A connection whose ``commit()`` defers the writes to the consumer's commit. Its ``rollback()`` fails the
+            attempt if the connection has written since its last ``commit()``, and otherwise does nothing.
 
         Raises:
-            ValueError: The handler has returned.
-            DeadlineExceeded: Time is up.
+            ValueError: The handler has already returned.
+            DeadlineExceeded: The handler has run out of time.
         """
         with self._taking:
             self._has_joined = True
@@ -120,21 +121,21 @@ class Transaction(BaseTransaction):
 
     @property
     def state(self) -> TransactionState | None:
-        """What its connections have done; None until one is asked for. Not for handlers."""
+        """The state of the transaction's connections, or None until one is requested. Only the library uses this."""
         return self._state
 
     @property
     def has_begun(self) -> bool:
-        """Whether a statement was executed."""
+        """Whether a statement has been executed."""
         return self._state is not None and self._state.status is not TransactionStatus.IDLE
 
     @property
     def has_ended(self) -> bool:
-        """Whether its handler has returned, or its block has ended."""
+        """Whether the handler has returned or the ``with`` block has exited, so that no more writes are accepted."""
         return self._ended
 
     def end(self) -> Transaction:
-        """Record that the handler has returned, so that later writes raise; returns this transaction."""
+        """Close the transaction to further writes, and return it. Only the library calls this."""
         with self._taking:
             self._ended = True
             if self._state is not None:
@@ -142,22 +143,28 @@ class Transaction(BaseTransaction):
         return self
 
     def refusal(self, _: int) -> ConsumeError:
-        """What it means that the commit was refused."""
+        """Return the error for a rejected commit. Only the library calls this."""
         return CommitFailed("PostgreSQL refused the commit: a deferred constraint is violated")
 
     def commit(self, statement: bytes = b"", values: Mapping[str, Any] | None = None) -> bool:
-        """Execute a last statement and commit, in one round trip; False if nothing was written. Not for handlers.
+        """Execute a final statement and commit in one round trip. Only the library calls this.
+
+        Returns:
+            False if nothing was written.
 
         Raises:
-            CommitFailed: The commit would not contain all writes.
-            psycopg.Error: Nothing was committed, or the connection was lost: then it is unknown.
+            CommitFailed: The commit wouldn't include all the writes.
+            psycopg.Error: The commit failed. If the connection was lost, its outcome is unknown.
         """
         if self._of_handler and not self._ended:
             raise InvalidSetting(CONSUMER_COMMITS)
         return self.commit_part(statement, values)
 
     def commit_part(self, statement: bytes, values: Mapping[str, Any] | None) -> bool:
-        """Like `commit`, also while the handler runs: its next statement begins a transaction. Not for handlers."""
+        """Commit while the handler is still running, so its next statement begins a new transaction.
+
+        Only the library calls this.
+        """
         state = self._state
         if state is None:
             return False

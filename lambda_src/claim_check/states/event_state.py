@@ -24,16 +24,17 @@ Status = Literal["not-seen", "processing", "retrying", "completed", "dead-letter
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class EventState:
-    """What one consumer has done with an event so far.
+    """The state of an event in one consumer.
 
     Attributes:
-        status: ``not-seen``, ``processing``, ``retrying``, ``completed`` or ``dead-lettered``.
-        code: Error code of an event that is retried or dead-lettered. A completed event has none, unless an operator
-            has completed it: ``Skipped`` or ``Erased``.
-        attempts: Attempts since it was published, redriven or rerun, including a running one. Progress of
-            ``tx.load`` sets them back.
-        updated_at: When the consumer or an operator last changed it; None if the inbox has no record of it.
-        items: Items that ``tx.load`` has committed of an event that is not completed; otherwise 0.
+        status: ``not-seen``, ``processing``, ``retrying``, ``completed``, or ``dead-lettered``.
+        code: The error code, if the event is retrying or dead-lettered. A completed event has a code only if an
+            operator completed it: ``Skipped`` or ``Erased``.
+        attempts: The number of attempts since the event was published, redriven, or rerun, including one in progress.
+            Progress in ``tx.load`` resets the count.
+        updated_at: When the consumer or an operator last changed the state, or None if the inbox has no record of the
+            event.
+        items: How many items ``tx.load`` has committed so far. This is 0 once the event completes.
     """
 
     status: Status
@@ -44,7 +45,7 @@ class EventState:
 
     @property
     def done(self) -> bool:
-        """Whether it is completed or dead-lettered, so that no further attempt follows by itself."""
+        """Whether the event is completed or dead-lettered, so that it won't be retried automatically."""
         return self.status in {"completed", "dead-lettered"}
 
 

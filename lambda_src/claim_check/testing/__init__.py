@@ -1,4 +1,4 @@
-"""Test your code without AWS: pipelines in memory that run the real producer, consumer, and inbox rules.
+"""Test your code without AWS, on in-memory pipelines that run the real producer, consumer, and inbox logic.
 
 ::
 
@@ -8,9 +8,9 @@
     assert result.rows("documents") == [{"pk": "acme#event-1", "pages": 1}]
     assert run(handle, b"").dead_lettered == "EmptyDocument"
 
-`run_batch` delivers several events, `run_ingest` the changes of a bucket, and `run_exported` a message from a
-dead-letter queue. `InMemoryOutbox` stages messages. The doubles behind them (`claim_check.testing.queue` and its
-neighbours) are those that the library's own tests use.
+Use `run_batch` for several events, `run_ingest` for changes to a bucket, `run_exported` for a message exported from a
+dead-letter queue, and `InMemoryOutbox` for code that stages events. They're built on the same fakes as the library's
+own tests (`claim_check.testing.queue` and its sibling modules).
 """
 
 from __future__ import annotations

@@ -48,21 +48,25 @@ def run_exported(
     database: str | None = None,
     dynamodb: DynamoDBClient | None = None,
 ) -> Result:
-    """Run a handler once on a message that ``claim-check dlq export`` has written, and raise the error if it fails.
+    """Reproduce a failure by running your handler once on a message saved by ``claim-check dlq export``.
 
-    The message has the fields that it had in its last attempt. Nothing is read from AWS, and the limits of the deployed
-    function on memory, storage and time do not apply.
+    The message has the same fields as in its last attempt. Nothing is read from AWS, and the deployed function's
+    memory, storage, and time limits don't apply.
 
     Args:
-        handler: Yours. For a message of an ingest, its ``apply_put``, or its ``apply_delete`` for a removed object.
-        folder: The folder of the export.
-        database: As for `run_batch`.
-        dynamodb: As for `run_batch`. The handler's writes are committed there.
+        handler: The handler to run. For an ``S3Ingest`` message, pass ``apply_put``, or ``apply_delete`` if the object
+            was deleted.
+        folder: The folder that the message was exported to.
+        database: The URL of a PostgreSQL test database to commit to. See `run_batch`.
+        dynamodb: A DynamoDB client for moto or the emulator to commit to. See `run_batch`.
+
+    Returns:
+        A result with the handler's writes, if it succeeds.
 
     Raises:
-        InvalidSetting: The folder is no complete export, or it has no payload.
-        ChecksumMismatch: The file of a claim's payload was changed.
-        Exception: What the handler raises, with its traceback.
+        InvalidSetting: The folder isn't a complete export, or it has no payload.
+        ChecksumMismatch: The exported payload file no longer matches its claim.
+        Exception: Whatever the handler raises, with its traceback.
     """
     folder = Path(folder)
     exported = read_exported(folder)

@@ -46,10 +46,10 @@ class FakeUpload:
 
 
 class FakeBody:
-    """The body of an answer.
+    """The body of a response.
 
     Attributes:
-        closed: Whether the connection was given back.
+        closed: Whether the connection was released.
     """
 
     def __init__(self, content: bytes, faults: Faults, *, break_after: int | None = None) -> None:
@@ -70,21 +70,21 @@ class FakeBody:
         return piece
 
     def close(self) -> None:
-        """Give the connection back."""
+        """Release the connection."""
         self.closed = True
 
 
 @dataclass
 class InMemoryObjects:
-    """An S3 in memory, such as for a `PayloadStore`. Its calls are named in `faults` as in `ObjectStore`, and ``read``.
+    """An in-memory stand-in for S3. Pass it to `PayloadStore` as ``objects`` in your tests.
 
     Attributes:
-        clock: Dates the objects.
-        faults: Failures to come.
-        versioned: Whether the bucket keeps versions.
-        objects: Versions by bucket and key, the newest last; None is a delete marker.
-        bodies: Every body that was opened, so that a test can see them closed.
-        uploads: Multipart uploads that are neither completed nor aborted, by id.
+        clock: The clock that timestamps objects.
+        faults: Injects failures into calls, by method name. Reads from an open body use the name ``read``.
+        versioned: Whether versioning is enabled.
+        objects: The versions of each object, oldest first, keyed by bucket and key. None is a delete marker.
+        bodies: Every response body that was opened, so that a test can check that they were closed.
+        uploads: Multipart uploads in progress, keyed by upload ID.
     """
 
     clock: ManualClock = field(default_factory=lambda: ManualClock(time.time()))
@@ -108,7 +108,7 @@ class InMemoryObjects:
         content_type: str,
         metadata: Mapping[str, str],
     ) -> str | None:
-        """Write an object unless the key exists."""
+        """Write an object unless the key already exists."""
         with self.faults.around("put_if_absent"):
             content = body if isinstance(body, bytes) else body.read()
             self._check(key, content, content_length, sha256, {"content-type": content_type, **metadata})
@@ -138,7 +138,7 @@ class InMemoryObjects:
         content_length: int,
         sha256: str,
     ) -> UploadedPart:
-        """Write a part."""
+        """Upload one part of a multipart upload."""
         with self.faults.around("upload_part"):
             upload = self._upload(bucket, key, upload_id)
             content = body.read()
@@ -150,7 +150,7 @@ class InMemoryObjects:
     def complete_upload_if_absent(
         self, *, bucket: str, key: str, upload_id: str, parts: Sequence[UploadedPart], content_length: int
     ) -> str | None:
-        """Make an object of the parts unless the key exists."""
+        """Assemble the uploaded parts into an object unless the key already exists."""
         with self.faults.around("complete_upload_if_absent"), self._lock:
             upload = self._upload(bucket, key, upload_id)
             if self._current(bucket, key) is not None:
@@ -166,7 +166,7 @@ class InMemoryObjects:
             return self._write(bucket, key, content, upload.content_type, upload.metadata, started=upload.started)
 
     def abort_upload(self, *, bucket: str, key: str, upload_id: str) -> None:
-        """Remove an upload."""
+        """Discard a multipart upload."""
         with self.faults.around("abort_upload"), self._lock:
             upload = self.uploads.get(upload_id)
             assert upload is None or upload.key == (bucket, key)
@@ -175,7 +175,7 @@ class InMemoryObjects:
     def head(
         self, *, bucket: str, key: str, version_id: str | None = None, etag: str | None = None
     ) -> StoredObject | None:
-        """Headers of an object."""
+        """Return an object's metadata."""
         with self.faults.around("head"), self._lock:
             stored = self._version(bucket, key, version_id, etag)
             return None if stored is None else stored.info
@@ -198,18 +198,18 @@ class InMemoryObjects:
     # --- What a test does behind everybody's back -------------------------------------------------------------------
 
     def content(self, bucket: str, key: str) -> bytes | None:
-        """The bytes of an object, or None."""
+        """Return an object's bytes, or None if it doesn't exist."""
         with self._lock:
             stored = self._current(bucket, key)
             return None if stored is None else stored.content
 
     def keys(self, bucket: str) -> list[str]:
-        """Keys of the objects that exist."""
+        """List the keys of the objects in a bucket."""
         with self._lock:
             return sorted(key for at, key in self.objects if at == bucket and self._current(at, key) is not None)
 
     def tamper(self, bucket: str, key: str, content: bytes) -> None:
-        """Replace the bytes; headers but the length stay."""
+        """Simulate tampering: replace an object's bytes, and keep all its metadata except the length."""
         with self._lock:
             stored = self._current(bucket, key)
             assert stored is not None
@@ -218,14 +218,14 @@ class InMemoryObjects:
             self.objects[bucket, key][-1] = FakeObject(info, content)
 
     def corrupt(self, bucket: str, key: str, content: bytes) -> None:
-        """Replace the bytes; the store's own checksum stays."""
+        """Simulate corruption: replace an object's bytes without updating its S3 checksum."""
         with self._lock:
             stored = self._current(bucket, key)
             assert stored is not None
             self.objects[bucket, key][-1] = FakeObject(stored.info, content)
 
     def delete(self, bucket: str, key: str) -> None:
-        """Remove an object, or put a delete marker on it."""
+        """Delete an object, or add a delete marker if versioning is enabled."""
         with self._lock:
             if self.versioned:
                 self.objects.setdefault((bucket, key), []).append(None)
@@ -233,7 +233,7 @@ class InMemoryObjects:
                 self.objects.pop((bucket, key), None)
 
     def break_next_body(self, after: int) -> None:
-        """The next body that is opened breaks after so many bytes."""
+        """Make the next download lose its connection after ``after`` bytes."""
         self._break_after = after
 
     # --- Inside -----------------------------------------------------------------------------------------------------

@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 
 
 class InMemoryOutbox(Committed, Outbox):
-    """An outbox for tests of code that stages messages. Conditions of your own writes are not evaluated.
+    """An outbox for testing code that stages events. It doesn't evaluate the conditions on your own writes.
 
     ::
 
@@ -36,12 +36,12 @@ class InMemoryOutbox(Committed, Outbox):
     """
 
     def __init__(self, *destinations: str, database: str | None = None) -> None:
-        """Start empty.
+        """Create an empty outbox.
 
         Args:
-            destinations: The names of destinations that the code under test uses. By default there is one.
-            database: For code that stages in PostgreSQL: the URL of its database for tests, which gets the tables of
-                this library. Messages are then committed there, and only their payloads stay in memory.
+            destinations: The destination names that the code under test uses. By default there's a single destination.
+            database: The URL of a test database, for code that stages events in PostgreSQL. The library creates its own
+                tables there and commits messages to them. Only the payloads stay in memory.
         """
         world = Simulation()
         self.writes: list[TableWrite] = []
@@ -62,7 +62,7 @@ class InMemoryOutbox(Committed, Outbox):
 
     @property
     def staged(self) -> list[Envelope]:
-        """The messages that were committed."""
+        """The events that were staged and committed, as envelopes."""
         return super().staged if self._database is None else self._database.staged(self._key_prefix)
 
     def _key(self, destination: str, tenant_id: str, identity: str) -> str:

@@ -1,4 +1,4 @@
-"""What a test finds after its events were delivered."""
+"""The results that a test can assert on after its events are delivered."""
 
 from __future__ import annotations
 
@@ -18,16 +18,20 @@ OUTBOX_TABLE: Final = "outbox"
 
 
 class Committed:
-    """Writes that were committed.
+    """The writes committed during a test.
 
     Attributes:
-        writes: All of them, in order.
+        writes: Every committed write, in order.
     """
 
     writes: Sequence[TableWrite]
 
     def rows(self, table: str | Table) -> list[Mapping[str, Any]]:
-        """The items that were put into a table, without those that were deleted again."""
+        """Return the items that were put into a table and not deleted afterward.
+
+        Args:
+            table: The table, or its name.
+        """
         table = _name_of(table)
         rows: dict[object, Mapping[str, Any]] = {}
         for write in self.writes:
@@ -39,20 +43,21 @@ class Committed:
 
     @property
     def staged(self) -> list[Envelope]:
-        """The messages that an `InMemoryOutbox` staged with them."""
+        """The events that were staged in an `InMemoryOutbox` and committed, as envelopes."""
         return [decode(row["body"]) for row in Committed.rows(self, OUTBOX_TABLE)]
 
 
 @dataclass(frozen=True)
 class Result(Committed):
-    """What became of events.
+    """The outcome of a test run.
 
     Attributes:
-        writes: The handler's committed writes, in order, also updates, deletions, and checks. Each has ``action``,
-            ``table``, ``key``, ``item``, ``update``, ``condition``, ``names``, and ``values``.
-        attempts: How often the handler was called, without the calls that were interrupted in ``tx.load``.
-        error: What the handler raised last; None if its last call succeeded.
-        dead_letters: The error code of each dead-lettered message, by the id of its event or the key of its object.
+        writes: The handler's committed writes in order, including updates, deletes, and checks. Each has the attributes
+            ``action``, ``table``, ``key``, ``item``, ``update``, ``condition``, ``names``, and ``values``.
+        attempts: How many times the handler was called, not counting calls that were interrupted in ``tx.load``.
+        error: The exception from the handler's last call, or None if that call succeeded.
+        dead_letters: The error code of each dead-lettered message, keyed by event ID (or by object key for
+            `run_ingest`).
     """
 
     writes: Sequence[TableWrite]
@@ -62,7 +67,15 @@ class Result(Committed):
     _tables: TablesOfClient | None = field(default=None, repr=False, compare=False)
 
     def rows(self, table: str | Table) -> list[Mapping[str, Any]]:
-        """With ``dynamodb``, the items that the table has now, ordered by key. Otherwise those that were put."""
+        """Return the items in a table after the run.
+
+        Args:
+            table: The table, or its name.
+
+        Returns:
+            If you passed ``dynamodb``, everything in the table, sorted by key. Otherwise, the items that the handler
+            put and didn't delete; updates aren't applied.
+        """
         table = _name_of(table)
         if self._tables is not None:
             return self._tables.rows(table)
@@ -72,7 +85,7 @@ class Result(Committed):
 
     @property
     def dead_lettered(self) -> str | None:
-        """The error code under which the (first) message was dead-lettered; None if all were processed."""
+        """The error code of the first dead-lettered message, or None if every message completed."""
         return next(iter(self.dead_letters.values()), None)
 
 

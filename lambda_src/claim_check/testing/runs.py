@@ -56,26 +56,32 @@ def run(
     memory_size_mib: int = DEFAULT_MEMORY_MIB,
     **fields: Any,  # noqa: ANN401 - of Event
 ) -> Result:
-    """Publish one event and deliver it to a handler until it is processed or dead-lettered. Waiting takes no time.
+    """Publish one event in memory, and deliver it to your handler until it completes or is dead-lettered.
+
+    The clock is simulated, so retries happen without waiting.
 
     Args:
-        handler: Yours.
-        payload: Content of the event: bytes, the path of a file, or a binary file.
-        tenant_id: Tenant.
-        event_type: Event type.
-        max_attempts: As for `run_batch`.
-        retry_for_seconds: As for `run_batch`.
-        payload_access: As for `run_batch`.
-        crashes: As for `run_batch`.
-        interruptions: As for `run_batch`.
-        database: As for `run_batch`.
-        dynamodb: As for `run_batch`.
-        memory_size_mib: As for `run_batch`.
-        fields: Other fields of `Event`, such as ``content_type``; its ``message_id`` is ``event-1`` by default.
-            ``attributes`` can have any names and values, as the messages of other producers do.
+        handler: The handler to test, ``handler(message, tx)``.
+        payload: The event's payload: bytes, a ``Path``, or a file opened in binary mode.
+        tenant_id: The tenant that your handler sees as ``message.tenant_id``.
+        event_type: The type that your handler sees as ``message.event_type``.
+        max_attempts: The number of attempts before the message is dead-lettered.
+        retry_for_seconds: The minimum time to keep retrying, like the pipeline's ``retry_for``.
+        payload_access: How the handler reads payloads, like the pipeline's ``payload_access``.
+        crashes: How many times to simulate a crash after the handler returns but before the commit.
+        interruptions: The maximum number of times to interrupt ``tx.load``. See `run_batch`.
+        database: The URL of a PostgreSQL test database to commit to. See `run_batch`.
+        dynamodb: A DynamoDB client for moto or the emulator. Without one, writes are only recorded: conditions and
+            updates aren't evaluated, and ``tx.get`` fails.
+        memory_size_mib: The function's memory size. A payload that wouldn't fit in it fails the test too.
+        fields: Other `Event` fields, such as ``content_type``. ``message_id`` defaults to ``event-1``. ``attributes``
+            can have any names and values, so you can simulate messages from other producers.
+
+    Returns:
+        The committed writes, the number of attempts, and any error.
 
     Raises:
-        InvalidSetting: ``payload_access`` is unknown, or a call would not run the handler (a generator function).
+        InvalidSetting: ``payload_access`` is unknown, or the handler is a generator function.
     """
     if attributes := fields.pop("attributes", None):
         handler = with_attributes(handler, attributes)
@@ -107,30 +113,33 @@ def run_batch(
     dynamodb: DynamoDBClient | None = None,
     memory_size_mib: int = DEFAULT_MEMORY_MIB,
 ) -> Result:
-    """Publish events and deliver them, one after the other, until each is processed or dead-lettered.
+    """Publish several events in memory, and deliver them one at a time until each completes or is dead-lettered.
 
-    Errors are printed with their tracebacks to standard error, which pytest shows if the test fails.
+    Errors are printed to standard error with their tracebacks, which pytest shows if the test fails.
 
     Args:
-        handler: Yours.
-        events: The events. If one has a ``group_id``, the queue is a FIFO queue, and all need one.
-        max_attempts: Attempts before a message is dead-lettered.
-        retry_for_seconds: The pipeline's ``retry_for``: how long a failing message is retried at least.
-        payload_access: How the handler uses payloads, as in the settings of its pipeline.
-        crashes: How often the process ends after the handler has returned and before its writes are committed. The
-            message is then delivered again.
-        interruptions: How often ``tx.load`` is interrupted at most: after its first item, whenever it has doubled
-            its position, and at its end. The handler is then called again, and its first batch is rolled back and
-            repeated. That shows whether it depends on variables.
-        database: For a handler that writes to PostgreSQL: the URL of a database for tests, which gets the tables of
-            this library. The handler's writes are committed there, and the result does not list them.
-        dynamodb: For a handler that writes to DynamoDB: a client of moto or the emulator, in which you have created
-            your tables. The handler reads and commits there. Without it, writes are only recorded: conditions and
-            updates are not evaluated, and ``tx.get`` fails.
-        memory_size_mib: The memory of the pipeline's function. A payload that it cannot hold is refused here, too.
+        handler: The handler to test, ``handler(message, tx)``.
+        events: The events to publish. If any has a ``group_id``, a FIFO queue is simulated and they all need one.
+        max_attempts: The number of attempts before a message is dead-lettered.
+        retry_for_seconds: The minimum time to keep retrying, like the pipeline's ``retry_for``.
+        payload_access: How the handler reads payloads, like the pipeline's ``payload_access``.
+        crashes: How many times to simulate a crash after the handler returns but before the commit. The message is
+            redelivered each time.
+        interruptions: The maximum number of times to interrupt ``tx.load``: after the first item, each time its
+            position doubles, and at the end. The handler then runs again, and its first batch is rolled back and
+            repeated. This exposes handlers that rely on state kept in variables.
+        database: The URL of a test database, for a handler that writes to PostgreSQL. The library creates its own
+            tables there. The handler's writes are committed to the database and aren't listed in the result.
+        dynamodb: A DynamoDB client for moto or the emulator, with your tables already created. The handler reads and
+            commits through it. Without one, writes are only recorded: conditions and updates aren't evaluated, and
+            ``tx.get`` fails.
+        memory_size_mib: The function's memory size. A payload that wouldn't fit in it fails the test too.
+
+    Returns:
+        The committed writes, the number of attempts, and any errors, across all events.
 
     Raises:
-        InvalidSetting: ``payload_access`` is unknown, or a call would not run the handler (a generator function).
+        InvalidSetting: ``payload_access`` is unknown, or the handler is a generator function.
     """
     if payload_access not in (known := get_args(PayloadAccess)):
         raise InvalidSetting(f"payload_access = {payload_access!r}: must be one of {', '.join(known)}")
@@ -175,13 +184,17 @@ def run_ingest(
     *changes: tuple[str, bytes | Path | None],
     dynamodb: DynamoDBClient | None = None,
 ) -> Result:
-    """Write and remove objects of a bucket, and deliver the notification of each change to the handlers of an ingest.
+    """Simulate changes to a bucket, and deliver the notification for each one to your ``S3Ingest`` handlers.
 
     Args:
-        apply_put: Your handler of created and overwritten objects.
-        apply_delete: Your handler of removed objects.
-        changes: The key of an object and its new content (bytes or the path of a file), or None to remove it.
-        dynamodb: As for `run_batch`.
+        apply_put: Your handler for created and overwritten objects.
+        apply_delete: Your handler for deleted objects.
+        changes: ``(key, content)`` pairs, applied in order. The content is bytes or a ``Path``, or None to delete the
+            object.
+        dynamodb: A DynamoDB client for moto or the emulator. See `run_batch`.
+
+    Returns:
+        The committed writes, the number of attempts, and any errors, across all changes.
     """
     world = Simulation()
     tables = tables_of(dynamodb)

@@ -71,7 +71,7 @@ _UNEXPECTED: Final = Outcome(Metric.RETRIED)
 
 @former(arguments=True)
 class Worker:
-    """Polls a queue, and handles its messages in parallel with a consumer."""
+    """Polls a queue and processes its messages concurrently, for consumers that run outside Lambda."""
 
     def __init__(
         self,
@@ -87,27 +87,28 @@ class Worker:
         alive: Callable[[], object] | None = None,
         pause: Callable[[threading.Event, float], object] = threading.Event.wait,
     ) -> None:
-        """Wire a worker.
+        """Assemble a worker from its parts.
 
         Args:
-            consumer: Takes single messages through the protocol; its queue is the worker's.
-            queue: Receives, deletes and hides.
-            runtime: Time, jitter, ids, logs and metrics.
-            concurrency: Ordering groups side by side: identities on a standard queue, message groups on FIFO.
-            visibility_seconds: How long a message stays hidden, and its lease lasts, after its worker vanished; 2 to
-                3600. A heartbeat extends both, three times in that time; by its receive alone a message is hidden for
-                20 at most.
-            time_limit_seconds: How long a handler may take; by default, and at most, what SQS allows: 12 hours from
-                the receive, less twice the visibility.
-            grace_seconds: How long running handlers may go on when the worker is asked to stop. The whole stop
-                takes up to 5 seconds more, which must fit into the stop timeout of the container: by default 10
-                seconds in Docker, and 30 in ECS and Kubernetes.
-            linger_seconds: How long a delete waits for others to share its call.
-            alive: Called while receives succeed, and while all threads are busy within their time: for a health file.
-            pause: Waits for the event of the stop, so many seconds at most.
+            consumer: Processes each message. The worker polls this consumer's queue.
+            queue: Receives and deletes messages, and changes their visibility.
+            runtime: Provides the clock, jitter, IDs, logs, and metrics.
+            concurrency: How many events (on a standard queue) or message groups (on a FIFO queue) to process at once.
+            visibility_seconds: How long a message stays hidden and leased after its worker dies, from 2 to 3600. A
+                heartbeat extends both three times per period. The initial receive hides a message for at most 20
+                seconds.
+            time_limit_seconds: How long a handler may run. The default is also the maximum: the 12 hours that SQS
+                allows after a receive, minus twice ``visibility_seconds``.
+            grace_seconds: How long running handlers get to finish after a stop request. Set the container's stop
+                timeout to at least this plus 5 seconds. That timeout defaults to 10 seconds in Docker and 30 in ECS and
+                Kubernetes.
+            linger_seconds: How long to hold a delete so that it can be batched with others.
+            alive: Called regularly while the worker is healthy, meaning that receives succeed or all threads are busy
+                within their time limit. Use it to touch a health check file.
+            pause: Called as ``pause(stop_event, seconds)`` to wait until the worker is stopped or the time has passed.
 
         Raises:
-            InvalidSetting: A number is out of its range.
+            InvalidSetting: A numeric argument is out of range.
         """
         _check("concurrency", concurrency, 1, 1000)
         _check("visibility_seconds", visibility_seconds, MIN_VISIBILITY_SECONDS, MAX_VISIBILITY_SECONDS)
@@ -152,16 +153,15 @@ class Worker:
     # --- Running ----------------------------------------------------------------------------------------------------
 
     def run(self) -> None:
-        """Process messages until `stop` is called, then shut down within the grace period and five seconds.
+        """Process messages until `stop` is called, then shut down within the grace period plus 5 seconds.
 
-        Running handlers can finish within the grace period. Messages that were not started, or did not finish, become
-        visible to other workers. Their attempts are refunded, and their handlers can no longer commit.
+        Running handlers get the grace period to finish. Messages that haven't started or finished by then become
+        visible to other workers. Those attempts don't count, and their handlers can no longer commit.
 
         Raises:
-            ReceiveRefused: The queue refused the first receive.
-            DeadlineExceeded: So many handlers ignore their time limit that the worker has shut down.
-            BaseException: A handler asked the process to end (`SystemExit`, `KeyboardInterrupt`): the queue was not
-                updated.
+            ReceiveRefused: SQS rejected the first receive.
+            DeadlineExceeded: The worker shut down because too many handlers overran their time limit.
+            BaseException: A handler raised `SystemExit` or `KeyboardInterrupt`. The queue wasn't updated.
         """
         self._log("worker started")
         pollers = self._schedule.pollers
@@ -184,11 +184,11 @@ class Worker:
         self._log("worker stopped")
 
     def stop(self) -> None:
-        """Ask `run` to stop; safe in signal handlers, returns at once."""
+        """Ask `run` to stop. This returns immediately and is safe to call from a signal handler."""
         self._stop_requests.put(None)
 
     def beat(self) -> None:
-        """Extend leases and visibility timeouts, look for stalls, emit metrics, and report that the worker is alive."""
+        """Run one heartbeat: extend leases and visibility timeouts, detect stalls, emit metrics, and call ``alive``."""
         self._heartbeat.beat()
         self._replace_overdue_handlers()
         self._limit_isolation()
