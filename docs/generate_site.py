@@ -5,12 +5,11 @@ GitHub: a link to a folder shows its files, ``<!-- api: NAME -->`` … ``<!-- /a
 that name, made from its docstrings, and ``llms.txt`` lists all pages.
 """
 
-import json
 import re
 import shutil
 import subprocess
 import sys
-from collections.abc import Iterator
+import tomllib
 from pathlib import Path
 from typing import Final
 
@@ -18,26 +17,28 @@ ROOT: Final = Path(__file__).resolve().parents[1]
 WORK: Final = ROOT / ".build" / "docs"
 PAGES: Final = WORK / "pages"
 SITE: Final = ROOT / ".build" / "site"
+SETTINGS: Final = ROOT / "docs" / "site" / "zensical.toml"
+STYLES: Final = SETTINGS.with_name("site.css")
 MERMAID: Final = ROOT / ".build" / "docs-tools" / "node_modules" / "@mermaid-js" / "tiny" / "dist" / "mermaid.tiny.js"
-
-SECTIONS: Final = {
-    "How-to guides": "docs/how-to",
-    "Explanation": "docs/explanation",
-    "Reference": "docs/reference",
-}
-"""Folders of pages, in the order of the navigation."""
 
 _LINK: Final = re.compile(r"(?<=\]\()(?P<path>[^)#\s:]+)(?=[)#])")
 _API: Final = re.compile(r"<!-- api: (?P<name>[\w.]+) -->\n.*?<!-- /api -->\n", re.DOTALL)
 _FENCE: Final = re.compile(r"^```.*?^```$", re.DOTALL | re.MULTILINE)
 
 
+def navigation() -> dict[str, list[Path]]:
+    """The sections of the site with their pages, as the settings list them."""
+    sections = tomllib.loads(SETTINGS.read_text(encoding="utf-8"))["project"]["nav"]
+    return {
+        name: [ROOT / path for entry in entries for path in entry.values()]
+        for section in sections
+        for name, entries in section.items()
+    }
+
+
 def sources() -> list[Path]:
-    """Every page, in the order of the navigation."""
-    top = [ROOT / "README.md", ROOT / "docs" / "tutorial.md", *sorted((ROOT / "docs").glob("*.md"))]
-    folders = [path for folder in SECTIONS.values() for path in sorted((ROOT / folder).glob("*.md"))]
-    found = [*top, *folders, *(ROOT / name for name in ("CONTRIBUTING.md", "CHANGELOG.md", "SECURITY.md"))]
-    return [path for path in dict.fromkeys(found) if path.exists()]
+    """Every page, in reading order."""
+    return [page for pages in navigation().values() for page in pages]
 
 
 def title(page: Path) -> str:
@@ -88,33 +89,6 @@ def listing(folder: Path) -> str:
     return "\n\n".join(parts) + "\n"
 
 
-def navigation() -> Iterator[tuple[str, list[Path]]]:
-    """Sections with their pages."""
-    pages = sources()
-    for name, folder in SECTIONS.items():
-        yield name, [path for path in pages if path.parent == ROOT / folder]
-    yield "Project", [path for path in pages if path.parent == ROOT and path.name != "README.md"]
-
-
-def alone() -> list[Path]:
-    """Pages that belong to no section: the overview, the tutorial, the runbook."""
-    grouped = {path for _, pages in navigation() for path in pages}
-    return [path for path in sources() if path not in grouped]
-
-
-def configuration() -> str:
-    """The settings of the generator, with the navigation."""
-
-    def entry(page: Path) -> str:
-        name = "Overview" if page == ROOT / "README.md" else title(page)
-        return f"{{ {json.dumps(name, ensure_ascii=False)} = {json.dumps(str(page.relative_to(ROOT)))} }}"
-
-    entries = [entry(page) for page in alone()]
-    entries += [f'{{ "{name}" = [{", ".join(map(entry, pages))}] }}' for name, pages in navigation() if pages]
-    settings = (ROOT / "docs" / "site" / "zensical.toml").read_text(encoding="utf-8")
-    return settings.replace("nav = []", f"nav = [{', '.join(entries)}]")
-
-
 def llms_txt() -> str:
     """The list of pages for coding assistants, as https://llmstxt.org describes it."""
 
@@ -124,8 +98,9 @@ def llms_txt() -> str:
         made = "<!-- api: " in page.read_text(encoding="utf-8")
         return f"- [{title(page)}]({path.with_suffix('.html') if made else path})" + (f": {text}" if text else "")
 
-    parts = ["# claim-check-sqs", f"> {first_sentence(ROOT / 'README.md')}", "\n".join(map(line, alone()))]
-    parts += [f"## {name}\n\n" + "\n".join(map(line, pages)) for name, pages in navigation() if pages]
+    summary = tomllib.loads(SETTINGS.read_text(encoding="utf-8"))["project"]["site_description"]
+    parts = ["# claim-check-sqs", f"> {summary}"]
+    parts += [f"## {name}\n\n" + "\n".join(map(line, pages)) for name, pages in navigation().items()]
     return "\n\n".join(parts) + "\n"
 
 
@@ -135,8 +110,9 @@ def main() -> int:
     shutil.rmtree(SITE, ignore_errors=True)
     for page in sources():
         stage(page)
-    shutil.copyfile(MERMAID, PAGES / MERMAID.name)
-    (WORK / "zensical.toml").write_text(configuration(), encoding="utf-8")
+    shutil.copy(MERMAID, PAGES)
+    shutil.copy(STYLES, PAGES)
+    shutil.copy(SETTINGS, WORK)
     build = [sys.executable, "-m", "zensical", "build", "--strict"]
     answer = subprocess.run(build, cwd=WORK, check=False, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)  # noqa: S603 - ours
     if answer.returncode or "warning" in answer.stdout.lower():

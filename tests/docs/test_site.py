@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 import threading
+import tomllib
 from collections.abc import Iterator
 from functools import partial
 from http.server import SimpleHTTPRequestHandler, ThreadingHTTPServer
@@ -15,6 +16,10 @@ from tests.support.browser import Browser, make, unpack
 from tests.support.pages import DOCS, ROOT, blocks, pages
 
 SITE = ROOT / ".build" / "site"
+PAGES = {page.relative_to(ROOT) for page in pages()} - {Path("docs/package.md")}  # that one is the package's metadata
+
+CHARACTER_EM = 0.602
+"""Width of a character in the usual monospace fonts. This browser has none, so the tests calculate with it."""
 
 
 class Quiet(SimpleHTTPRequestHandler):
@@ -45,22 +50,63 @@ def browser(site: str, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Bro
         yield started
 
 
+def test_every_page_is_in_the_navigation_once() -> None:
+    sections = tomllib.loads((DOCS / "site" / "zensical.toml").read_text(encoding="utf-8"))["project"]["nav"]
+    entries = [entry for section in sections for entries in section.values() for entry in entries]
+    assert sorted(Path(path) for entry in entries for path in entry.values()) == sorted(PAGES)
+
+
 def test_every_page_is_on_the_site_and_in_llms_txt(site: str) -> None:
     assert site
     listed = re.findall(r"\]\(([^)]+)\)", (SITE / "llms.txt").read_text(encoding="utf-8"))
     assert [name for name in listed if not (SITE / name).is_file()] == []
-    wanted = {page.relative_to(ROOT).with_suffix("") for page in pages()}
-    assert {Path(name).with_suffix("") for name in listed} == wanted
+    assert {Path(name).with_suffix("") for name in listed} == {page.with_suffix("") for page in PAGES}
 
 
-def test_the_search_finds_a_page(site: str, browser: Browser) -> None:
+def open_first_result(site: str, browser: Browser, query: str) -> None:
+    """Search from the home page, and press Enter."""
     browser.open(f"{site}/index.html")
     assert "claim-check" in browser.evaluate("document.querySelector('h1').innerText")
     browser.evaluate("document.querySelector('.md-search__button').click()")
     browser.wait("document.activeElement !== document.body")
-    browser.type("MissingPayload")
+    browser.type(query)
     browser.wait("location.pathname !== '/index.html'", meanwhile=browser.press_enter)  # does nothing without results
+
+
+def test_the_search_finds_an_error_code(site: str, browser: Browser) -> None:
+    open_first_result(site, browser, "MissingPayload")
     browser.wait("document.querySelector('article')?.innerText.includes('MissingPayload')")
+
+
+def test_the_first_result_for_install_is_the_install_page(site: str, browser: Browser) -> None:
+    open_first_result(site, browser, "install")
+    assert browser.evaluate("location.pathname") == "/docs/install.html"
+
+
+@pytest.mark.parametrize("page", sorted(PAGES), ids=str)
+def test_a_page_with_sections_has_a_table_of_contents(site: str, page: Path) -> None:
+    """The theme leaves it out if a page has several top-level headings."""
+    assert site
+    html = (SITE / page.with_name(page.name.replace("README", "index")).with_suffix(".html")).read_text(
+        encoding="utf-8"
+    )
+    sections = set(re.findall(r'<h2 id="([^"]+)"', html))
+    assert sections - set(re.findall(r'<a href="#([^"]+)" class="md-nav__link', html)) == set()
+
+
+@pytest.mark.parametrize("page", ["index.html", "docs/runbook.html", "docs/reference/library.html"])
+def test_no_code_is_cut_off_on_a_laptop(site: str, browser: Browser, page: str) -> None:
+    """Lines as long as the formatter allows fit, and longer ones wrap."""
+    browser._call("Emulation.setDeviceMetricsOverride", width=1360, height=768, deviceScaleFactor=1, mobile=False)
+    browser.open(f"{site}/{page}")
+    ems, hidden = browser.evaluate("""(() => {
+        const blocks = [...document.querySelectorAll('article pre > code')], style = getComputedStyle(blocks[0])
+        const room = Math.max(...blocks.map(code => code.clientWidth)) - 2 * parseFloat(style.paddingLeft)
+        blocks.forEach(code => code.append('word '.repeat(100), 'x'.repeat(300)))
+        return [room / parseFloat(style.fontSize), blocks.filter(code => code.scrollWidth > code.clientWidth).length]
+    })()""")
+    assert ems / CHARACTER_EM >= 120
+    assert hidden == 0
 
 
 def test_diagrams_are_drawn_and_nothing_comes_from_another_server(site: str, browser: Browser) -> None:
