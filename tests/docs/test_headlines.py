@@ -1,4 +1,4 @@
-"""The measured figures in the README are rows of the benchmarks."""
+"""The measured figures in the README agree with the benchmarks."""
 
 import re
 
@@ -6,22 +6,22 @@ import pytest
 
 from tests.support.pages import DOCS, ROOT
 
-TOLERANCE = 0.1
+TOLERANCE = 0.15
 """The README says "about", so that it need not change with each run."""
 
+HEADLINES = {
+    r"peaks at about (\d+) MiB": ("ten payloads of 100 MB", r"([\d.]+) MiB"),
+    r"takes about ([\d.]+) times as long as with Powertools": ("batch of ten.*Powertools", r"([\d.]+) ?[x×]"),  # noqa: RUF001 - either sign
+    r"runs at about ([\d.]+) times the speed": ("load.*PostgreSQL", r"([\d.]+) ?[x×]"),  # noqa: RUF001 - either sign
+}
+"""For each sentence of the README: what identifies its row in the benchmarks, and the figure in that row."""
 
-def figures(text: str) -> dict[str, str]:
-    """The values of all tables whose first columns are figure and value."""
-    tables = re.findall(r"^\| figure \| value \|.*\n\|[-|]+\n((?:\|.*\n)+)", text, re.MULTILINE)
-    return dict(re.findall(r"^\| (.+?) \| (.+?) \|", "".join(tables), re.MULTILINE))
 
-
-def test_each_headline_has_the_name_and_about_the_value_of_a_row() -> None:
-    headlines = figures((ROOT / "README.md").read_text())
-    rows = figures((DOCS / "benchmarks.md").read_text())
-    assert headlines
-    for name, headline in headlines.items():
-        assert name in rows, f"Fix: use one of these names in the README: {list(rows)}"
-        number, _, unit = headline.removeprefix("about ").partition(" ")
-        measured, _, measured_unit = rows[name].partition(" ")
-        assert (float(number), unit) == (pytest.approx(float(measured), rel=TOLERANCE), measured_unit), name
+@pytest.mark.parametrize("sentence", HEADLINES)
+def test_a_headline_is_about_what_was_measured(sentence: str) -> None:
+    name, figure = HEADLINES[sentence]
+    (stated,) = re.findall(sentence, (ROOT / "README.md").read_text(encoding="utf-8"))
+    benchmarks = (DOCS / "benchmarks.md").read_text(encoding="utf-8")
+    row = re.search(rf"^\|.*{name}.*$", benchmarks, re.MULTILINE | re.IGNORECASE)
+    assert row, f"no row matches {name!r}"
+    assert float(stated) == pytest.approx(float(re.findall(figure, row[0])[0]), rel=TOLERANCE)

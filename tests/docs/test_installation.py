@@ -15,10 +15,15 @@ def test_no_page_installs_the_package_by_its_name():
     assert [page.name for page, text in PAGES.items() if by_name.search(text)] == []
 
 
-def test_the_description_of_the_package_lists_the_extras_for_users():
+def test_the_install_page_lists_the_extras_for_users():
     extras = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["optional-dependencies"]
-    listed = re.findall(r"^\| `(\w+)` \|", PAGES[DOCS / "package.md"], re.MULTILINE)
+    listed = re.findall(r"^\| `(\w+)` \|", PAGES[DOCS / "install.md"], re.MULTILINE)
     assert set(listed) == extras.keys() - {"dev", "interop", "test"}
+
+
+def test_the_install_page_names_the_wheel_of_this_version():
+    version = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["version"]
+    assert set(re.findall(r"claim_check_sqs-([\d.]+)-", PAGES[DOCS / "install.md"])) == {version}
 
 
 @pytest.mark.parametrize("folder", ["worker", "own_function/function"])

@@ -57,7 +57,7 @@ def test_links_lead_somewhere(page: Path) -> None:
 
 
 def test_no_page_is_an_orphan() -> None:
-    """Every page can be reached from the README."""
+    """Every page can be reached from the README, except the text for the package's metadata."""
     reached: set[Path] = set()
     todo = [ROOT / "README.md"]
     while todo:
@@ -67,7 +67,7 @@ def test_no_page_is_an_orphan() -> None:
         reached.add(page)
         targets = (target.partition("#")[0] for target in _LINK.findall(prose(page)) if "://" not in target)
         todo += [path for name in targets if name and (path := (page.parent / name).resolve()).is_file()]
-    assert sorted(map(str, set(pages()) - reached)) == []
+    assert sorted(map(str, set(pages()) - reached - {DOCS / "package.md"})) == []
 
 
 def test_the_description_of_the_package_has_no_relative_links() -> None:

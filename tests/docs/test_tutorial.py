@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import hashlib
 import json
+import re
 import shlex
+import shutil
 import signal
 import subprocess
 import sys
@@ -20,13 +22,16 @@ from claim_check.settings import PRODUCER_OUTPUT, WORKER_OUTPUT
 from claim_check_ops.init import PROJECT
 from claim_check_ops.local import CdkCli, EmbeddedAws
 from claim_check_ops.local.cdk_cli import LOCAL_CONTEXT
+from claim_check_ops.local.edits import Edits
 from demo.waiting import wait_until
 from tests.support.deployed import deploy, run_command
 from tests.support.examples import load
-from tests.support.pages import DOCS, ROOT, run_app
+from tests.support.pages import DOCS, ROOT, Block, blocks, run_app
 
 pytestmark = [pytest.mark.integration, pytest.mark.slow]
 
+PAGE = DOCS / "tutorial.md"
+README = ROOT / "docs" / "examples" / "readme"
 WORKER = ROOT / "docs" / "examples" / "worker"
 QUICKSTART = ROOT / "docs" / "examples" / "quickstart"
 PUBLISHING = ROOT / "docs" / "examples" / "publishing"
@@ -65,6 +70,15 @@ class Tutorial:
         assert done.returncode == 0, done.stderr
         return "".join(line for line in done.stdout.splitlines(keepends=True) if not line.startswith("{"))
 
+    def type(self, line: str) -> subprocess.CompletedProcess[str]:
+        """Run a line of the page in the second shell."""
+        program, *arguments = shlex.split(line)
+        if program == "claim-check":
+            return run_command(self.aws, *arguments)
+        command = [sys.executable, *arguments] if program == "python" else ["bash", "-c", line]
+        variables = self.aws.process_environment()
+        return subprocess.run(command, env=variables, cwd=self.folder, capture_output=True, text=True, check=False)  # noqa: S603 - our own page
+
     def file(self, name: str, content: bytes) -> str:
         """Make a file."""
         (self.folder / name).write_bytes(content)
@@ -87,48 +101,62 @@ class Tutorial:
 
 @pytest.fixture(scope="module")
 def tutorial(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Tutorial]:
-    """Step 4."""
+    """Step 4, in a copy of the project whose handler runs as it is saved."""
+    folder = tmp_path_factory.mktemp("reader")
+    shutil.copytree(PROJECT, folder, dirs_exist_ok=True)
     with EmbeddedAws() as aws:
-        assembly = CdkCli(aws, PROJECT, context={"claim-check:build-dir": str(ROOT / ".build" / "lambda")}).synth()
+        assembly = CdkCli(aws, folder, context={"claim-check:build-dir": str(ROOT / ".build" / "lambda")}).synth()
         (stack,) = deploy(aws, assembly).values()
-        yield Tutorial(aws, dict(stack.outputs), tmp_path_factory.mktemp("reader"))
+        Edits(aws, folder, assembly=assembly, deploy_command="")
+        yield Tutorial(aws, dict(stack.outputs), folder)
+
+
+def steps() -> list[Block]:
+    """What the reader types, edits and sees, from the first file to the end of the last step."""
+    lines = PAGE.read_text(encoding="utf-8").splitlines()
+    first, last = lines.index("## 5. Publish a file"), lines.index("## Next steps")
+    return [block for block in blocks() if block.page == PAGE and first < block.line < last]
 
 
 def test_the_tutorial(tutorial: Tutorial, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(tutorial.folder)
-    page = (DOCS / "tutorial.md").read_text()
-    lines = "".join(f"{line}\n" for line in ["invoice", *range(1, 1001)]).encode()
-    first = tutorial.file("invoices.csv", lines)
+    printed, failed = "", []
+    for block in steps():
+        if not block.language:
+            done = {line: tutorial.type(line) for line in block.text.splitlines()}
+            printed = "".join(one.stdout for one in done.values())
+            failed += [line.split(" --")[0] for line, one in done.items() if one.returncode]
+        elif block.language == "diff":
+            old, new = (line[1:] for line in block.text.splitlines())
+            handler = tutorial.folder / "invoices" / "handler.py"
+            assert old in handler.read_text()
+            handler.write_text(handler.read_text().replace(old, new))
+        elif block.language == "text":
+            for line in block.text.splitlines():
+                pattern = ".*".join(re.escape(part.strip()) for part in line.split("…"))
+                assert re.search(f"^{pattern}$", printed, re.MULTILINE), f"{block}: {line}\n{printed}"
+    assert failed == ["claim-check send august.csv", "claim-check send september.csv", "claim-check status"]
+    assert len(tutorial.python(PROJECT / "look.py").splitlines()) == 3
+    assert tutorial.dead_letters() == []
 
-    sent = run_command(tutorial.aws, *send_arguments(DOCS / "tutorial.md"))
-    assert sent.returncode == 0, sent.stderr
-    assert f"```\n{sent.stdout}```" in page
 
-    printed = tutorial.python(PROJECT / "publish.py", first, "invoices-2026-07")
-    assert printed
-    assert printed in page
+def test_bad_input_is_dead_lettered_and_writes_nothing(tutorial: Tutorial, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.chdir(tutorial.folder)
 
-    def looked() -> str:
-        return tutorial.python(PROJECT / "look.py")
+    def send(content: bytes, message_id: str) -> str:
+        file = tutorial.file("other.csv", content)
+        return tutorial.type(f"claim-check send {file} --tenant t-1 --type Other --id {message_id} --wait").stdout
 
-    seen = looked()
-    assert seen
-    assert seen in page
-
-    # Step 7: nothing of it changes the table.
+    assert "completed" in send(b"invoice\n1\n", "used")
+    before = tutorial.python(PROJECT / "look.py")
     for content, message_id, code in (
-        (b"other\n", "invoices-2026-07", "Conflict"),
+        (b"other\n", "used", "Conflict"),
         (b"invoice\n", "empty-1", "EmptyFile"),
         (b"caf\xe9\n", "bad-1", "InvalidPayload"),
     ):
-        options = ["--tenant", "t-1", "--type", "InvoicesUploaded", "--id", message_id, "--wait"]
-        sent = run_command(tutorial.aws, "send", tutorial.file("other.csv", content), *options)
-        assert sent.returncode == 1
-        assert sent.stdout.splitlines()[1] == f"{message_id}  dead-lettered ({code})  other.csv"
-        assert f"`dead-lettered ({code})`" in page
-    wait_until(lambda: len(tutorial.dead_letters()) == 3, what="three dead-lettered messages", interval=0.2)
-    assert {reason["errorCode"] for reason in tutorial.dead_letters()} == {"Conflict", "EmptyFile", "InvalidPayload"}
-    assert looked() == seen
+        assert f"dead-lettered ({code})" in send(content, message_id)
+        assert f"`dead-lettered ({code})`" in PAGE.read_text(encoding="utf-8")
+    assert tutorial.python(PROJECT / "look.py") == before
 
 
 def test_the_readme_of_the_project(tutorial: Tutorial, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -194,7 +222,25 @@ def test_the_worker(tutorial: Tutorial) -> None:
         process.communicate()
 
 
-@pytest.mark.parametrize("page", [DOCS / "tutorial.md", PROJECT / "README.md"], ids=lambda page: page.name)
+def test_the_example_of_the_readme_counts_a_file_once(tutorial: Tutorial) -> None:
+    assembly = tutorial.folder / "sales.out"
+    run_app(README / "app.py", assembly, LOCAL_CONTEXT)
+    deploy(tutorial.aws, assembly)
+    tutorial.file("july.csv", b"amount\n120.50\n75.25\n")
+    for _ in range(2):
+        tutorial.python(README / "publish.py")
+    (table,) = (name for name in tutorial.aws.dynamodb.list_tables()["TableNames"] if "Totals" in name)
+    (queue,) = (url for url in tutorial.aws.sqs.list_queues(QueueNamePrefix="Sales")["QueueUrls"] if "Dead" not in url)
+
+    def is_empty() -> bool:
+        found = tutorial.aws.sqs.get_queue_attributes(QueueUrl=queue, AttributeNames=["All"])["Attributes"]
+        return found["ApproximateNumberOfMessages"] == found["ApproximateNumberOfMessagesNotVisible"] == "0"
+
+    wait_until(is_empty, what="the end of both messages", interval=0.2)
+    assert tutorial.aws.dynamodb.scan(TableName=table)["Items"] == [{"pk": {"S": "acme"}, "amount": {"N": "195.75"}}]
+
+
+@pytest.mark.parametrize("page", [PAGE, PROJECT / "README.md"], ids=lambda page: page.name)
 def test_a_change_is_deployed_with_packages_for_this_machine(page: Path) -> None:
     options = " ".join(f"--context {name}={value}" for name, value in LOCAL_CONTEXT.items())
     first_deployment = next(line for line in page.read_text().splitlines() if line.startswith("npx aws-cdk@2 deploy"))

@@ -4,5 +4,10 @@ from pathlib import Path
 
 from claim_check import Event, Producer
 
-producer = Producer.from_environment()
-producer.publish(Event("OrdersUploaded", tenant_id="acme", message_id="orders-2026-07", payload=Path("orders.csv")))
+event = Event(
+    "OrdersUploaded",
+    tenant_id="acme",
+    message_id="orders-2026-07",
+    payload=Path("orders.csv"),
+)
+Producer.from_environment().publish(event)
