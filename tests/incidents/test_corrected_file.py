@@ -56,6 +56,7 @@ def test_the_corrected_file(shop):
     shop.settle()
     assert shop.applied() == {"rows": ROWS, "amount": sum(range(ROWS + 1))}
     assert shop.status()["healthy"]
+    assert "ERASED" not in run("claim-check find --tenant acme --since 1h")
 
     run("claim-check erase --tenant acme --id march --go")
     assert "Contents" not in shop.aws.s3.list_objects_v2(Bucket=shop.variables("orders")["CLAIM_CHECK_BUCKET"])

@@ -41,6 +41,10 @@ _IF_COMPRESSED: Final = (
     "SHA-256 of the object itself"
 )
 
+_RESTORE_FILE: Final = (
+    "Restore this one with claim-check dlq replace; dropping it again would repeat what a partial load has committed"
+)
+
 _DEFAULT_TYPES: Final = ("binary/octet-stream", "application/octet-stream", "")
 """What an object has if another producer did not set its type."""
 
@@ -119,11 +123,11 @@ def _explaining_missing_file(claim: Claim | UnverifiedClaim) -> Iterator[None]:
         if claim.version_id is not None:
             raise MissingPayload(
                 "this version of the file was deleted before it was loaded completely. Fix: keep noncurrent versions "
-                "for as long as the pipeline keeps its payloads, and drop the file again"
+                f"for as long as the pipeline keeps its payloads. {_RESTORE_FILE}"
             ) from error
         raise MissingPayload(
             "the file was overwritten or deleted before it was loaded completely; new content is a separate event. "
-            "Fix: turn on versioning for the bucket, so that every upload stays readable"
+            f"Fix: turn on versioning for the bucket, so that every upload stays readable. {_RESTORE_FILE}"
         ) from error
 
 

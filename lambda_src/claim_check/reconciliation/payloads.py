@@ -3,7 +3,7 @@
 =============  =======================================================================================================
 ``young``      younger than the grace period: not compared
 ``open``       a row points at it whose work is not done: in progress, failed, dead-lettered, or yet to be received
-``completed``  every consumer that received it has completed it
+``completed``  every consumer that received it has completed it, or ``dlq replace`` has given its event another one
 ``unknown``    no row points at it: published directly and not yet received, discarded, filtered out, or never sent
 ``foreign``    its key is none of this library's
 =============  =======================================================================================================
@@ -24,6 +24,7 @@ from typing import Final, Literal, get_args
 from claim_check import tables
 from claim_check._former import former
 from claim_check.consume.inbox import SKIPPED, InboxReader, InboxRow
+from claim_check.consume.inbox.rows import replaced_key
 from claim_check.metrics import Metric
 from claim_check.object_keys import KeyParts, key_hash, parse_object_key
 from claim_check.outbox.rows import OutboxRow, OutboxStore
@@ -141,7 +142,7 @@ class PayloadReconciliation(Reconciliation):
         own = {listed.key: parts for listed in objects if (parts := parse_object_key(listed.key))}
         old_keys = [listed.key for listed in objects if listed.last_modified.timestamp() <= latest]
         old = {key: own[key] for key in old_keys if key in own}
-        rows = self._rows(old)
+        rows, replaced = self._rows(old)
         unneeded: dict[str, str] = {}
         for listed in objects:
             kind: Class
@@ -149,27 +150,40 @@ class PayloadReconciliation(Reconciliation):
                 kind = "foreign"
             elif listed.key not in old:
                 kind = "young"
+            elif listed.key in replaced:
+                kind = "completed"
             else:
                 kind = _class_of(rows[listed.key])
             run.counts[kind] += 1
             run.counts[f"{kind}_bytes"] += listed.content_length
             if kind in {"unknown", "foreign"}:
                 self._on_finding(Finding(kind=kind, key=listed.key))
-            elif kind == "completed" and (version := self._unneeded(listed, rows[listed.key])):
+            elif (
+                kind == "completed"
+                and listed.key not in replaced
+                and (version := self._unneeded(listed, rows[listed.key]))
+            ):
                 unneeded[listed.key] = version
         if unneeded:
             self._delete_all(unneeded, objects, run)
 
-    def _rows(self, payloads: Mapping[str, KeyParts]) -> Mapping[str, list[_Row]]:
-        """Rows that point at these payloads, by object key: one batched read for each source."""
+    def _rows(self, payloads: Mapping[str, KeyParts]) -> tuple[Mapping[str, list[_Row]], set[str]]:
+        """Rows that point at these payloads, by object key: one batched read for each source.
+
+        Also the keys of replaced payloads that no consumer needs. They are never deleted, but stay until they expire.
+        """
         rows_by_key: dict[str, list[_Row]] = {key: [] for key in payloads}
+        replaced: set[str] = set()
         if not payloads:
-            return rows_by_key
+            return rows_by_key, replaced
         for source in self._sources:
-            for row in source.rows([source.key_of(parts) for parts in payloads.values()]).values():
+            rows = source.rows([source.key_of(parts) for parts in payloads.values()])
+            for row in rows.values():
                 if row.payload_bucket == self._settings.bucket and row.payload_key in rows_by_key:
                     rows_by_key[row.payload_key].append(row)
-        return rows_by_key
+            replaced |= _replaced(payloads, source, rows)
+        unneeded = {key for key in replaced if all(row.state in {"SENT", "DISCARDED"} for row in rows_by_key[key])}
+        return rows_by_key, unneeded
 
     # --- Deletion ---------------------------------------------------------------------------------------------------
 
@@ -285,6 +299,17 @@ def _class_of(rows: Iterable[_Row]) -> Literal["open", "completed", "unknown"]:
     if "COMPLETED" in states and states <= {"COMPLETED", "SENT"}:
         return "completed"
     return "open"
+
+
+def _replaced(payloads: Mapping[str, KeyParts], source: _Source, rows: Mapping[str, _Row]) -> set[str]:
+    """Keys of the payloads that an operator has replaced. Only a row that points elsewhere costs another read."""
+    records = {}
+    for key, parts in payloads.items():
+        row = rows.get(source.key_of(parts))
+        if isinstance(row, InboxRow) and row.payload_key != key:
+            records[key] = replaced_key(row.key, parts.sha256)
+    found = source.rows(list(records.values())) if records else {}
+    return {key for key, record in records.items() if record in found}
 
 
 def _inbox(consumer: str, reader: InboxReader) -> _Source:

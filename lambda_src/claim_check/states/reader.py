@@ -134,7 +134,7 @@ class EventStates:
             is_refused = refusal.code == ErrorCode.CONFLICT or _is_later(refusal, state)
             return refusal if is_refused else state
         is_other_content = query.fingerprint != row.event_fingerprint
-        if is_other_content and self._read_row(replaced_key(row, query.fingerprint)) is None:
+        if is_other_content and self._read_row(replaced_key(row.key, query.fingerprint)) is None:
             # The gate will refuse it. Behind a topic its SQS id is not known, so that its refusal cannot be awaited.
             return self._refusal(query) or EventState(status="dead-lettered", code=ErrorCode.CONFLICT)
         is_earlier_message = row.sqs_message_id != query.sqs_message_id and row.updated_at < query.published_at

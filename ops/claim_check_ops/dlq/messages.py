@@ -275,7 +275,7 @@ class MessageInspector:
         rows = self._inbox.rows([message.inbox_key for message in messages if message.inbox_key is not None])
         messages = [self._with_row(message, rows.get(message.inbox_key or "")) for message in messages]
         keys = {
-            message.id: replaced_key(message.row, message.envelope.fingerprint)
+            message.id: replaced_key(message.row.key, message.envelope.fingerprint)
             for message in messages
             if message.row and message.envelope and message.is_conflict
         }

@@ -105,12 +105,13 @@ def check_row(row: InboxRow, message: DeadLetteredMessage, new: Envelope, *, now
     if row.lease_until > now or (message.replaced and row.state != "DEAD_LETTERED"):
         raise cannot("the event is being processed", "wait until it is completed or dead-lettered again")
     position = row.position
-    if position.loops and not position.digest and new.fingerprint != row.event_fingerprint:
+    is_same_type = message.envelope is not None and message.envelope.payload.content_type == new.payload.content_type
+    if position.loops and not position.digest and not (is_same_type and new.fingerprint == row.event_fingerprint):
         raise cannot(
-            f"its {position.items} committed items were loaded with tx.resumable(), which cannot verify that another "
-            "file begins with them",
-            f"pass the identical file, or fix the handler and redrive. Otherwise send only the items after the first "
-            f"{position.items} as a new event; the whole file would load these twice",
+            f"its {position.items} committed items were loaded with tx.resumable(), which can only continue with the "
+            "same content type and the SHA-256 that was published",
+            f"fix the handler and redrive, or send only the items after the first {position.items} as a new event; the "
+            "whole file would load these twice",
         )
 
 

@@ -192,6 +192,8 @@ def test_a_position_without_a_digest_takes_only_the_same_file(world):
     world.fail()
     with pytest.raises(InvalidSetting, match=r"5 committed items were loaded with tx.resumable"):
         world.replace(CORRECTED)
+    with pytest.raises(InvalidSetting, match="same content type"):
+        world.replace(BROKEN, content_type="text/csv; charset=utf-16")
     assert world.replace(BROKEN).error.startswith("Negative")
     assert world.written() == COMMITTED
 

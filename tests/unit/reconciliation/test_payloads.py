@@ -11,7 +11,7 @@ from typing import Final
 import pytest
 
 from benchmarks.figures.reconcile import PREFIX, Listing
-from claim_check.consume.inbox import InboxRow
+from claim_check.consume.inbox import Inbox, InboxRow
 from claim_check.errors import AccessDenied, ReadRefused, Unavailable
 from claim_check.limits import MIB
 from claim_check.metrics import Metric
@@ -21,6 +21,7 @@ from claim_check.reconciliation.payloads import CLASSES
 from claim_check.reconciliation.progress import Progress
 from claim_check.tables import InboxState
 from claim_check.testing.faults import Crash
+from claim_check.testing.inbox import InMemoryInbox
 from tests.support.effort import effort
 from tests.support.reconciliation_world import (
     BUCKET,
@@ -508,3 +509,17 @@ def test_memory_stays_flat_over_many_payloads() -> None:
     assert report.counts["completed"] == count
     assert (listing.requests, reader.reads) == (count // 1000, count // 100)
     assert peak < 4 * MIB
+
+
+@pytest.mark.parametrize("through_outbox", [False, True])
+def test_a_replaced_payload_is_known_and_never_deleted(*, through_outbox: bool) -> None:
+    world = ReconciliationFakes(consumers=("documents",))
+    old_key = world.put("e")
+    if through_outbox:
+        world.staged("e", "SENT")
+    row = world.received("e", "DEAD_LETTERED", fingerprint=f"{old_key.rpartition('/')[2]}:{EVENT_TYPE}:1")
+    Inbox(InMemoryInbox(rows=world.inbox), consumer="documents", ttl_seconds=DAY).record_replaced(row)
+    new_key = world.put("e", key=key_of("e", content="corrected", generation=2))
+    world.completed("e", key=new_key)
+    assert classes(world.run(keep_completed_seconds=DAY)) == {"completed": 2}
+    assert list(world.deleted) == [new_key]

@@ -25,7 +25,7 @@ PAUSED: Final = "Paused"
 """Code of a row whose load was stopped at a commit, until the next delivery continues it."""
 
 REPLACING: Final = "replacing-"
-"""How the owner of a row begins whose payload was replaced, until the new message is received."""
+"""How the owner of a row begins whose payload was replaced, until the new message is received. See `replaced_key`."""
 
 POSITION_MARK: Final = "@"
 DIGEST_MARK: Final = "~"
@@ -128,10 +128,19 @@ def awaits_replacement(row: InboxRow) -> bool:
     return row.state == "DEAD_LETTERED" and row.owner.startswith(REPLACING)
 
 
-def replaced_key(row: InboxRow, fingerprint: str) -> str:
-    """Key of the row that exists if this payload of an event was replaced. It has no data, like an erased row."""
-    consumer, tenant_id, _ = row.key.split("#")
-    return tables.inbox_key(consumer=consumer, tenant_id=tenant_id, idempotency_key=f"{row.key}\0{fingerprint}")
+def is_replaced_record(row: InboxRow) -> bool:
+    """Whether a row is that of `replaced_key`, and so no event."""
+    return row.state == "COMPLETED" and row.owner == REPLACING
+
+
+def replaced_key(row_key: str, fingerprint: str) -> str:
+    """Key of the row that exists if this payload of an event was replaced. It has no data, like an erased row.
+
+    Only the content in ``fingerprint`` counts, so that the key of an object is enough to find it.
+    """
+    consumer, tenant_id, _ = row_key.split("#")
+    content = fingerprint.partition(":")[0]
+    return tables.inbox_key(consumer=consumer, tenant_id=tenant_id, idempotency_key=f"{row_key}\0{content}")
 
 
 def last_reason(row: InboxRow) -> tuple[str, str]:

@@ -202,12 +202,12 @@ class Inbox:
 
     def _record_of(self, row: InboxRow, fingerprint: str) -> InboxRow:
         record = InboxRow(
-            key=replaced_key(row, fingerprint),
+            key=replaced_key(row.key, fingerprint),
             state="COMPLETED",
             consumer=row.consumer,
             sqs_message_id=row.sqs_message_id,
             fingerprint=fingerprint,
-            owner=row.owner,
+            owner=REPLACING,
             last_code=ERASED,
         )
         return self._changed(record)
@@ -435,9 +435,9 @@ class Inbox:
 
     def record_replaced(self, row: InboxRow) -> None:
         """Let messages with the present payload of a row count as duplicates, once the row has another payload."""
-        refused = self._table.replace(self._record_of(row, row.event_fingerprint), guard=None)
-        if refused is not None and refused.row is not None:
-            self.erase(refused.row)  # renews its time to live
+        record = self._record_of(row, row.event_fingerprint)
+        if self._table.replace(record, guard=None) is not None:
+            self._table.replace(record, guard=Guard(owner=REPLACING, state="COMPLETED"))  # renews its time to live
 
     def replace_payload(self, row: InboxRow, envelope: Envelope, *, exists: bool) -> InboxRow:
         """Bind a row to another payload of its event. It keeps the position of a load, with its digest."""
