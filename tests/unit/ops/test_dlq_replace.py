@@ -215,6 +215,25 @@ def test_the_old_message_is_a_duplicate_afterwards(world):
     assert json.loads(message_of(world.row(sent)))["payloadRef"]["key"] == world.row(sent).payload_key
 
 
+def test_a_fifo_queue_does_not_drop_the_second_of_two_replacements(tmp_path):
+    world = ReplacementWorld(tmp_path, fifo=True)
+    world.fail()
+    with world.replacement(csv_file(row9=2), "first.csv") as first:
+        world.faults.fail("send_batch", KeyboardInterrupt(), when="after")
+        with pytest.raises(KeyboardInterrupt):
+            first.run(settle_seconds=0)
+    assert world.replace(CORRECTED).outcome == "completed"
+    world.assert_loaded()
+
+
+def test_an_id_of_two_tenants_is_rejected(world):
+    sent = world.fail()
+    world.send(replace(sent.envelope, tenant_id="other"))
+    world.work()
+    with pytest.raises(InvalidSetting, match="different events have this ID"):
+        world.replace(CORRECTED)
+
+
 def test_its_publisher_sees_the_outcome(world):
     sent = world.fail()
     world.replace(CORRECTED)
