@@ -39,6 +39,8 @@ def explained(error: BaseException) -> str:
         return text
     problem, separator, own_fix = text.partition(". Fix: ")
     if is_not_found(cause):
+        if location() in problem:
+            return text
         return f"{problem.rstrip('.')} (in {location()}){separator}{own_fix}"
     if own_fix and kind_of(cause) == "transient":  # it knows what can be repeated safely
         return text
