@@ -28,7 +28,7 @@ if TYPE_CHECKING:
 _COMMANDS_PER_STATE: Final = 3
 
 
-def _age_or_time(text: str) -> float:
+def age_or_time(text: str) -> float:
     """Parse ``2h`` or ``2026-07-06T10:00Z``; returns epoch seconds."""
     try:
         return max(0.0, time.time() - parse_duration(text))
@@ -45,13 +45,13 @@ def find(
     since: Annotated[
         float | None,
         typer.Option(
-            parser=_age_or_time,
+            parser=age_or_time,
             metavar="TIME",
             help="Only events that were active since then: 2h, 3d, 2026-07-06T10:00Z. Default: all that are kept.",
         ),
     ] = None,
     before: Annotated[
-        float | None, typer.Option(parser=_age_or_time, metavar="TIME", help="Only events that arrived before then.")
+        float | None, typer.Option(parser=age_or_time, metavar="TIME", help="Only events that arrived before then.")
     ] = None,
     event_type: Types = None,
     identity: Annotated[

@@ -91,7 +91,8 @@ class ConsumerSearch:
             return
         if not with_rows:
             dlq = replace(dlq, inbox=cast("InboxStore", NoRows()))
-        sample = dlq.sample(
+        sample = self.reading.receive(
+            dlq,
             DEAD_LETTERS,
             on_progress=lambda read, total: self.reading.on_progress(f"{self.name}: {read} of {total} dead letters"),
         )

@@ -16,6 +16,7 @@ from claim_check_ops.find.results import FoundEvent, Gap
 from claim_check_ops.terminal import counted, format_duration, iso
 
 if TYPE_CHECKING:
+    from claim_check_ops.dlq.queue import Sample
     from claim_check_ops.selection import Selection
 
 _Row = TypeVar("_Row")
@@ -57,6 +58,7 @@ class Reading:
     """One search in progress. Times are epoch seconds.
 
     Attributes:
+        receive: Reads a dead-letter queue, as `DeadLetterQueue.sample` does.
         tenants_seen: Tenants of anything that was read, selected or not.
     """
 
@@ -66,6 +68,7 @@ class Reading:
     now: float
     max_rows: int
     on_progress: Callable[[str], object]
+    receive: Callable[..., Sample]
     gaps: list[Gap] = field(default_factory=list)
     tenants_seen: set[str] = field(default_factory=set)
 

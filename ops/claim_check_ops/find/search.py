@@ -15,6 +15,7 @@ from claim_check.aws import wiring
 from claim_check.errors import ClaimCheckError
 from claim_check.settings import ConsumerSettings, IngestSettings, RelaySettings
 from claim_check_ops import deployments
+from claim_check_ops.dlq.queue import DeadLetterQueue, Sample
 from claim_check_ops.find.consumers import ConsumerSearch
 from claim_check_ops.find.files import read_files
 from claim_check_ops.find.outboxes import search_outbox
@@ -45,10 +46,12 @@ def search(
     function: str | None = None,
     max_rows: int = MAX_ROWS,
     on_progress: Callable[[str], object] = lambda _: None,
+    receive: Callable[..., Sample] = DeadLetterQueue.sample,
 ) -> SearchResult:
     """Find the events that meet all given criteria and were active between two times, in epoch seconds.
 
-    A store that cannot be read, or has more than ``max_rows`` rows, is a gap in the result.
+    A store that cannot be read, or has more than ``max_rows`` rows, is a gap in the result. A caller that also
+    receives from dead-letter queues passes ``receive``, so that it can take turns.
 
     Raises:
         DeploymentNotFound: Nothing is deployed, or not the consumer that is named.
@@ -60,6 +63,7 @@ def search(
         now=time.time(),
         max_rows=max_rows,
         on_progress=on_progress,
+        receive=receive,
     )
     consumers: list[ConsumerSearch] = []
     searched: list[str] = []
