@@ -2,6 +2,7 @@
 
 from collections.abc import Iterable, Sequence
 from html import escape
+from importlib.resources import files
 from typing import Final
 
 from claim_check_ops.terminal import NOTHING, format_duration, iso
@@ -19,20 +20,11 @@ _LEGEND: Final = {
     "delete": "The batch ends, and Lambda deletes the message. If it failed for good, it is dead-lettered first.",
 }
 
+_THEME: Final = files("claim_check_ops").joinpath("ui/static/theme.css").read_text(encoding="utf-8")
+
 _STYLE: Final = """
-:root{color-scheme:light dark;--back:#f6f7f9;--card:#fff;--text:#1b2430;--soft:#5b6675;--line:#e2e6eb;
---good:#18794e;--good-back:#dff5e8;--bad:#c2232b;--bad-back:#fde5e5;--put:#2f6fed;--send:#7fb0ff;--queue:#ccd3dc;
---gate:#e9a100;--download:#0fa3a3;--handler:#7c4dff;--commit:#1f9d55;--delete:#8c97a6}
-@media(prefers-color-scheme:dark){:root{--back:#11151b;--card:#1a2029;--text:#e7ebf0;--soft:#9aa6b5;--line:#2c3541;
---good:#6fd8a0;--good-back:#163627;--bad:#ff8f8f;--bad-back:#451e22;--queue:#46515f;--delete:#76818f}}
-*{box-sizing:border-box}body{margin:0;background:var(--back);color:var(--text);
-font:15px/1.5 system-ui,-apple-system,"Segoe UI",Roboto,"Helvetica Neue",Arial,sans-serif}
-main{max-width:1160px;margin:auto;padding:36px 24px 64px}h1{margin:0;font-size:28px}h2{margin:44px 0 4px;font-size:20px}
-p{margin:4px 0 14px;color:var(--soft)}.card{background:var(--card);border:1px solid var(--line);border-radius:10px}
-.pill{border-radius:99px;padding:2px 10px;font-size:13px;font-weight:600;white-space:nowrap}
-.good{color:var(--good);background:var(--good-back)}.bad{color:var(--bad);background:var(--bad-back)}
-.summary{margin:18px 0 0;padding:14px 18px;border-radius:10px;font-weight:600}
-.summary ul{margin:6px 0 0;font-weight:400}
+:root{--put:#2f6fed;--send:#7fb0ff;--queue:light-dark(#ccd3dc,#46515f);--gate:#e9a100;--download:#0fa3a3;
+--handler:#7c4dff;--commit:#1f9d55;--delete:light-dark(#8c97a6,#76818f)}
 dl{display:grid;grid-template-columns:repeat(auto-fit,minmax(250px,1fr));gap:10px 24px;margin:14px 0;padding:16px 18px}
 dt{font-weight:600}dd{margin:0;color:var(--soft);font-size:13px}
 i{display:inline-block;width:10px;height:10px;border-radius:3px;margin-right:6px}
@@ -44,9 +36,7 @@ border-bottom:1px solid var(--line)}
 .bar .failed{outline:2px solid var(--bad);outline-offset:-2px}
 .times{display:flex;flex-wrap:wrap;gap:2px 13px;font-size:13px;color:var(--soft);font-variant-numeric:tabular-nums}
 .times b{color:var(--text);font-weight:600}.times .code{color:var(--bad)}
-.scroll{overflow-x:auto}table{width:100%;border-collapse:collapse;font-size:14px;font-variant-numeric:tabular-nums}
-th,td{padding:8px 14px;text-align:left;border-bottom:1px solid var(--line)}tr:last-child td{border:0}
-th{color:var(--soft);font-size:13px;font-weight:600}.right{text-align:right}
+.scroll{overflow-x:auto}
 @media(max-width:720px){.message{grid-template-columns:1fr}}
 """
 
@@ -57,7 +47,7 @@ def render(scenarios: Sequence[Scenario], *, summary: str, problems: Sequence[st
     listed = "".join(f"<li>{escape(problem)}</li>" for problem in problems)
     return f"""<!doctype html>
 <html lang="en"><meta charset="utf-8"><meta name="viewport" content="width=device-width">
-<title>What happened to each message</title><style>{_STYLE}</style>
+<title>What happened to each message</title><style>{_THEME}{_STYLE}</style>
 <main><h1>What happened to each message</h1>
 <p>The example application of claim-check-sqs on an emulator, {iso(now).replace("T", " ").replace("Z", " UTC")}</p>
 <div class="summary {"bad" if problems else "good"}">{escape(summary)}{f"<ul>{listed}</ul>" if listed else ""}</div>

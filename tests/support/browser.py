@@ -24,6 +24,7 @@ const [source, target] = process.argv.slice(1)
 require("stream").pipeline(require("fs").createReadStream(source), require("zlib").createBrotliDecompress(),
   require("fs").createWriteStream(target), error => { if (error) throw error })
 """
+_FOCUSED_NAME = "(one => one.ariaLabel ?? (one.labels?.[0] ?? one).innerText.trim())(document.activeElement)"
 _FLAGS = ("--headless", "--no-sandbox", "--no-zygote", "--disable-gpu", "--disable-dev-shm-usage", "--no-first-run")
 _FONTS = f"""<?xml version="1.0"?><!DOCTYPE fontconfig SYSTEM "fonts.dtd">
 <fontconfig><dir>{UNPACKED}/fonts</dir><cachedir>{UNPACKED}/cache</cachedir></fontconfig>
@@ -114,25 +115,33 @@ class Browser:
 
     def tab_to(self, text: str) -> None:
         """Press the Tab key until the link, button or field that begins with a text has the focus."""
-        for _ in range(100):
+        for _ in range(200):
             for kind in ("rawKeyDown", "keyUp"):
                 self._call("Input.dispatchKeyEvent", type=kind, key="Tab", windowsVirtualKeyCode=9)
-            if self.evaluate("(document.activeElement.labels?.[0] ?? document.activeElement).innerText").startswith(
-                text
-            ):
+            if self.evaluate(_FOCUSED_NAME).startswith(text):
                 return
         raise AssertionError(f"the keyboard does not reach {text!r}: {self.evaluate('document.body.innerText')}")
 
     def unnamed(self) -> list[str]:
         """Roles of the controls and images for which a screen reader has no name."""
-        named = {"button", "checkbox", "heading", "image", "link", "progressbar", "spinbutton", "textbox"}
+        named = {"button", "checkbox", "combobox", "heading", "image", "link", "progressbar", "spinbutton", "textbox"}
         nodes = (one for one in self._call("Accessibility.getFullAXTree")["nodes"] if not one["ignored"])
         return [one["role"]["value"] for one in nodes if one["role"]["value"] in named and not one["name"]["value"]]
+
+    def press_space(self) -> None:
+        """Press the key."""
+        for kind in ("rawKeyDown", "keyUp"):
+            self._call("Input.dispatchKeyEvent", type=kind, key=" ", windowsVirtualKeyCode=32)
+
+    def resize(self, width: int, height: int) -> None:
+        """Set the size of the window, which has no scrollbars."""
+        self._call("Emulation.setScrollbarsHidden", hidden=True)
+        self._call("Emulation.setDeviceMetricsOverride", width=width, height=height, deviceScaleFactor=1, mobile=False)
 
     def prefer(self, color_scheme: str) -> None:
         """Be ``light`` or ``dark``, on the screen of a laptop."""
         self._call("Emulation.setEmulatedMedia", features=[{"name": "prefers-color-scheme", "value": color_scheme}])
-        self._call("Emulation.setDeviceMetricsOverride", width=1200, height=640, deviceScaleFactor=1, mobile=False)
+        self.resize(1200, 640)
 
     def screenshot(self) -> bytes:
         """What is on the screen, as PNG."""

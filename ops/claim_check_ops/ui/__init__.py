@@ -1,4 +1,4 @@
-"""``claim-check ui``: the commands for operators as web pages."""
+"""``claim-check ui``: the console for operators."""
 
 import time
 from contextlib import suppress
@@ -16,7 +16,7 @@ def ui(
     port: Annotated[int, typer.Option(min=0, max=65535, help="Port on 127.0.0.1; 0 chooses a free one.")] = 0,
     browser: Annotated[bool, typer.Option(help="Open the page in your browser.")] = True,
 ) -> None:
-    """Show the status and dead-lettered messages in your browser, and send them back, until you press Ctrl-C.
+    """Open a console in your browser: see the status, search for events, and redrive messages. Press Ctrl-C to stop.
 
     The pages use your AWS credentials. They are served to this machine only, and their address contains a secret.
 

@@ -26,6 +26,7 @@ class RedriveThread(threading.Thread):
         super().__init__(name=secrets.token_hex(6), daemon=False)
         self.options = options
         self.url = dlq.url
+        self.settings = dlq.settings
         self.total = options.max_messages
         self.step = "starting"
         self.sent = 0

@@ -4,22 +4,17 @@ from __future__ import annotations
 
 import json
 import re
-from contextlib import closing
 
 import pytest
-from flask import Flask
 
 from claim_check.consume.inbox import PAUSED
-from claim_check.settings import ConsumerSettings
 from claim_check.states.event_state import state_of
 from claim_check.testing.clock import START
 from claim_check_ops.dlq.report import Moved, Report
 from claim_check_ops.inbox.loads import what_stays
-from claim_check_ops.inventory import Deployment
 from claim_check_ops.send_outcomes import state_document, state_text
-from claim_check_ops.ui import pages
 from tests.support import status_world
-from tests.support.status_world import VARIABLES, reader, row
+from tests.support.status_world import reader, row
 
 POSITION = "f" * 64 + "@1/4200"
 PAUSED_ROW = row("FAILED", "a", last_code=PAUSED, fingerprint=POSITION)
@@ -83,20 +78,3 @@ def test_a_copy_that_pauses_has_not_failed():
     assert (copy.outcome, report.outcomes(), report.succeeded) == ("open", {"paused": 1}, True)
     report.update(reader(row("COMPLETED", "a")))
     assert report.outcomes() == {"completed": 1}
-
-
-def test_the_pages_show_a_paused_load(command, monkeypatch):
-    command.rows(PAUSED_ROW)
-    without_dlq = {name: value for name, value in VARIABLES.items() if name != ConsumerSettings.variable("dlq_url")}
-    monkeypatch.setattr(pages, "consumer_function", lambda *_: Deployment("function", without_dlq))
-    monkeypatch.setattr(pages, "consumer_settings", lambda *_, **__: ConsumerSettings.from_environment(without_dlq))
-    monkeypatch.setattr(pages, "log_lines", lambda *_: [])
-    app = Flask(pages.__name__)
-    with closing(pages.Pages(app, local=False)):
-        routes = {rule.endpoint: rule.rule for rule in app.url_map.iter_rules()}
-        listed = app.test_client().get(routes["consumer"], query_string={"function": "function"}).text
-        shown = app.test_client().get(routes["message"], query_string={"function": "function", "id": "a"}).text
-    assert "<td>PAUSED</td><td>1</td><td>4200</td>" in listed
-    assert "<strong>PAUSED</strong>, attempts: 1, committed items: 4200." in shown
-    assert STAYS in shown
-    assert "FAILED" not in listed + shown

@@ -1,34 +1,95 @@
-// Copies commands and refreshes pages. Everything else works without JavaScript.
-const notice = document.querySelector("#notice")
-const main = () => document.querySelector("main")
+// Conveniences: copying, counting a selection, and refreshing. Everything else works without JavaScript.
+const one = (selector, within = document) => within.querySelector(selector)
+const all = (selector, within = document) => Array.from(within.querySelectorAll(selector))
+const say = text => { one("#notice").textContent = text }
+
+function sayBriefly(text) {
+  say(text)
+  setTimeout(() => one("#notice").textContent === text && say(""), 4000)
+}
 
 document.addEventListener("click", async ({ target }) => {
   if (!target.dataset.copy) return
-  await navigator.clipboard.writeText(target.dataset.copy)
-  notice.textContent = "Copied."
+  await navigator.clipboard.writeText(target.dataset.copy).then(
+    () => sayBriefly("Copied."),
+    () => sayBriefly("The browser does not allow copying. Select the command instead."),
+  )
 })
 
+document.addEventListener("keydown", event => {
+  if (event.key !== "/" || event.ctrlKey || event.metaKey || event.target.matches("input, select")) return
+  event.preventDefault()
+  one("header [name=id]").focus()
+})
+
+// A search scans tables, which can take a while.
+one("[role=search]").addEventListener("submit", () => say("Searching…"))
+addEventListener("pagehide", () => say(""))
+
 // A redrive starts with the limits of its preview, so changed ones must be previewed first.
-document.addEventListener("input", () => document.querySelector("#start")?.setAttribute("disabled", ""))
+one("#limits")?.addEventListener("input", () => one("#start").setAttribute("disabled", ""))
+
+// --- Selection: checkboxes on this page, and hidden fields for those on other pages ---
+
+function countSelection() {
+  if (!one("#selection")) return
+  const boxes = all("#selection tbody [type=checkbox]")
+  const here = boxes.filter(box => box.checked).length
+  const elsewhere = all("#selection [data-elsewhere]").length
+  one("#selected").textContent = `${here + elsewhere} selected${elsewhere ? `, ${elsewhere} on other pages` : ""}`
+  for (const button of all("[data-needs-selection]")) button.disabled = !(here + elsewhere)
+  Object.assign(one("#select-page"), { checked: here === boxes.length, indeterminate: here > 0 && here < boxes.length })
+  one("#select-page").parentElement.hidden = false
+}
+
+one("#selection")?.addEventListener("change", ({ target }) => {
+  if (target.id === "select-page") for (const box of all("#selection tbody [type=checkbox]")) box.checked = target.checked
+  countSelection()
+})
+addEventListener("pageshow", countSelection)
+
+// --- Relative times, in the words of formats.py ---
+
+const UNITS = [[86400, "day"], [3600, "hour"], [60, "minute"]]
+const relative = new Intl.RelativeTimeFormat("en")
+
+setInterval(() => {
+  for (const time of all("time")) {
+    const seconds = (Date.parse(time.dateTime) - Date.now()) / 1000
+    const [size, unit] = UNITS.find(([size]) => Math.abs(seconds) >= size) ?? []
+    time.textContent = unit ? relative.format(Math.trunc(seconds / size), unit) : "just now"
+  }
+}, 15000)
+
+// --- Refreshing ---
+
+const CONTROLS = "main :is(a, button, summary, input)"
+// What identifies a control or a fold after a refresh, although numbers and the snapshot can change.
+const identity = element =>
+  [element.tagName, element.closest("[data-key]")?.dataset.key, element.dataset.copy, element.textContent.replace(/\d+/g, "")].join()
 
 async function refresh() {
-  const response = await fetch(location.href)
+  const response = await fetch(one("main").dataset.source ?? location.href)
   const page = new DOMParser().parseFromString(await response.text(), "text/html")
-  if (!response.ok) throw new Error(page.querySelector("p").textContent)
-  const focused = main().contains(document.activeElement) && document.activeElement.outerHTML
-  notice.textContent = page.title === document.title ? "" : `Now: ${page.title.split(/[:·]/)[0]}`
+  if (!response.ok) throw new Error(one("main p", page)?.textContent ?? response.statusText)
+  const focused = document.activeElement.matches(CONTROLS) && identity(document.activeElement)
+  const unfolded = all("main details[open] > summary").map(identity)
+  const [before, now] = [document, page].map(({ title }) => title.split(/[:·]/)[0])
+  if (one(".stale")) say("")
+  if (before !== now) sayBriefly(`Now: ${now}`)
   document.title = page.title
-  main().replaceWith(page.querySelector("main"))
-  Array.from(main().querySelectorAll("a, button")).find(one => one.outerHTML === focused)?.focus({ preventScroll: true })
+  one("main").replaceWith(one("main", page))
+  for (const summary of all("main summary")) summary.parentElement.open = unfolded.includes(identity(summary))
+  all(CONTROLS).find(control => identity(control) === focused)?.focus({ preventScroll: true })
 }
 
 async function keepFresh() {
-  while (main().dataset.refresh) {
-    await new Promise(resolve => setTimeout(resolve, 1000 * main().dataset.refresh))
-    if (document.hidden || !document.querySelector("#refresh").checked) continue
+  while (one("main").dataset.refresh) {
+    await new Promise(resolve => setTimeout(resolve, 1000 * one("main").dataset.refresh))
+    if (document.hidden || !one("#refresh").checked || String(getSelection())) continue
     await refresh().catch(error => {
-      notice.textContent = `Out of date: ${error instanceof TypeError ? "the command has ended." : error.message}`
-      main().classList.add("stale")
+      say(`Out of date: ${error instanceof TypeError ? "the command has ended." : error.message}`)
+      one("main").classList.add("stale")
     })
   }
 }

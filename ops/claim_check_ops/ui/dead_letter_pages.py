@@ -1,0 +1,52 @@
+"""The list of a consumer's dead-lettered messages."""
+
+from __future__ import annotations
+
+from functools import partial
+from http import HTTPStatus
+from typing import TYPE_CHECKING
+
+from flask import redirect, render_template
+
+from claim_check_ops.dlq.commands import DEFAULT_SAMPLE
+from claim_check_ops.dlq.queue import find_dlq
+from claim_check_ops.ui.addresses import function_name, link, optional, repeated
+from claim_check_ops.ui.paging import Page
+
+if TYPE_CHECKING:
+    from werkzeug import Response
+
+    from claim_check_ops.ui.receiver import Receiver
+    from claim_check_ops.ui.suggestions import Suggestions
+
+
+class DeadLetterPages:
+    """The address has the snapshot, the filters, the page number, and the selected messages."""
+
+    def __init__(self, receiver: Receiver, suggestions: Suggestions) -> None:
+        """Use the snapshots of a receiver."""
+        self._receiver = receiver
+        self._suggestions = suggestions
+
+    def dead_letters(self) -> Response | str:
+        """``claim-check dlq list --messages``. Without a snapshot, it takes one and starts at the first page."""
+        dlq = find_dlq(function_name())
+        filters = {name: optional(name) for name in ("cause", "tenant", "type", "text")}
+        snapshot = self._receiver.kept(dlq, optional("snapshot"))
+        if snapshot is None:
+            limit = None if optional("all") else DEFAULT_SAMPLE
+            snapshot = self._receiver.read(dlq, limit, partial(self._suggestions.for_consumer, "dlq"))
+            replaced = "yes" if optional("snapshot") else None
+            address = link("dead_letters", snapshot=snapshot.id, replaced=replaced, **filters)
+            return redirect(address, HTTPStatus.SEE_OTHER)
+        matching = snapshot.matching(**filters)
+        wanted = set(repeated("id"))
+        return render_template(
+            "dead_letters.html",
+            settings=dlq.settings,
+            snapshot=snapshot,
+            outdated=snapshot.why_outdated(depth=dlq.describe().total, now=dlq.runtime.now()),
+            filters=filters,
+            page=Page(matching),
+            selected=[entry.id for entry in matching if entry.id in wanted],
+        )

@@ -1,0 +1,74 @@
+"""How templates write text, numbers, and times."""
+
+from __future__ import annotations
+
+import re
+import time
+from datetime import datetime
+from typing import Final
+
+from markupsafe import Markup, escape
+from rich.filesize import decimal
+
+from claim_check_ops import terminal
+from claim_check_ops.terminal import counted
+
+_UNITS: Final = ((86_400, "day"), (3600, "hour"), (60, "minute"))
+
+
+def visible(value: object) -> object:
+    """Applied to all that a template prints: control characters appear as escapes, and None as nothing."""
+    if value is None:
+        return ""
+    if isinstance(value, str) and not isinstance(value, Markup):
+        return terminal.printable(value)
+    return value
+
+
+def number(value: float) -> str:
+    """A number with separators, and at most one decimal."""
+    return f"{value:,.1f}".removesuffix(".0")
+
+
+def sentence(text: str) -> str:
+    """Begin with a capital letter, unless the first word is a name such as ``shop-orders``."""
+    if re.match(r"(dead-)?[a-z]+[,:]?( |$)", text):
+        return text[0].upper() + text[1:]
+    return text
+
+
+def with_code(text: str) -> Markup:
+    """One of our own sentences, in which backticks enclose a command."""
+    escaped = str(escape(terminal.printable(text)))
+    return Markup(re.sub("`(.+?)`", r"<code>\1</code>", escaped))  # noqa: S704 - it is escaped
+
+
+def relative_time(moment: float | str) -> Markup:
+    """An epoch second or an RFC 3339 time, relative to now, with the exact time on hover. page.js keeps it current."""
+    if isinstance(moment, str):
+        moment = datetime.fromisoformat(moment).timestamp()
+    exact = terminal.iso(moment)
+    return Markup('<time datetime="{}" title="{}">{}</time>').format(exact, _utc(exact), _ago(time.time() - moment))
+
+
+def _utc(exact: str) -> str:
+    """An RFC 3339 time as ``2026-07-06 10:00:00 UTC``."""
+    return exact.replace("T", " ").replace("Z", " UTC")
+
+
+def _ago(seconds: float) -> str:
+    for size, unit in _UNITS:
+        if count := int(abs(seconds) // size):
+            return f"{counted(count, unit)} ago" if seconds > 0 else f"in {counted(count, unit)}"
+    return "just now"
+
+
+FILTERS: Final = {
+    "ago": relative_time,
+    "counted": counted,
+    "duration": terminal.format_duration,
+    "number": number,
+    "sentence": sentence,
+    "size": decimal,
+    "with_code": with_code,
+}

@@ -1,0 +1,119 @@
+"""The page of one message, and the actions that give it up."""
+
+from __future__ import annotations
+
+import os
+import time
+from collections.abc import Sequence
+from typing import TYPE_CHECKING
+
+from flask import render_template
+
+from claim_check.aws import wiring
+from claim_check.settings import ConsumerSettings
+from claim_check_ops.deployments import consumer_function, consumer_settings
+from claim_check_ops.dlq import views
+from claim_check_ops.dlq.deletion import Deletion
+from claim_check_ops.dlq.planner import RedrivePlanner
+from claim_check_ops.dlq.queue import Source, find_dlq
+from claim_check_ops.dlq.replacement import may_need_another_file
+from claim_check_ops.inbox.loads import what_stays
+from claim_check_ops.inbox.lookup import find
+from claim_check_ops.inbox.skip import can_be_skipped, skip_event
+from claim_check_ops.inbox.views import row_table
+from claim_check_ops.inventory import current_inventory
+from claim_check_ops.selection import Selection
+from claim_check_ops.ui.addresses import function_name, optional, required
+from claim_check_ops.ui.logs import log_lines
+from claim_check_ops.ui.outcomes import result_page
+from claim_check_ops.ui.receiver import Busy
+from claim_check_ops.ui.rows import row_values
+
+if TYPE_CHECKING:
+    from collections.abc import Collection
+
+    from claim_check_ops.dlq.messages import DeadLetteredMessage
+    from claim_check_ops.dlq.planner import Planned
+    from claim_check_ops.ui.receiver import Receiver
+
+
+class MessagePages:
+    """The address has an event ID, an SQS message ID, or the key of an inbox row."""
+
+    def __init__(self, receiver: Receiver) -> None:
+        """Look for dead-lettered messages with a receiver."""
+        self._receiver = receiver
+
+    def message(self) -> str:
+        """``claim-check inbox show``, ``claim-check dlq show``, and the log."""
+        function = consumer_function(current_inventory(), os.environ, function_name())
+        identity = required("id")
+        tenant = optional("tenant")
+        now = time.time()
+        settings = ConsumerSettings.from_environment(function.variables)
+        store = wiring.inbox_table(settings.inbox_table)
+        rows = {row.key: row for row in find(store, identity, consumer=settings.consumer, tenant=tenant)}
+        dead: list[Planned] = []
+        busy = False
+        if settings.dlq_url and all(row.state == "DEAD_LETTERED" for row in rows.values()):
+            try:
+                dead = self._dead_lettered(identity, tenant, rows)
+            except Busy:
+                busy = True
+        rows |= {step.message.row.key: step.message.row for step in dead if step.message.row}
+        event_ids = [row.message_id for row in rows.values()] + [step.message.event_id for step in dead]
+        retention = settings.inbox_ttl_seconds
+        return render_template(
+            "message.html",
+            settings=settings,
+            identity=next(filter(None, event_ids), identity),
+            busy=busy,
+            replaceable={step.message.id for step in dead if may_need_another_file(step.message)},
+            what_stays={key: what_stays([row]) for key, row in rows.items()},
+            rows=[
+                (
+                    row_values(row, settings, now=now),
+                    row_table(row, now=now),
+                    list(log_lines(function, row)),
+                    can_be_skipped(row, now),
+                )
+                for row in rows.values()
+            ],
+            dead=[
+                (step, views.details(step.message, now=now, retention_seconds=retention, reveal=False)) for step in dead
+            ],
+        )
+
+    def skip(self) -> str:
+        """``claim-check inbox skip --go``."""
+        settings = consumer_settings(current_inventory(), os.environ, function=function_name())
+        skip_event(settings, required("id"), note=required("note"))
+        return result_page("Skipped", "The message is deleted at its next attempt. Your reason is in its inbox row.")
+
+    def delete(self) -> str:
+        """``claim-check dlq delete --go``."""
+        dlq = find_dlq(function_name())
+        wanted = required("id")
+        deletion = Deletion(dlq, Selection(sqs_ids=[wanted]), required("note"))
+
+        def visit(source: Source, messages: Sequence[DeadLetteredMessage]) -> bool:
+            deletion.visit(source, messages)
+            seen = any(message.id == wanted for message in messages)
+            return seen and source.name == "queue"  # an archived one can be in the queue, too
+
+        self._receiver.sample(dlq, None, visit=visit, keep=lambda _: False)
+        if deletion.refused or not deletion.copies.exists():
+            text = "The message was not found, or could not be deleted. Fix: look it up again"
+            return result_page("Not deleted", text, succeeded=False)
+        self._receiver.mark_changed(dlq)
+        return result_page("Deleted", f"Its copy and your reason are in {deletion.copies.absolute()}.")
+
+    def _dead_lettered(self, identity: str, tenant: str | None, keys: Collection[str]) -> list[Planned]:
+        """The messages with an ID or one of these inbox keys, and what a redrive would do with each."""
+
+        def matches(message: DeadLetteredMessage) -> bool:
+            return message.inbox_key in keys or (identity in message.ids and tenant in {None, message.known_tenant})
+
+        dlq = find_dlq(function_name())
+        sample = self._receiver.sample(dlq, None, keep=matches, visit=lambda _, messages: any(map(matches, messages)))
+        return RedrivePlanner(dlq).plan(sample.messages)

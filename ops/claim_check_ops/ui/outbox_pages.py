@@ -1,0 +1,106 @@
+"""The page of an outbox, and the actions on its messages."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Callable, Sequence
+from itertools import islice
+from typing import TYPE_CHECKING
+
+from flask import render_template
+
+from claim_check.aws import wiring
+from claim_check.aws.s3 import S3ObjectStore
+from claim_check.aws.session import shared
+from claim_check.errors import InvalidSetting
+from claim_check.outbox.failed import Decided, FailedRows
+from claim_check_ops.deployments import relay_settings
+from claim_check_ops.inventory import current_inventory
+from claim_check_ops.status.collect import MAX_ROWS
+from claim_check_ops.ui.addresses import function_name, repeated
+from claim_check_ops.ui.paging import Page
+from claim_check_ops.ui.status_pages import read_status
+
+if TYPE_CHECKING:
+    from claim_check.outbox.rows import OutboxRow
+    from claim_check.settings import RelaySettings
+
+
+class OutboxPages:
+    """The address names a function of the outbox."""
+
+    def __init__(self, *, local: bool) -> None:
+        """With ``local``, findings suggest commands for the emulator."""
+        self._local = local
+
+    def outbox(self) -> str:
+        """The status of an outbox, and ``claim-check outbox list`` for both states."""
+        settings = _settings()
+        name = settings.service or settings.name
+        status = read_status(local=self._local, name=settings.service)  # by name, for both relay and sweep
+        failed_rows = _failed_rows(settings)
+        failed = list(islice(failed_rows.rows("FAILED"), MAX_ROWS))
+        pending = list(islice(failed_rows.rows("PENDING"), MAX_ROWS))
+        rows = sorted(failed, key=_oldest_first) + sorted(pending, key=_oldest_first)
+        wanted = set(repeated("key"))
+        return render_template(
+            "outbox.html",
+            name=name,
+            selector=_selector(settings),
+            status=status,
+            component=next((one for one in status.components if (one.kind, one.name) == ("outbox", name)), None),
+            page=Page(rows),
+            selected=[row.key for row in rows if row.key in wanted],
+            cut_at=MAX_ROWS if MAX_ROWS in {len(failed), len(pending)} else None,
+        )
+
+    def confirm_discard(self) -> str:
+        """Shows what `discard` would give up."""
+        settings = _settings()
+        rows = wiring.outbox_table(settings.table).rows(_keys()).values()
+        return render_template(
+            "confirm_discard.html",
+            name=settings.service or settings.name,
+            selector=_selector(settings),
+            rows=sorted((row for row in rows if row.state == "FAILED"), key=_oldest_first),
+            others=len(_keys()) - sum(row.state == "FAILED" for row in rows),
+        )
+
+    def retry(self) -> str:
+        """``claim-check outbox retry``."""
+        return _decide(FailedRows.retry, done=["retried", "hurried"])
+
+    def discard(self) -> str:
+        """``claim-check outbox discard``."""
+        return _decide(FailedRows.discard, done=["discarded"])
+
+
+def _decide(decide: Callable[[FailedRows, str], Decided], *, done: Sequence[str]) -> str:
+    settings = _settings()
+    keys = _keys()
+    rows = wiring.outbox_table(settings.table).rows(keys)
+    failed_rows = _failed_rows(settings)
+    results = [(rows[key].message_id if key in rows else key, decide(failed_rows, key)) for key in keys]
+    return render_template("outbox_result.html", name=settings.service or settings.name, results=results, done=done)
+
+
+def _keys() -> list[str]:
+    if not (keys := repeated("key")):
+        raise InvalidSetting("No message is selected. Fix: go back, and select at least one")
+    return keys
+
+
+def _settings() -> RelaySettings:
+    return relay_settings(current_inventory(), os.environ, function=function_name())
+
+
+def _failed_rows(settings: RelaySettings) -> FailedRows:
+    return FailedRows(wiring.outbox_table(settings.table), S3ObjectStore(shared().s3), settings)
+
+
+def _selector(settings: RelaySettings) -> dict[str, str | None]:
+    return {"outbox": settings.service} if settings.service else {"function": function_name()}
+
+
+def _oldest_first(row: OutboxRow) -> tuple[float, str]:
+    return row.staged_at, row.key

@@ -1,0 +1,28 @@
+"""The pages that report the result of an action, or an error."""
+
+from __future__ import annotations
+
+from http import HTTPStatus
+
+import typer
+from flask import render_template
+from werkzeug.exceptions import NotFound
+
+from claim_check.errors import InvalidSetting
+from claim_check_ops.aws import explained
+
+
+def result_page(heading: str, text: str, *, succeeded: bool = True) -> str:
+    """What an action did. The part of the text after ``Fix:`` gets a paragraph of its own."""
+    text, _, fix = text.partition(". Fix: ")
+    return render_template("result.html", heading=heading, text=text, fix=fix, succeeded=succeeded)
+
+
+def error_page(error: Exception) -> tuple[str, int]:
+    """An expected error, and its HTTP status."""
+    if isinstance(error, NotFound):
+        text = "There is no such page. Fix: start again from the status"
+        return result_page("Page not found", text, succeeded=False), HTTPStatus.NOT_FOUND
+    if isinstance(error, InvalidSetting | typer.BadParameter):
+        return result_page("That did not work", explained(error), succeeded=False), HTTPStatus.BAD_REQUEST
+    return result_page("A request failed", explained(error), succeeded=False), HTTPStatus.BAD_GATEWAY

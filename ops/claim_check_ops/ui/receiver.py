@@ -1,0 +1,105 @@
+"""All that receives from dead-letter queues. Two receivers at a time would hide messages from each other."""
+
+from __future__ import annotations
+
+import threading
+from collections import deque
+from collections.abc import Callable
+from typing import TYPE_CHECKING, Any, Final
+
+from claim_check.errors import InvalidSetting
+from claim_check_ops import terminal
+from claim_check_ops.dlq.views import Groups
+from claim_check_ops.signals import uninterrupted
+from claim_check_ops.status.collect import redrives_of
+from claim_check_ops.ui.redrives import RedriveThread
+from claim_check_ops.ui.snapshots import Entry, Snapshot
+
+if TYPE_CHECKING:
+    from claim_check_ops.dlq.messages import DeadLetteredMessage
+    from claim_check_ops.dlq.queue import DeadLetterQueue, Sample
+    from claim_check_ops.dlq.redrive import RedriveOptions
+
+KEPT_SNAPSHOTS: Final = 20
+
+
+class Busy(InvalidSetting):
+    """A redrive holds the messages of the queue."""
+
+    def __init__(self) -> None:
+        """The message is always the same."""
+        super().__init__("A redrive is reading this queue. Fix: wait until it ends, or stop it on the consumer's page")
+
+
+class Receiver:
+    """Takes turns between reads and redrives, and keeps the last snapshots and the redrives that it started."""
+
+    def __init__(self) -> None:
+        """Nothing is read yet."""
+        self.redrives: dict[str, RedriveThread] = {}
+        self._snapshots = deque[Snapshot](maxlen=KEPT_SNAPSHOTS)
+        self._receiving = threading.Lock()
+
+    def close(self) -> None:
+        """Stop the redrives, and wait until all messages are released."""
+        for redrive in filter(RedriveThread.is_alive, list(self.redrives.values())):
+            terminal.echo(f"Stopping redrive {redrive.name}, and releasing its messages.", err=True)
+        with uninterrupted(), self._receiving:
+            for redrive in self.redrives.values():
+                redrive.stop()
+
+    def sample(self, dlq: DeadLetterQueue, limit: int | None, **options: Any) -> Sample:  # noqa: ANN401 - of `sample`
+        """`DeadLetterQueue.sample`; raises `Busy` during a redrive, which would miss what is received here."""
+        with self._receiving:
+            if self.own_redrive(dlq) or redrives_of(dlq.sqs, dlq.url):
+                raise Busy
+            return dlq.sample(limit, **options)
+
+    def read(self, dlq: DeadLetterQueue, limit: int | None, command: Callable[..., str]) -> Snapshot:
+        """Take a new snapshot. ``command`` builds the ``dlq`` command that each group suggests."""
+        groups = Groups(dlq)
+        entries = []
+
+        def note(message: DeadLetteredMessage) -> None:
+            groups.add(message)
+            entries.append(Entry.of(message))
+
+        sample = self.sample(dlq, limit, keep=note)
+        entries.sort(key=lambda entry: (-entry.at, entry.id))
+        snapshot = Snapshot(
+            url=dlq.url, at=dlq.runtime.now(), entries=entries, groups=list(groups.documents(command)), sample=sample
+        )
+        self._snapshots.append(snapshot)
+        return snapshot
+
+    def kept(self, dlq: DeadLetterQueue, snapshot_id: str | None) -> Snapshot | None:
+        """An earlier snapshot of a queue, if it is still kept."""
+        for snapshot in list(self._snapshots):
+            if snapshot.id == snapshot_id and snapshot.url == dlq.url:
+                return snapshot
+        return None
+
+    def mark_changed(self, dlq: DeadLetterQueue) -> None:
+        """Mark the snapshots of a queue as out of date."""
+        for snapshot in list(self._snapshots):
+            if snapshot.url == dlq.url:
+                snapshot.changed = True
+
+    def start_redrive(self, dlq: DeadLetterQueue, options: RedriveOptions) -> RedriveThread:
+        """Start a redrive. If the same one is running, as after a double click, return that one."""
+        with self._receiving:
+            if (started := self.own_redrive(dlq)) is None:
+                started = RedriveThread(dlq, options)
+                started.start()
+                self.redrives[started.name] = started
+                self.mark_changed(dlq)
+            elif started.options != options:
+                raise Busy
+        return started
+
+    def own_redrive(self, dlq: DeadLetterQueue) -> RedriveThread | None:
+        """The running redrive of a queue that was started here."""
+        for redrive in list(self.redrives.values()):
+            if redrive.url == dlq.url and redrive.is_alive():
+                return redrive
+        return None

@@ -1,0 +1,112 @@
+"""A redrive: its preview, its start, its progress, and its stop."""
+
+from __future__ import annotations
+
+from http import HTTPStatus
+from typing import TYPE_CHECKING
+
+from flask import abort, redirect, render_template, request
+
+from claim_check.errors import InvalidSetting
+from claim_check_ops.dlq import views
+from claim_check_ops.dlq.announcement import stop_all
+from claim_check_ops.dlq.commands import DEFAULT_RATE
+from claim_check_ops.dlq.pace import Limit
+from claim_check_ops.dlq.planner import RedrivePlanner
+from claim_check_ops.dlq.queue import find_dlq
+from claim_check_ops.dlq.redrive import RedriveOptions
+from claim_check_ops.options import MIN_RATE, parse_bytes_per_second
+from claim_check_ops.selection import Selection
+from claim_check_ops.ui.addresses import function_name, link, optional, repeated, required
+from claim_check_ops.ui.outcomes import result_page
+
+if TYPE_CHECKING:
+    from werkzeug import Response
+
+    from claim_check_ops.ui.receiver import Receiver
+
+
+class RedrivePages:
+    """The address has the selection and the limits, under the names of the command's options."""
+
+    def __init__(self, receiver: Receiver) -> None:
+        """Run redrives in a receiver."""
+        self._receiver = receiver
+
+    def preview(self) -> str:
+        """``claim-check dlq redrive`` without ``--go``."""
+        dlq = find_dlq(function_name())
+        options = _options()
+        sample = self._receiver.sample(
+            dlq, None, keep=lambda message: options.selection.matches(message, now=dlq.runtime.now())
+        )
+        planned = RedrivePlanner(dlq).plan(sample.messages)
+        criteria = _criteria()
+        missing = 0
+        if "id" in criteria:  # the redrive must not send a message that the preview did not show
+            missing = len(criteria["id"]) - len(sample.messages)
+            criteria["id"] = [message.id for message in sample.messages]
+        return render_template(
+            "preview.html",
+            settings=dlq.settings,
+            planned=planned,
+            plan=views.plan(planned, options.limit),
+            sample=sample,
+            role=str(dlq.role),
+            criteria=criteria,
+            missing=missing,
+        )
+
+    def redrive(self) -> Response:
+        """``claim-check dlq redrive --go``."""
+        started = self._receiver.start_redrive(find_dlq(function_name()), _options())
+        return redirect(link("progress", run=started.name), HTTPStatus.SEE_OTHER)
+
+    def progress(self) -> str:
+        """A redrive that was started here."""
+        redrive = self._receiver.redrives.get(required("run")) or abort(HTTPStatus.NOT_FOUND)
+        return render_template("progress.html", settings=redrive.settings, redrive=redrive, running=redrive.is_alive())
+
+    def stop(self) -> Response | str:
+        """``claim-check dlq stop``."""
+        if own := self._receiver.redrives.get(request.args.get("run", "")):
+            own.stop()
+            return redirect(link("progress", run=own.name), HTTPStatus.SEE_OTHER)
+        stopped = stop_all(find_dlq(function_name(), archive=False))
+        return result_page("Stopping", "; ".join(map(str, stopped)) or "No redrive is running.")
+
+
+def _criteria() -> dict[str, list[str]]:
+    criteria = {name: repeated(name) for name in ("reason", "error", "cause", "tenant", "type", "id")}
+    if optional("only") and not criteria["id"]:  # no criteria would mean all messages
+        raise InvalidSetting("No message is selected. Fix: go back, and select at least one")
+    return {name: values for name, values in criteria.items() if values}
+
+
+def _options() -> RedriveOptions:
+    criteria = _criteria()
+    rate = DEFAULT_RATE
+    if "rate" in request.args:
+        rate = request.args.get("rate", 0.0, float)
+    max_messages = None
+    if "limit" in request.args:
+        max_messages = request.args.get("limit", 0, int)
+    if not MIN_RATE <= rate < float("inf") or (max_messages is not None and max_messages < 1):
+        raise InvalidSetting(
+            f"The rate must be {MIN_RATE} or more, and the limit 1 or more. Fix: go back, and change it"
+        )
+    bytes_per_second = None
+    if size := optional("max_bytes_per_second"):
+        bytes_per_second = parse_bytes_per_second(size)
+    return RedriveOptions(
+        selection=Selection(
+            reasons=criteria.get("reason", ()),
+            errors=criteria.get("error", ()),
+            causes=criteria.get("cause", ()),
+            tenants=criteria.get("tenant", ()),
+            types=criteria.get("type", ()),
+            sqs_ids=criteria.get("id", ()),
+        ),
+        limit=Limit(rate=rate, bytes_per_second=bytes_per_second),
+        max_messages=max_messages,
+    )

@@ -1,0 +1,23 @@
+"""Inbox rows for templates."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any
+
+from claim_check_ops.inbox.loads import shown_state
+from claim_check_ops.inbox.views import row_document
+
+if TYPE_CHECKING:
+    from claim_check.consume.inbox import InboxRow
+    from claim_check.settings import ConsumerSettings
+
+
+def row_values(row: InboxRow, settings: ConsumerSettings, *, now: float) -> dict[str, Any]:
+    """The values of ``claim-check inbox show --json``, with the state that says the most about the row."""
+    values = row_document(row, now=now)
+    state = shown_state(row)
+    if values["overdue"]:
+        state = "OVERDUE"
+    elif state == "FAILED" and not settings.dlq_url and row.attempts >= settings.max_attempts:
+        state = "BLOCKS_ITS_GROUP"
+    return values | {"state": state}

@@ -1,0 +1,101 @@
+"""A dead-letter queue as it was read once. SQS cannot page, so the pages of a list come from here."""
+
+from __future__ import annotations
+
+import secrets
+from collections import Counter
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING, Final, Self
+
+from claim_check_ops.inbox.loads import committed_items
+
+if TYPE_CHECKING:
+    from claim_check_ops.dlq.messages import DeadLetteredMessage
+    from claim_check_ops.dlq.queue import Sample
+    from claim_check_ops.dlq.views import Document
+
+OLD_SECONDS: Final = 300
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Entry:
+    """A line of the list. It has no body, so that a long list needs little memory."""
+
+    id: str
+    event_id: str | None
+    tenant: str | None
+    type: str | None
+    reason: str
+    error: str
+    cause: str
+    attempts: int | None
+    committed_items: int | None
+    payload_bytes: int
+    at: float
+
+    @classmethod
+    def of(cls, message: DeadLetteredMessage) -> Self:
+        """The line of a message."""
+        return cls(
+            id=message.id,
+            event_id=message.event_id,
+            tenant=message.known_tenant,
+            type=message.known_type,
+            reason=message.reason,
+            error=message.error,
+            cause=message.cause,
+            attempts=message.attempts,
+            committed_items=committed_items(message.row),
+            payload_bytes=message.payload_bytes,
+            at=message.dead_lettered_at,
+        )
+
+    def has_in_id(self, text: str) -> bool:
+        """Whether the event ID or the SQS message ID contains a string, in any case."""
+        return any(text.casefold() in name.casefold() for name in (self.event_id or "", self.id))
+
+
+@dataclass(kw_only=True)
+class Snapshot:
+    """The messages that were read from a queue.
+
+    Attributes:
+        entries: Newest first.
+        groups: As `claim-check dlq list` has them.
+        changed: Whether this console has redriven or deleted messages since.
+    """
+
+    url: str
+    at: float
+    entries: Sequence[Entry]
+    groups: Sequence[Document]
+    sample: Sample
+    changed: bool = False
+    id: str = field(default_factory=lambda: secrets.token_hex(4))
+
+    def matching(self, *, cause: str | None, tenant: str | None, type: str | None, text: str | None) -> list[Entry]:  # noqa: A002 - the name of the field
+        """The entries that pass all filters."""
+        return [
+            entry
+            for entry in self.entries
+            if cause in {None, entry.cause}
+            and tenant in {None, entry.tenant}
+            and type in {None, entry.type}
+            and entry.has_in_id((text or "").strip())
+        ]
+
+    def counts(self, attribute: str) -> list[tuple[str, int]]:
+        """The known values of an attribute of the entries, in alphabetical order, and how many have each."""
+        return sorted(Counter(filter(None, (getattr(entry, attribute) for entry in self.entries))).items())
+
+    def why_outdated(self, *, depth: int | None, now: float) -> str | None:
+        """Why the queue should be read again; ``depth`` is its current number of messages, if known."""
+        if self.changed:
+            return "You have redriven or deleted messages since it was read."
+        before = self.sample.totals.get("queue", 0)
+        if depth not in {None, before}:
+            return f"The number of messages in the queue has changed from {before:,} to {depth:,}."
+        if now - self.at > OLD_SECONDS:
+            return f"It is more than {OLD_SECONDS // 60} minutes old."
+        return None

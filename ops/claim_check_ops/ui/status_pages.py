@@ -1,0 +1,99 @@
+"""The status of all components, and the page of one consumer."""
+
+from __future__ import annotations
+
+import os
+import time
+from functools import partial
+from itertools import islice
+from typing import TYPE_CHECKING, Any, Final
+
+from botocore.exceptions import BotoCoreError, ClientError
+from flask import render_template
+
+from claim_check.aws import wiring
+from claim_check.consume.inbox.rows import UNFINISHED
+from claim_check.errors import ClaimCheckError
+from claim_check.limits import DEFAULT_STUCK_SECONDS
+from claim_check.settings import ConsumerSettings
+from claim_check_ops.aws import explained
+from claim_check_ops.deployments import consumer_function
+from claim_check_ops.dlq.commands import DEFAULT_SAMPLE
+from claim_check_ops.dlq.queue import find_dlq
+from claim_check_ops.inventory import current_inventory
+from claim_check_ops.status.collect import collect_status, redrives_of
+from claim_check_ops.status.command import headline
+from claim_check_ops.ui.addresses import function_name, optional
+from claim_check_ops.ui.rows import row_values
+
+if TYPE_CHECKING:
+    from claim_check_ops.status.model import Status
+    from claim_check_ops.ui.receiver import Receiver
+    from claim_check_ops.ui.suggestions import Suggestions
+
+_ROWS: Final = 25
+"""Unfinished rows that are listed for each state."""
+
+_READ_ERRORS: Final = (ClaimCheckError, ClientError, BotoCoreError)
+
+
+def read_status(*, local: bool, name: str | None = None, function: str | None = None) -> Status:
+    """``claim-check status``, for everything or for one component."""
+    return collect_status(consumer=name, function=function, stuck_after=DEFAULT_STUCK_SECONDS, local=local)
+
+
+class StatusPages:
+    """Both pages refresh themselves."""
+
+    def __init__(self, receiver: Receiver, suggestions: Suggestions, *, local: bool) -> None:
+        """With ``local``, findings suggest commands for the emulator."""
+        self._receiver = receiver
+        self._suggestions = suggestions
+        self._local = local
+
+    def overview(self) -> str:
+        """``claim-check status``."""
+        status = read_status(local=self._local)
+        return render_template("overview.html", status=status, headline=headline(status))
+
+    def consumer(self) -> str:
+        """The status of a consumer, ``claim-check dlq list``, and ``claim-check inbox list``.
+
+        If one part cannot be read, the others are still shown.
+        """
+        deployment = consumer_function(current_inventory(), os.environ, function_name())
+        settings = ConsumerSettings.from_environment(deployment.variables)
+        status = read_status(local=self._local, function=deployment.deployed_name)
+        component = next((one for one in status.components if one.kind == "consumer"), None)
+        values: dict[str, Any] = {}
+        try:
+            values |= _unfinished(settings)
+        except _READ_ERRORS as error:
+            values["inbox_error"] = explained(error)
+        if settings.dlq_url:
+            try:
+                values |= self._dead_letters(depth=component.dead if component else None)
+            except _READ_ERRORS as error:
+                values["dlq_error"] = explained(error)
+        return render_template("consumer.html", settings=settings, status=status, component=component, **values)
+
+    def _dead_letters(self, *, depth: int | None) -> dict[str, Any]:
+        """A refresh names the snapshot that the page already shows, and so receives no messages."""
+        dlq = find_dlq(function_name())
+        own = self._receiver.own_redrive(dlq)
+        redrives = redrives_of(dlq.sqs, dlq.url)
+        if own or redrives:
+            return {"own": own, "redrives": redrives}
+        if snapshot := self._receiver.kept(dlq, optional("snapshot")):
+            return {"snapshot": snapshot, "outdated": snapshot.why_outdated(depth=depth, now=dlq.runtime.now())}
+        return {"snapshot": self._receiver.read(dlq, DEFAULT_SAMPLE, partial(self._suggestions.for_consumer, "dlq"))}
+
+
+def _unfinished(settings: ConsumerSettings) -> dict[str, Any]:
+    now = time.time()
+    open_rows = partial(wiring.inbox_table(settings.inbox_table).open_rows, settings.consumer)
+    by_state = [list(islice(open_rows(state=state), _ROWS + 1)) for state in UNFINISHED]
+    return {
+        "rows": [row_values(row, settings, now=now) for rows in by_state for row in rows[:_ROWS]],
+        "cut_at": _ROWS if any(len(rows) > _ROWS for rows in by_state) else None,
+    }

@@ -1,0 +1,305 @@
+"""The pages of ``claim-check ui`` on fakes. `tests/incidents/test_screens.py` uses them in a browser."""
+
+import html
+import re
+import shlex
+from contextlib import closing
+from dataclasses import replace
+from types import SimpleNamespace
+from unittest.mock import Mock
+
+import pytest
+from flask import Flask
+
+from claim_check.aws import wiring
+from claim_check.consume.inbox import PAUSED
+from claim_check.consume.inbox.rows import Position
+from claim_check.errors import Unavailable
+from claim_check.settings import RelaySettings
+from claim_check.testing.clock import START
+from claim_check_ops.dlq.queue import DeadLetterQueue
+from claim_check_ops.find import consumers
+from claim_check_ops.ui import dead_letter_pages, formats, message_pages, outbox_pages, pages, receiver
+from tests.support import status_world
+from tests.support.dlq_world import DlqWorld
+from tests.support.fakes.inbox_reader import FakeInboxReader
+from tests.support.fakes.outbox_table import FakeOutboxTable
+from tests.support.outbox_rows import row_of
+from tests.support.status_world import VARIABLES, row
+
+MARKUP = "<b>'\"&amp;$(x)"
+LOAD = "f" * 64 + "@1/4200"
+
+
+def every_row(inbox, **_):
+    return list(inbox.rows_by_key.values())
+
+
+class Console:
+    """The pages of one consumer, and how often they have received from its dead-letter queue."""
+
+    def __init__(self, app, monkeypatch):
+        """Put the fakes in place."""
+        self.command = status_world.Command(monkeypatch)
+        self.world = DlqWorld()
+        self.client = app.test_client()
+        self.reads = 0
+        sample = DeadLetterQueue.sample
+
+        def counting(*arguments, **options):
+            self.reads += 1
+            return sample(*arguments, **options)
+
+        monkeypatch.setattr(DeadLetterQueue, "of", lambda *_, **__: self.world.dlq())
+        monkeypatch.setattr(DeadLetterQueue, "sample", counting)
+        monkeypatch.setattr(consumers, "shared", lambda: SimpleNamespace(sqs=self.command.services.sqs))
+        monkeypatch.setattr(FakeInboxReader, "changed_rows", every_row, raising=False)
+        monkeypatch.setattr(message_pages, "log_lines", lambda *_: [])
+
+    def get(self, address, *, status=200, **query):
+        """The page at an address."""
+        response = self.client.get(address, query_string=query or None, follow_redirects=True)
+        assert response.status_code == status, response.text
+        return response.text
+
+    def redrive(self, preview):
+        """Start the redrive of a preview, and wait for its end."""
+        (action,) = values(preview, r'action="(/redrive[^"]*)"')
+        self.world.work_with()
+        assert self.client.post(action).status_code == 303
+        for thread in self.receiver.redrives.values():
+            thread.join()
+
+
+@pytest.fixture
+def console(monkeypatch):
+    app = Flask(pages.__name__)
+    app.testing = True
+    with closing(pages.Pages(app, local=False)) as made:
+        console = Console(app, monkeypatch)
+        console.receiver = made._receiver
+        yield console
+
+
+def values(page, pattern):
+    return [html.unescape(value) for value in re.findall(pattern, page)]
+
+
+def boxes(page):
+    return values(page, r'type="checkbox" name="\w+" value="([^"]*)"')
+
+
+def field(page, name):
+    return values(page, rf'type="hidden" name="{name}" value="([^"]*)"')[0]
+
+
+def text(page):
+    return " ".join(html.unescape(re.sub("<[^>]*>", " ", page.partition("<main")[2])).split())
+
+
+def test_pages_stay_the_same_while_the_queue_changes_and_it_is_read_once(console):
+    console.world.dead(30)
+    before = console.world.dead_ids()
+    first = console.get("/dead-letters")
+    assert "out of date" not in first
+    console.world.dead(2)
+    second = console.get("/dead-letters", snapshot=field(first, "snapshot"), page=2)
+    assert (len(boxes(first)), sorted(boxes(first) + boxes(second))) == (25, sorted(before))
+    assert "This list is out of date. The number of messages in the queue has changed from 30 to 32." in text(second)
+    assert console.reads == 1
+    assert console.world.all_visible()
+
+
+@pytest.mark.parametrize("page, shown", [("0", "1"), ("x", "1"), ("99", "2")])
+def test_a_page_that_does_not_exist_is_the_nearest_one(console, page, shown):
+    console.world.dead(26)
+    snapshot = field(console.get("/dead-letters"), "snapshot")
+    assert f"Page {shown} of 2" in console.get("/dead-letters", snapshot=snapshot, page=page)
+
+
+def test_a_list_says_that_it_is_partial_old_or_replaced(console, monkeypatch):
+    monkeypatch.setattr(dead_letter_pages, "DEFAULT_SAMPLE", 2)
+    console.world.dead(5)
+    partial = console.get("/dead-letters")
+    assert "This list is partial. It has 2 messages. About 3 more were not read." in text(partial)
+    whole = console.get(values(partial, r'href="([^"]*)">Read all')[0])
+    assert (len(boxes(whole)), "partial" in whole) == (5, False)
+    console.world.clock.sleep(301)
+    assert "It is more than 5 minutes old" in console.get("/dead-letters", snapshot=field(whole, "snapshot"))
+    assert "The earlier list has expired" in console.get("/dead-letters", snapshot="gone", page=3)
+
+
+def test_a_refresh_of_a_consumer_receives_nothing(console):
+    console.world.dead(1)
+    (source,) = values(console.get("/consumer"), 'data-source="([^"]*)"')
+    assert "HandlerFailed" in console.get(source)
+    assert console.reads == 1
+
+
+def test_the_filters_select_what_a_redrive_of_all_matching_sends(console):
+    world = console.world
+    world.dead(2)
+    world.die(world.send(replace(world.envelope(b"1", identity="Wanted-1", inline=True), event_type="Other")))
+    world.put_dead("no envelope")
+    snapshot = field(console.get("/dead-letters"), "snapshot")
+    by_id = console.get("/dead-letters", snapshot=snapshot, text=" wanted ")
+    assert (len(boxes(by_id)), "redrive of all" in by_id) == (1, False)
+    assert "No message matches" in console.get("/dead-letters", snapshot=snapshot, tenant="nobody")
+    by_type = console.get("/dead-letters", snapshot=snapshot, type="Other")
+    assert boxes(by_type) == boxes(by_id)
+    others = set(world.dead_ids()) - set(boxes(by_type))
+    console.redrive(console.get(values(by_type, r'href="(/preview[^"]*)"')[0]))
+    assert set(world.dead_ids()) == others
+
+
+def test_exactly_the_selected_messages_are_redriven(console):
+    console.world.dead(5)
+    listed = console.get("/dead-letters")
+    selected, others = boxes(listed)[1:4:2], boxes(listed)[::2]
+    preview = console.get("/preview", only="selected", id=[*selected, "gone"])
+    assert "1 selected message was not found" in preview
+    assert "gone" not in values(preview, r'action="(/redrive[^"]*)"')[0]
+    console.redrive(preview)
+    assert sorted(console.world.dead_ids()) == sorted(others)
+    assert "You have redriven or deleted" in console.get("/dead-letters", snapshot=field(listed, "snapshot"))
+
+
+@pytest.mark.parametrize("query", ["only=selected", "id=", "id=a&id=", "tenant=+"])
+def test_an_empty_selection_never_means_all_messages(console, query):
+    console.world.dead(1)
+    assert "Fix:" in console.get(f"/preview?{query}", status=400)
+    assert console.client.post(f"/redrive?{query}").status_code == 400
+    assert console.receiver.redrives == {}
+
+
+def test_nothing_is_received_during_a_redrive(console, monkeypatch):
+    console.world.dead(1)
+    monkeypatch.setattr(receiver, "redrives_of", lambda *_: ["redrive 1"])
+    assert "A redrive is reading this queue" in console.get("/dead-letters", status=400)
+    assert "The dead-letter queue was not searched" in console.get("/message", id="a")
+    found = console.get("/search", id="a")
+    assert ("The search is incomplete" in found, "No matching event" in found) == (True, False)
+    assert console.reads == 0
+
+
+def test_a_consumer_is_shown_although_its_dead_letter_queue_cannot_be_read(console, monkeypatch):
+    console.command.rows(row("IN_PROGRESS", "running"))
+    monkeypatch.setattr(DeadLetterQueue, "sample", Mock(side_effect=Unavailable("SQS did not respond")))
+    shown = text(console.get("/consumer"))
+    assert "The dead-letter queue cannot be read. SQS did not respond" in shown
+    assert "running DocumentUploaded In progress" in shown
+
+
+@pytest.mark.parametrize(
+    "load, state, moves",
+    [
+        (row("IN_PROGRESS", "a", fingerprint=LOAD), "In progress", True),
+        (row("IN_PROGRESS", "a", fingerprint=LOAD, lease_until=START - 1), "Overdue", False),
+        (row("FAILED", "a", fingerprint=LOAD, last_code=PAUSED), "Paused", False),
+    ],
+)
+def test_the_bar_of_a_load_claims_no_total_and_moves_only_while_it_runs(console, load, state, moves):
+    console.command.rows(load)
+    for page in (console.get("/consumer"), console.get("/message", id="a")):
+        (bar,) = re.findall("<progress[^>]*>", page)
+        assert ("value" in bar, "halted" in bar) == (False, not moves)
+        assert "4,200 items committed · total unknown" in text(page)
+        assert f">{state}</span>" in page
+
+
+def test_giving_up_a_paused_load_says_what_stays(console):
+    paused = row("FAILED", "a", fingerprint=LOAD, last_code=PAUSED)
+    console.command.rows(paused)
+    shown = text(console.get("/message", id="a"))
+    assert "The committed items (4200) stay in your tables." in shown
+    assert "failed" not in shown.lower()
+
+
+def test_a_dead_lettered_load_warns_against_loading_it_twice(console):
+    console.world.dead(1)
+    ((key, dead),) = console.world.table.rows.items()
+    console.world.table.rows[key] = replace(dead, fingerprint=dead.fingerprint_at(Position(1, 1500, "digest")))
+    (identity,) = console.world.dead_ids()
+    for page in (console.get("/consumer"), console.get("/message", id=identity)):
+        assert re.search("1,500 items are committed. Sending .* would load them twice", text(page))
+        assert "use <code>claim-check dlq replace</code>" in page
+        assert f"claim-check dlq replace {identity} FILE" in values(page, 'data-copy="([^"]*)"')
+
+
+def test_a_search_is_paged_and_filtered_without_another_scan(console):
+    done = [row("COMPLETED", f"done-{number}", updated_at=START - number) for number in range(30)]
+    console.command.rows(*done, row("FAILED", "failed"), row("COMPLETED", "old", updated_at=START - 9000))
+    first = console.get("/search", tenant=" t-1 ", since="2h")
+    assert "All 31 Completed 30 Failed 1" in text(first)
+    assert "claim-check find --tenant t-1 --since 2h" in values(first, 'data-copy="([^"]*)"')
+    assert "Message done-0 Completed" in text(console.get(values(first, r'href="(/message[^"]*)"')[0]))
+    console.command.rows()
+    kept = {"tenant": "t-1", "since": "2h", "result": field(first, "result")}
+    assert len(values(console.get("/search", **kept, page=2), r'href="(/message[^"]*)"')) == 6
+    assert values(console.get("/search", **kept, state="FAILED"), r'href="/message[^"]*">(.*?)<') == ["failed"]
+    assert "No matching event is recorded" in console.get("/search", **{**kept, "since": "3h"})
+
+
+@pytest.mark.parametrize(
+    "query, message", [("since=noon", "is not an age or a time"), ("since=1h&before=2h", "time range is empty")]
+)
+def test_a_wrong_time_is_explained_and_stays_in_its_field(console, query, message):
+    page = console.get(f"/search?{query}", status=400)
+    assert message in page
+    assert re.search('name="since" value="(noon|1h)"', page)
+
+
+def test_the_text_of_users_stays_text(console):
+    world = console.world
+    world.die(world.send(world.envelope(identity=MARKUP)))
+    console.command.rows(row("FAILED", MARKUP, last_code="Mine", last_message=f"{MARKUP}\u202e", group_id=MARKUP))
+    listed = console.get("/dead-letters", text=MARKUP)
+    searched = console.get("/search", id=MARKUP)
+    shown = [listed, searched, console.get("/consumer"), console.get("/message", id=MARKUP)]
+    shown += [console.get("/preview", id=boxes(listed)), console.get("/preview", error=MARKUP)]
+    for page in shown:
+        assert MARKUP in text(page)
+        assert ("<b>" in page, "\u202e" in page) == (False, False)
+    assert shlex.split(values(searched, 'data-copy="([^"]*)"')[-1]) == ["claim-check", "find", "--id", MARKUP]
+    assert boxes(console.get(values(listed, r'href="([^"]*)">Read again')[0])) == boxes(listed)
+
+
+def test_an_outbox_retries_and_discards_only_what_is_selected(console, monkeypatch):
+    for name in VARIABLES:
+        monkeypatch.delenv(name)
+    producer = {"queue_url": status_world.QUEUE, "bucket": "bucket", "before_send_seconds": "3600"}
+    destinations = {"invoices": {"producer": producer}}
+    relay = RelaySettings.to_environment(name="outbox", table="outbox", ttl_seconds=60, destinations=destinations)
+    console.command.services.functions.functions = {"relay": relay}
+    table = FakeOutboxTable()
+    monkeypatch.setattr(wiring, "outbox_table", lambda *_: table)
+    monkeypatch.setattr(outbox_pages, "shared", lambda: SimpleNamespace(s3=None))
+    assert "Everything is sent" in console.get("/outbox", function="relay")
+    for number, state in enumerate(("PENDING", "FAILED", "FAILED", "FAILED")):
+        staged = row_of(key=f"k{number}", state=state, staged_at=1e10 + number, payload_key=None, last_message=MARKUP)
+        table.items[staged.key] = staged
+    page = console.get(values(console.get("/"), r'href="(/outbox[^"]*)"')[0])
+    assert (boxes(page), MARKUP in text(page)) == (["k1", "k2", "k3", "k0"], True)
+    confirmation = console.get("/confirm-discard", function="relay", key=["k0", "k2"])
+    assert "Discard 1 message? 1 selected message is left out." in text(confirmation)
+    assert table.items["k2"].state == "FAILED"
+    console.client.post("/discard?function=relay", data={"key": field(confirmation, "key")})
+    assert "1 of 2 messages retried" in console.client.post("/retry?function=relay", data={"key": ["k1", "?"]}).text
+    assert console.client.post("/retry?function=relay").status_code == 400
+    assert [staged.state for staged in table.items.values()] == ["PENDING", "PENDING", "DISCARDED", "FAILED"]
+
+
+@pytest.mark.parametrize(
+    "seconds, words", [(-59, "just now"), (-60, "1 minute ago"), (-7300, "2 hours ago"), (3e5, "in 3 days")]
+)
+def test_a_time_is_relative_and_exact_on_hover(monkeypatch, seconds, words):
+    monkeypatch.setattr("time.time", lambda: 1_783_332_000 - seconds)
+    expected = f'<time datetime="2026-07-06T10:00:00Z" title="2026-07-06 10:00:00 UTC">{words}</time>'
+    assert formats.relative_time(1_783_332_000) == formats.relative_time("2026-07-06T10:00:00Z") == expected
+
+
+def test_an_error_names_its_cause_once_and_its_fix(console):
+    shown = text(console.get("/consumer", function="missing", status=400))
+    assert re.search("Function missing does not exist .* Fix: check", shown)
+    assert shown.count("account") == 1
+    assert "Page not found" in console.get("/nothing", status=404)
