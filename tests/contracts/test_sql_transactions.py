@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import gc
 import os
+import re
 import threading
 import time
 from collections.abc import Callable, Iterator
@@ -25,6 +26,7 @@ from claim_check.errors import DeadlineExceeded, ErrorCode, InfrastructureUnavai
 from claim_check.runtime import Deadline, Runtime
 from claim_check.sql import Database, PostgresInbox, Transaction
 from claim_check_ops.local.postgres import EmbeddedPostgres
+from claim_check_ops.status.causes import inbox_causes
 from claim_check_ops.status.collect import locks
 from demo.waiting import wait_until
 from tests.support.examples import load
@@ -431,6 +433,26 @@ def test_a_violated_constraint_is_named(pipeline: Pipeline) -> None:
     (row,) = pipeline.table.rows([pipeline.world.key(pipeline.sent.envelope)]).values()
     assert str(row.last_message).startswith("psycopg.errors.UniqueViolation at test_sql_transactions.py:")
     assert str(row.last_message).endswith(", constraint total_pkey")
+
+
+@pytest.mark.parametrize(
+    "statement, ending",
+    [
+        ("UPDATE total SET uploads = 1", r":\d+, permission denied for table total"),
+        ("SELECT * FROM total", r":\d+, permission denied for table total"),
+        ("DO $$ BEGIN RAISE insufficient_privilege USING MESSAGE = 'a value'; END $$", r":\d+"),
+    ],
+    ids=["write", "read", "a text of the application"],
+)
+def test_a_denied_statement_names_its_table(pipeline: Pipeline, statement: str, ending: str) -> None:
+    def denied(_: Message, tx: Transaction) -> None:
+        tx.connection.execute("SET LOCAL ROLE pg_monitor")
+        tx.connection.execute(statement.encode())
+
+    pipeline.deliver(denied)
+    (row,) = pipeline.table.rows([pipeline.world.key(pipeline.sent.envelope)]).values()
+    (cause,) = inbox_causes([row])
+    assert re.fullmatch(f"InsufficientPrivilege at test_sql_transactions.py{ending}", cause.error)
 
 
 def test_a_forgotten_transaction_is_named_and_costs_no_attempt(

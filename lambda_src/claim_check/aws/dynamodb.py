@@ -163,7 +163,7 @@ def get_item(
     if attributes:
         names = {f"#{name}": name for name in attributes}
         request |= {"ProjectionExpression": ", ".join(names), "ExpressionAttributeNames": names}
-    return _item_of(_read(partial(client.get_item, **request)))
+    return _item_of(_read(partial(client.get_item, **request), table))
 
 
 def get_items(
@@ -177,7 +177,7 @@ def get_items(
             if rounds == _MAX_ROUNDS:
                 raise Unavailable("DynamoDB: keys are left unprocessed again and again")
             request: Any = {table: {"Keys": left, "ConsistentRead": True}}
-            answer = _read(partial(client.batch_get_item, RequestItems=request))
+            answer = _read(partial(client.batch_get_item, RequestItems=request), table)
             yield from map(from_dynamodb, answer["Responses"].get(table, []))
             requested = len(left)
             left = answer.get("UnprocessedKeys", {}).get(table, {}).get("Keys", [])
@@ -224,7 +224,7 @@ def scan_changed(
 
 def sample(client: DynamoDBClient, table: str, items: int) -> Iterator[dict[str, Any]]:
     """Up to so many items, with one request. They are random, since a table is ordered by hashes of its keys."""
-    return map(from_dynamodb, _read(partial(client.scan, TableName=table, Limit=items))["Items"])
+    return map(from_dynamodb, _read(partial(client.scan, TableName=table, Limit=items), table)["Items"])
 
 
 def _pages(
@@ -235,7 +235,7 @@ def _pages(
 ) -> Iterator[dict[str, Any]]:
     request["ExpressionAttributeValues"] = to_dynamodb(values)
     while True:
-        answer = _read(partial(call, **request))
+        answer = _read(partial(call, **request), request["TableName"])
         yield from map(from_dynamodb, answer["Items"])
         if not answer.get("LastEvaluatedKey"):
             return
@@ -244,13 +244,13 @@ def _pages(
         request["ExclusiveStartKey"] = answer["LastEvaluatedKey"]
 
 
-def _read(call: Callable[[], Any]) -> Any:  # noqa: ANN401 - the answer of one of several calls
+def _read(call: Callable[[], Any], table: str) -> Any:  # noqa: ANN401 - the answer of one of several calls
     try:
         return _whole(call())
     except (ClientError, BotoCoreError) as error:
         if _is_temporary(code_of(error), error):
             raise Unavailable(f"DynamoDB: {code_of(error)}") from None
-        raise ReadRefused(f"DynamoDB refuses to show the table: {code_of(error)}") from None
+        raise ReadRefused(f"DynamoDB refuses to show the table: {code_of(error)}{_denied(error, table)}") from None
 
 
 # --- Writes ---------------------------------------------------------------------------------------------------------
@@ -276,7 +276,7 @@ def write(
     try:
         answer = _whole(call(**_request(change), ReturnValues=returned, ReturnValuesOnConditionCheckFailure="ALL_OLD"))
     except (ClientError, BotoCoreError) as error:
-        return _refusal(error, refused, invalid)
+        return _refusal(error, refused, invalid, denied=_denied(error, change.table))
     return from_dynamodb(answer.get("Attributes", {}))
 
 
@@ -373,7 +373,11 @@ def _request(change: TableWrite) -> dict[str, Any]:
 
 
 def _refusal(
-    error: ClientError | BotoCoreError, refused: type[ClaimCheckError], invalid: type[ClaimCheckError] | None = None
+    error: ClientError | BotoCoreError,
+    refused: type[ClaimCheckError],
+    invalid: type[ClaimCheckError] | None = None,
+    *,
+    denied: str = "",
 ) -> ConditionFailed:
     """The condition that refused a write; the first write's is reported before any other.
 
@@ -398,7 +402,14 @@ def _refusal(
         raise Unavailable(f"DynamoDB: {cause}, HTTP {status_of(error)}") from None
     if cause in _INVALID:
         refused = invalid or refused
-    raise refused(f"DynamoDB refused the write: {cause}, HTTP {status_of(error)}") from None
+    raise refused(f"DynamoDB refused the write: {cause}, HTTP {status_of(error)}{denied}") from None
+
+
+def _denied(error: ClientError | BotoCoreError, table: str) -> str:
+    """The action and the table of a call that was denied, or whose table is missing."""
+    if isinstance(error, ClientError) and code_of(error) in _NOT_ALLOWED:
+        return f" (dynamodb:{error.operation_name} on {table})"
+    return ""
 
 
 def _item_of(answer: Mapping[str, Any]) -> dict[str, Any] | None:

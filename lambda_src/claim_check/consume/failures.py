@@ -6,6 +6,7 @@
 from __future__ import annotations
 
 import math
+import re
 import traceback
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
@@ -58,6 +59,10 @@ _RESERVED_CODES: Final = (METRIC_DIMENSION, *vars(Metric).values(), PAUSED, RERU
 _REASON_BYTES: Final = 1024
 """Longest text of an error in the inbox row."""
 
+
+_DENIED_BY_IAM: Final = r"to perform: (dynamodb:\w+) on resource: arn:[\w:-]+:table/([\w.-]+)"
+_DENIED_BY_POSTGRES: Final = r"permission denied for [a-z ]+ [\w$]+"
+"""The parts of a denial that name no item or value. They are compiled when they are first needed."""
 
 _TRACEBACK_LENGTH: Final = 16_000
 
@@ -157,7 +162,7 @@ def reason_of(error: Exception, *handlers: Callable[..., object], with_traceback
     """Code and loggable text of an error: the text of library errors and `InvalidPayload`, else type and line.
 
     The line is the last one in the package of one of the handlers. The name of a violated constraint of PostgreSQL and
-    the error code of AWS are added.
+    the error code of AWS are added, and the table to which access was denied.
     """
     if type(error) in _LIBRARY_ERRORS or isinstance(error, errors.InvalidPayload):
         text = str(error)
@@ -183,9 +188,14 @@ def _description(error: Exception, handlers: Sequence[Callable[..., object]]) ->
     diagnostic = getattr(error.__cause__ or error, "diag", None)  # psycopg's
     if constraint := getattr(diagnostic, "constraint_name", None):
         description += f", constraint {constraint}"
+    if getattr(diagnostic, "sqlstate", None) == "42501":
+        denial = re.fullmatch(_DENIED_BY_POSTGRES, getattr(diagnostic, "message_primary", None) or "")
+        description += f", {denial[0]}" if denial else ""
     match getattr(error, "response", None):  # botocore's, whose class is often only `ClientError`
         case {"Error": {"Code": str(aws_code)}} if is_name(aws_code):
             description += f", {aws_code}"
+            if aws_code == "AccessDeniedException" and (denial := re.search(_DENIED_BY_IAM, str(error))):
+                description += f" ({denial[1]} on {denial[2]})"
     return description
 
 

@@ -19,7 +19,7 @@ from claim_check.aws.inbox_table import DynamoDbInbox, inbox_item
 from claim_check.aws.session import config_for
 from claim_check.consume.inbox import Guard, InboxRow, Refused, WriteRefused
 from claim_check.dynamodb.transaction import TableWrite
-from claim_check.errors import CommitFailed, InvalidEnvelope, Unavailable
+from claim_check.errors import ClaimCheckError, CommitFailed, InvalidEnvelope, Unavailable
 
 ROW = InboxRow(
     key="documents#t-1#0", state="IN_PROGRESS", consumer="documents", sqs_message_id="s-1", owner="o-1", lease_until=9.5
@@ -119,6 +119,22 @@ def test_a_commit_refused_for_good_is_a_failed_commit(
     stub.add_client_error("transact_write_items", code, http_status_code=status)
     with pytest.raises(CommitFailed, match=code):
         CALLS["transact_write_items"](inbox)
+
+
+@pytest.mark.parametrize(
+    "call, make, named",
+    [
+        ("update_item", CALLS["update_item"], "dynamodb:UpdateItem on inbox"),
+        ("put_item", CALLS["put_item"], "dynamodb:PutItem on inbox"),
+        ("batch_get_item", lambda inbox: inbox.rows(["key"]), "dynamodb:BatchGetItem on inbox"),
+        ("query", lambda inbox: list(inbox.open_rows("orders")), "dynamodb:Query on inbox"),
+    ],
+)
+def test_a_denied_call_names_its_action_and_table(inbox: DynamoDbInbox, stub: Stubber, call, make, named) -> None:
+    stub.add_client_error(call, "AccessDeniedException", "canary", http_status_code=400)
+    with pytest.raises(ClaimCheckError, match=named) as raised:
+        make(inbox)
+    assert "canary" not in str(raised.value)
 
 
 def cancel(stub: Stubber, *reasons: dict[str, Any]) -> None:

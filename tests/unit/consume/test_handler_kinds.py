@@ -390,6 +390,16 @@ def test_an_error_of_boto3_has_the_code_of_aws_and_no_text() -> None:
     assert text.endswith(", AccessDenied")
 
 
+def test_a_call_of_boto3_that_dynamodb_denies_has_its_action_and_table() -> None:
+    world = Fakes()
+    sent = world.send()
+    resource = "arn:aws:dynamodb:eu-west-1:123456789012:table/shop.orders-1/index/canary"
+    denial = f"User: arn:aws:sts::1:canary is not authorized to perform: dynamodb:Query on resource: {resource} canary"
+    answer: Any = {"Error": {"Code": "AccessDeniedException", "Message": denial}}
+    world.deliver(world.consumer(failing(ClientError(answer, "Query"))))
+    assert str(world.row(sent).last_message).endswith(", AccessDeniedException (dynamodb:Query on shop.orders-1)")
+
+
 @pytest.mark.parametrize("in_lambda", [False, True])
 def test_only_a_cold_start_of_lambda_pauses_garbage_collection(
     *, in_lambda: bool, monkeypatch: pytest.MonkeyPatch

@@ -3,20 +3,30 @@
 from __future__ import annotations
 
 import json
+from dataclasses import replace
 
+import boto3
 import pytest
+from botocore.stub import Stubber
 
+from claim_check import Table
+from claim_check.aws.dynamodb import from_dynamodb
+from claim_check.aws.inbox_table import DynamoDbInbox, inbox_row
 from claim_check.testing.clock import START
 from claim_check_ops.status.collect import MAX_ROWS
+from tests.support.harness import Fakes
 from tests.support.status_world import DLQ, KEY, QUEUE, Command, row
 
+ORDERS = Table("orders", partition_key="pk")
 TIMES = "\N{MULTIPLICATION SIGN}"
 KEY_ERROR = {"last_code": "HandlerFailed", "last_message": "builtins.KeyError at orders.py:7"}
 
 
 @pytest.fixture
 def command(monkeypatch):
-    return Command(monkeypatch)
+    command = Command(monkeypatch)
+    monkeypatch.setenv("COLUMNS", "1000")
+    return command
 
 
 def findings(command, *rows, dead=0, waiting=0):
@@ -106,3 +116,29 @@ def test_a_blocked_group_has_its_cause_once(command, monkeypatch):
         "1 message group is blocked",
         f"1 {TIMES} KeyError at orders.py:7",
     ]
+
+
+@pytest.mark.parametrize(
+    "call, handle, named",
+    [
+        ("transact_write_items", lambda _, tx: tx.put(ORDERS, {"pk": "canary"}), "put on orders"),
+        ("get_item", lambda _, tx: tx.get(ORDERS, {"pk": "canary"}), "dynamodb:GetItem on orders"),
+    ],
+    ids=["write", "read"],
+)
+def test_a_denial_of_dynamodb_is_named_with_its_table_and_action(command, call, handle, named):
+    world = Fakes()
+    world.send()
+    session = boto3.Session(aws_access_key_id="test", aws_secret_access_key="test", region_name="eu-west-1")
+    client = session.client("dynamodb")
+    written = []
+    client.meta.events.register("before-parameter-build.dynamodb.PutItem", lambda params, **_: written.append(params))
+    with Stubber(client) as stub:
+        stub.add_response("update_item", {})
+        stub.add_client_error(call, "AccessDeniedException", "canary")
+        stub.add_response("put_item", {})
+        world.deliver(world.consumer(handle, table=DynamoDbInbox(client, "inbox")))
+    (failed,) = written
+    _, cause, _ = findings(command, replace(inbox_row(from_dynamodb(failed["Item"])), consumer="documents"), waiting=1)
+    assert cause.startswith(f"1 {TIMES} CommitFailed: ")
+    assert (named in cause, "canary" in cause) == (True, False)
