@@ -229,7 +229,7 @@ def test_operators_may_look_and_send_again() -> None:
     table.grant_operator(iam.Role(stack, "Operator", assumed_by=iam.ServicePrincipal("ec2.amazonaws.com")))
     (policy,) = resources(Template.from_stack(stack), "AWS::IAM::Policy").values()
     assert [one["Action"] for one in statements(policy)] == [
-        ["dynamodb:BatchGetItem", "dynamodb:PutItem", "dynamodb:UpdateItem"],
+        ["dynamodb:BatchGetItem", "dynamodb:ConditionCheckItem", "dynamodb:PutItem", "dynamodb:UpdateItem"],
         "dynamodb:Query",
     ]
 

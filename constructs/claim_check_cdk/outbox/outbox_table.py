@@ -81,7 +81,7 @@ class OutboxTable(RetainedTable):
 
     def grant_operator(self, grantee: iam.IGrantable) -> iam.Grant:
         """Allow listing unsent rows, and retrying or discarding failed ones."""
-        return self.grant_stage(grantee).combine(self._grant(grantee, "Query", index=OPEN_INDEX))
+        return self.grant_relay(grantee).combine(self._grant(grantee, "Query", index=OPEN_INDEX))
 
     def grant_stream(self, grantee: iam.IGrantable) -> iam.Grant:
         """Allow an event source mapping to read the stream."""
