@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+import math
 import os
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from itertools import islice
 from pathlib import Path
@@ -24,16 +25,26 @@ from claim_check_ops.deployments import relay_settings
 from claim_check_ops.inventory import current_inventory
 from claim_check_ops.process import health
 from claim_check_ops.signals import stopped_by_signals
-from claim_check_ops.terminal import WRONG_USE, AsJson, exit_codes, format_duration
+from claim_check_ops.terminal import WRONG_USE, AsJson, counted, exit_codes, format_duration
 
-_DONE: Final[frozenset[Decided]] = frozenset({"retried", "discarded"})
+_DONE: Final[frozenset[Decided]] = frozenset({"retried", "hurried", "discarded"})
+
+_IN_WORDS: Final[Mapping[Decided, str]] = {
+    "retried": "retried; the next sweep sends it",
+    "hurried": "hurried; the next sweep sends it, after any earlier messages of its group",
+    "discarded": "discarded",
+    "not failed": "not failed, so nothing was changed; it is due, was sent or discarded, or does not exist",
+    "unknown state": "unknown state; a newer version of claim-check wrote it. Fix: upgrade the CLI",
+    "of another outbox": "of another outbox. Fix: name that one with --outbox",
+    "too old": "too old to be sent safely. Fix: discard it, and publish the event again",
+    "payload gone": "payload gone from the bucket. Fix: discard it, and publish the event again",
+}
 
 OpenState = Literal["FAILED", "PENDING"]
 
 Outbox = Annotated[str | None, typer.Option(help="Name of the outbox, if you have more than one.")]
 Function = Annotated[str | None, typer.Option(help="Lambda function that relays the messages of the outbox.")]
 Keys = Annotated[list[str] | None, typer.Argument(help="Keys of rows, as printed by `list`.", metavar="KEY")]
-All = Annotated[bool, typer.Option("--all", help="All failed rows.")]
 
 app = typer.Typer(no_args_is_help=True, help="List committed messages that were not sent, and retry or discard them.")
 
@@ -52,29 +63,38 @@ def list_rows(
     Exits with 0, or with 2 if the command is used wrongly or an AWS service refuses or does not answer.
     """
     with exit_codes(failed=WRONG_USE):
-        rows = [_document(row) for row in islice(_failed_rows(outbox, function).rows(state), limit)]
-    headings = ("key", "state", "reason", ">attempts", ">age", "event", "type", "group")
+        found = list(islice(_failed_rows(outbox, function).rows(state), limit + 1))
+    rows = [_document(row) for row in found[:limit]]
+    headings = ("key", "state", "reason", ">attempts", ">age", "next attempt", "event", "type", "group")
     listing = terminal.table(None, headings, map(_cells, rows)) if rows else f"There are no {state.lower()} messages."
-    terminal.show({"rows": rows}, listing, as_json=as_json)
+    more = ["There are more messages. To see them, raise --limit."] if len(found) > limit else []
+    terminal.show({"rows": rows}, listing, *more, as_json=as_json)
 
 
 @app.command()
 def retry(
-    *, keys: Keys = None, every: All = False, outbox: Outbox = None, function: Function = None, as_json: AsJson = False
+    *,
+    keys: Keys = None,
+    every: Annotated[bool, typer.Option("--all", help="All rows that have failed, or wait for a retry.")] = False,
+    outbox: Outbox = None,
+    function: Function = None,
+    as_json: AsJson = False,
 ) -> None:
-    """Send failed messages again. Messages that are too old, or whose payload no longer exists, are not sent.
+    """Send failed messages again, and end the backoff of pending ones. The next sweep sends them.
+
+    FIFO groups keep their order. Failed messages that are too old, or whose payload no longer exists, are not sent.
 
     Exits with 0 if all will be sent, 1 if some will not, 2 if the command is used wrongly or an AWS service refuses or
     does not answer.
     """
-    _decide(FailedRows.retry, keys, every=every, outbox=outbox, function=function, as_json=as_json)
+    _decide(FailedRows.retry, keys, every=every, hurry=True, outbox=outbox, function=function, as_json=as_json)
 
 
 @app.command()
 def discard(
     *,
     keys: Keys = None,
-    every: All = False,
+    every: Annotated[bool, typer.Option("--all", help="All failed rows.")] = False,
     yes: Annotated[bool, typer.Option("--yes", help="With --all: do not ask.")] = False,
     outbox: Outbox = None,
     function: Function = None,
@@ -119,6 +139,7 @@ def _decide(
     *,
     every: bool,
     ask: bool = False,
+    hurry: bool = False,
     outbox: str | None,
     function: str | None,
     as_json: bool,
@@ -131,7 +152,10 @@ def _decide(
         if ask and every and wanted:
             _confirm_discarding(len(wanted))
         decided = {key: decide(failed, key) for key in dict.fromkeys(wanted)}
-    lines = [f"{key}: {what}" for key, what in decided.items()] or ["There are no failed messages."]
+        if every and hurry:
+            delayed = [row.key for row in failed.delayed_rows() if row.key not in decided]
+            decided |= {key: what for key in delayed if (what := decide(failed, key)) != "not failed"}
+    lines = [f"{key}: {_IN_WORDS[what]}" for key, what in decided.items()] or ["There are no failed messages."]
     terminal.show({"rows": decided}, *lines, as_json=as_json)
     if not set(decided.values()) <= _DONE:
         raise typer.Exit(terminal.FAILED)
@@ -139,7 +163,7 @@ def _decide(
 
 def _confirm_discarding(count: int) -> None:
     try:
-        confirmed = typer.confirm(f"Discard {count} messages? They will never be sent.", err=True)
+        confirmed = typer.confirm(f"Discard {counted(count, 'message')}? A discarded message is never sent.", err=True)
     except typer.Abort:
         terminal.echo("Nothing was discarded: there was no answer. Fix: in a script, add --yes", err=True)
         raise
@@ -157,6 +181,7 @@ def _document(row: OutboxRow) -> dict[str, Any]:
         "reason": row.last_message,
         "attempts": row.attempts,
         "ageSeconds": round(time.time() - row.staged_at),
+        "dueInSeconds": max(0, math.ceil(row.due_at - time.time())) if row.state == "PENDING" else None,
         "tenantId": row.tenant_id,
         "eventType": row.event_type,
         "messageId": row.message_id,
@@ -167,5 +192,6 @@ def _document(row: OutboxRow) -> dict[str, Any]:
 
 def _cells(row: dict[str, Any]) -> tuple[object, ...]:
     reason = f"{row['code']}: {row['reason']}" if row["code"] else None
+    due = f"in {format_duration(row['dueInSeconds'])}" if row["dueInSeconds"] else None
     event = row["messageId"], row["eventType"], row["groupId"]
-    return row["key"], row["state"], reason, row["attempts"], format_duration(row["ageSeconds"]), *event
+    return row["key"], row["state"], reason, row["attempts"], format_duration(row["ageSeconds"]), due, *event

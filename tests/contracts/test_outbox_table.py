@@ -418,6 +418,36 @@ def test_a_group_waits_for_a_row_that_is_sent_later(case: Case) -> None:
     assert Hand(case, *rows, now=NOW + 15).next() == [second.key]
 
 
+def test_a_backoff_is_ended_and_the_group_keeps_its_order(case: Case) -> None:
+    first, second = rows = [replace(row, due_at=NOW + 300, attempts=3) for row in two()]
+    case.stage(*rows)
+    assert case.table.end_backoff(second.key, now=NOW)
+    waiting = Hand(case, *rows)
+    assert waiting.next() == []
+    waiting.leases.release()
+    assert case.table.end_backoff(first.key, now=NOW)
+    assert case.row(first.key) == replace(first, due_at=0.0)
+    run = Hand(case, *rows)
+    assert run.next() == [first.key]
+    run.leases.settle([sent(first)])
+    assert run.next() == [second.key]
+
+
+@pytest.mark.parametrize("group", [False, True], ids=["row", "group"])
+def test_ending_a_backoff_takes_no_row_from_a_relay(case: Case, group: bool) -> None:  # noqa: FBT001
+    """The operator's clock is behind, so that the row seems to wait."""
+    row = replace(row_of(group_name()) if group else row_of(), due_at=NOW)
+    case.stage(row)
+    holder = Hand(case, row)
+    assert holder.next() == [row.key]
+    assert not case.table.end_backoff(row.key, now=NOW)
+    assert case.table.end_backoff(row.key, now=NOW - 5)
+    assert Hand(case, row).next() == []
+    assert set(holder.leases.settle([sent(row)])) == {row.key}
+    assert not case.table.end_backoff(row.key, now=NOW - 5)
+    assert not case.table.end_backoff(row_of().key, now=NOW)
+
+
 @pytest.mark.parametrize("on_poison", ["block", "continue"])
 def test_a_failed_row_is_put_back_once_into_its_group(case: Case, on_poison: OnPoison) -> None:
     first, second = rows = two()

@@ -53,7 +53,9 @@ def results_by_id(answer: _Answer) -> dict[int, SendResult]:
     """The results in an answer of SQS or SNS, whose entries have their indexes as ids."""
     results = {}
     for entry in answer.get("Failed", []):
-        results[int(entry["Id"])] = SendResult(error_code=entry["Code"], sender_fault=entry["SenderFault"])
+        results[int(entry["Id"])] = SendResult(
+            error_code=entry["Code"], sender_fault=entry["SenderFault"], explanation=entry.get("Message")
+        )
     for entry in answer.get("Successful", []):
         results[int(entry["Id"])] = SendResult(sqs_message_id=entry["MessageId"])
     return results
@@ -66,7 +68,9 @@ def results_in_order(answer: _Answer) -> dict[int, SendResult]:
         if "EventId" in entry:
             results[index] = SendResult(sqs_message_id=entry["EventId"])
         else:
-            results[index] = SendResult(error_code=entry["ErrorCode"], sender_fault=True)
+            results[index] = SendResult(
+                error_code=entry["ErrorCode"], sender_fault=True, explanation=entry.get("ErrorMessage")
+            )
     return results
 
 

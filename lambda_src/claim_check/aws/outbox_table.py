@@ -78,6 +78,13 @@ class DynamoDbOutbox(OutboxItems):
         failed = transact(self._client, writes, token=token)
         return None if failed is None else failed.index
 
+    def end_backoff(self, key: str, *, now: float) -> bool:
+        condition = "#state = :pending AND dueAt > :now"
+        values = {":pending": "PENDING", ":now": now, ":due": 0}
+        key_of_item = {PARTITION_KEY: key}
+        item = update(self._client, self.name, key_of_item, "SET dueAt = :due", condition=condition, values=values)
+        return item is not None
+
     def leases(self, run: Run) -> ItemLeases:
         return ItemLeases(self, run)
 

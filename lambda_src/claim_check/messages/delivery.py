@@ -79,11 +79,13 @@ class SendResult:
 
     Attributes:
         sender_fault: Whether a retry of the same entry is pointless.
+        explanation: The service's text for the error code. It can quote the message, so it must not be logged as it is.
     """
 
     sqs_message_id: str | None = None
     error_code: str | None = None
     sender_fault: bool = False
+    explanation: str | None = field(default=None, repr=False, compare=False)
 
 
 @dataclass(frozen=True, slots=True)

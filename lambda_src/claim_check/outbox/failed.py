@@ -1,4 +1,4 @@
-"""Failed outbox rows: an operator sends them again or discards them."""
+"""Outbox rows whose sends have failed: an operator has them sent again, or sooner, or discards them."""
 
 from __future__ import annotations
 
@@ -12,8 +12,10 @@ from claim_check.runtime import Runtime
 from claim_check.settings import RelaySettings
 from claim_check.tables import OutboxState
 
-Decided = Literal["retried", "discarded", "not failed", "unknown state", "of another outbox", "too old", "payload gone"]
-"""The result for a row: one of the first two, or why it was left as it is."""
+Decided = Literal[
+    "retried", "hurried", "discarded", "not failed", "unknown state", "of another outbox", "too old", "payload gone"
+]
+"""The result for a row: one of the first three, or why it was left as it is."""
 
 
 class FailedRows:
@@ -37,19 +39,27 @@ class FailedRows:
         """Rows of a state, oldest first within each shard."""
         return self._store.open_rows(state, self._destinations)
 
+    def delayed_rows(self) -> Iterator[OutboxRow]:
+        """Pending rows that wait for their next attempt."""
+        now = self._runtime.now()
+        return (row for row in self.rows("PENDING") if row.due_at > now)
+
     def retry(self, key: str) -> Decided:
         """Have the next sweep send a row: its attempts start anew, its age does not.
 
-        On FIFO it keeps its place in its group; if the group continued without it, it is sent last.
+        On FIFO it keeps its place in its group; if the group continued without it, it is sent last. A pending
+        row only has its backoff ended: it keeps its attempts, and still waits for the earlier rows of its group.
 
         Raises:
             AccessDenied: S3 does not show the payload.
             Unavailable: A service did not answer.
         """
-        row = self._failed(key)
+        row = self._row(key, "FAILED", "PENDING")
         if not isinstance(row, OutboxRow):
             return row
         now = self._runtime.now()
+        if row.state == "PENDING":
+            return "hurried" if self._store.end_backoff(key, now=now) else "not failed"
         if now - row.staged_at > self._settings.before_send_seconds:
             return "too old"
         bucket = row.payload_bucket
@@ -65,7 +75,7 @@ class FailedRows:
         Raises:
             Unavailable: A service did not answer.
         """
-        row = self._failed(key)
+        row = self._row(key, "FAILED")
         if not isinstance(row, OutboxRow):
             return row
         now = self._runtime.now()
@@ -74,12 +84,12 @@ class FailedRows:
         )
         return "discarded" if self._store.replace_failed(discarded, self._runtime) else "not failed"
 
-    def _failed(self, key: str) -> OutboxRow | Decided:
-        """A failed row of this outbox, or why the key is not that of one."""
+    def _row(self, key: str, *states: OutboxState) -> OutboxRow | Decided:
+        """A row of this outbox in one of these states, or why the key is not that of one."""
         row = self._store.rows([key]).get(key)
         if row is not None and unknown_state_of(row):
             return "unknown state"
-        if row is None or row.state != "FAILED":
+        if row is None or row.state not in states:
             return "not failed"
         if self._destinations is not None and row.destination not in self._destinations:
             return "of another outbox"

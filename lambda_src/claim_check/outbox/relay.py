@@ -18,6 +18,7 @@ from claim_check.errors import ErrorCode, PublishError, Unavailable
 from claim_check.limits import LEASE_SLACK_SECONDS
 from claim_check.messages.delivery import MessageSender, SendResult, queue_name
 from claim_check.metrics import Metric
+from claim_check.outbox.explanations import describe, explanation_of
 from claim_check.outbox.rows import Leases, OutboxRow, OutboxStore, Run, own_destinations
 from claim_check.publish import batching as packing
 from claim_check.publish.parallel import ParallelCalls
@@ -190,11 +191,11 @@ class Relay:
         try:
             results = self._queue.send_batch(queue_url, [row.message for row in rows])
         except Unavailable as error:
-            results = [SendResult(error_code=str(error))] * len(rows)
+            results = [SendResult(error_code=str(error), explanation=explanation_of(error))] * len(rows)
         except PublishError as error:
             if len(rows) > 1:  # one message may have caused the refusal of the whole call
                 return [tried for row in rows for tried in self._send(queue_url, [row])]
-            results = [SendResult(error_code=str(error), sender_fault=True)]
+            results = [SendResult(error_code=str(error), sender_fault=True, explanation=explanation_of(error))]
         return [self._after(row, result) for row, result in zip(rows, results, strict=True)]
 
     # --- Results ----------------------------------------------------------------------------------------------------
@@ -206,15 +207,17 @@ class Relay:
         if (sent_as := result.sqs_message_id) is not None:
             sent = self._changed(row, row.last_code, row.last_message, state="SENT", sqs_message_id=sent_as)
             return replace(sent, body=None, attributes={}, ttl=int(now) + self._settings.ttl_seconds)
+        error = describe(result, row.message)
         if not result.sender_fault:
-            text = f"the queue did not accept it: {result.error_code}"
+            text = f"the queue did not accept it: {error}"
             return self._changed(row, ErrorCode.UNAVAILABLE, text, due_at=now + OUTAGE_SECONDS, possibly_sent=True)
         if attempts < self._settings.max_attempts:
             due_at = now + OUTBOX_BACKOFF.delay(attempts, self.runtime.random())
-            text = f"the queue refused it: {result.error_code}"
+            text = f"the queue refused it: {error}"
             return self._changed(row, REFUSED, text, attempts=attempts, due_at=due_at)
         doubt = "; it may have been sent before, by a call that got no answer" if row.possibly_sent else ""
-        text = f"the queue refused it {attempts} times: {result.error_code}{doubt}"
+        times = "once" if attempts == 1 else f"{attempts} times"
+        text = f"the queue refused it {times}: {error}{doubt}"
         return self._changed(row, REFUSED, text, attempts=attempts, state="FAILED")
 
     def _record(self, rows: Sequence[OutboxRow], leases: Leases) -> None:

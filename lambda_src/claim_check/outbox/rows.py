@@ -307,6 +307,12 @@ class OutboxStore(StagingStore, Protocol):
         A row that is pending again keeps its place in its group; if the group continued without it, it comes last.
         """
 
+    def end_backoff(self, key: str, *, now: float) -> bool:
+        """Make a pending row due, if it is not yet; returns whether it was changed.
+
+        Only the time changes, so the row keeps its place in its group, and a relay keeps its lease.
+        """
+
     def open_rows(self, state: OutboxState, destinations: Collection[str] | None = None) -> Iterator[OutboxRow]:
         """Rows that are ``PENDING`` or ``FAILED``, oldest first within each shard; lazily, page by page.
 

@@ -156,6 +156,9 @@ UPDATE claim_check.outbox
 SET {_SET}, group_position = CASE %(state)s WHEN 'PENDING' THEN group_position END
 WHERE key = %(key)s AND state = 'FAILED' RETURNING group_position
 """.encode()
+_END_BACKOFF: Final = b"""
+UPDATE claim_check.outbox SET due_at = NULL WHERE key = %s AND state = 'PENDING' AND due_at > %s RETURNING key
+"""
 _PUT_LAST: Final = f"""
 WITH position AS ({_NEXT_POSITION})
 UPDATE claim_check.outbox SET group_position = (SELECT last_position FROM position) WHERE key = %(key)s
@@ -223,6 +226,9 @@ class PostgresOutbox:
             if replaced == (None,) and row.group_key and row.state == "PENDING":  # the group continued without it
                 tx.connection.execute(_PUT_LAST, values)
         return replaced is not None
+
+    def end_backoff(self, key: str, *, now: float) -> bool:
+        return bool(self._database.execute(_END_BACKOFF, [key, to_time(now)]))
 
     # --- Reads ------------------------------------------------------------------------------------------------------
 

@@ -66,6 +66,15 @@ class FakeOutboxTable(OutboxItems):
         """Delete a row."""
         del self.items[key]
 
+    def end_backoff(self, key: str, *, now: float) -> bool:
+        """Make a pending row due."""
+        with self.faults.around("end_backoff"), self._lock:
+            row = self.items.get(key)
+            if row is None or row.state != "PENDING" or row.due_at <= now:
+                return False
+            self.items[key] = replace(row, due_at=0.0)
+            return True
+
     def leases(self, run: Run) -> ItemLeases:
         """The leases of a relay's run."""
         return ItemLeases(self, run)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import asdict
+from dataclasses import asdict, replace
 from types import MappingProxyType
 from typing import Any
 from unittest.mock import patch
@@ -235,6 +235,13 @@ def test_an_outbox_that_does_not_send_needs_attention(monkeypatch: pytest.Monkey
     assert [(one.what, one.command) for one in found("Enabled").findings] == [
         ("1 committed message cannot be sent", "claim-check outbox list --function sweep"),
         ("1 committed message has not been sent", "claim-check outbox list --state PENDING --function sweep"),
+    ]
+    for key, unsent in store.items.items():
+        store.items[key] = replace(unsent, last_code="Refused", last_message=f"Code (why {key})")
+    assert [(one.severity, [cause.error for cause in one.causes]) for one in found("Enabled").findings] == [
+        ("note", ["Refused: Code (why d#young)"]),
+        ("problem", ["Refused: Code (why d#failed)"]),
+        ("problem", ["Refused: Code (why d#late)"]),
     ]
 
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 from typing import Any
 
 import pytest
@@ -102,6 +103,27 @@ def test_what_is_not_failed_is_left_alone() -> None:
     assert failed_rows(world).retry("invoices#t-1#none") == "not failed"
 
 
+def delay(world: OutboxWorld, identity: str) -> None:
+    """Let the queue refuse a row once."""
+    world.queue.refuse_entries[world.row(identity).body or ""] = (1, True)
+    world.clock.advance(30)
+    world.sweep()
+    assert world.row(identity).due_at > world.clock.now()
+
+
+def test_a_pending_row_is_hurried_and_its_group_keeps_its_order() -> None:
+    world = OutboxWorld(fifo=True)
+    first, second = (world.stage(identity, group=GROUP) for identity in ("o-0", "o-1"))
+    delay(world, "o-0")
+    assert failed_rows(world).retry(second) == "not failed"
+    world.sweep()
+    assert world.sent() == []
+    assert failed_rows(world).discard(first) == "not failed"
+    assert failed_rows(world).retry(first) == "hurried"
+    world.sweep()
+    assert world.sent() == ["o-0", "o-1"]
+
+
 def test_a_lost_answer_decides_once() -> None:
     world = OutboxWorld()
     key = world.stage("o-1")
@@ -152,12 +174,27 @@ def test_the_command_sends_again_and_discards(world: OutboxWorld) -> None:
     assert (again.exit_code, json.loads(again.output)) == (1, {"rows": {world.key("o-1"): "not failed"}})
 
 
+def test_the_command_shows_a_backoff_and_ends_it(world: OutboxWorld, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("time.time", world.clock.now)
+    delayed = world.stage("o-2")
+    delay(world, "o-2")
+    world.stage("o-3")
+    listed = run("list", "--state", "PENDING", "--limit", "1").output
+    assert re.search(r"Refused: the queue refused it: InvalidMessage .* in \d+ s ", listed)
+    assert "There are more" in listed
+    retried = run("retry", "--all", "--json")
+    assert json.loads(retried.output) == {"rows": {world.key("o-1"): "retried", delayed: "hurried"}}
+    assert retried.exit_code == 0
+    world.sweep()
+    assert world.sent() == ["o-1", "o-2"]
+
+
 def test_the_command_takes_all(world: OutboxWorld) -> None:
     assert run("discard", "--all").exit_code == 1, "nobody answers the question"
     assert run("discard", "--all", input="n\n").exit_code == 1
     assert world.states() == ["FAILED"]
     asked = run("discard", "--all", input="y\n")
-    assert (asked.exit_code, "Discard 1 messages" in asked.output) == (0, True)
+    assert (asked.exit_code, "Discard 1 message?" in asked.output) == (0, True)
     assert world.states() == ["DISCARDED"]
     assert run("discard", "--all", "--yes").output == "There are no failed messages.\n"
 

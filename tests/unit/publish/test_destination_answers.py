@@ -12,15 +12,18 @@ from claim_check import Event, Producer, Published, PublishError, Unavailable
 from claim_check.aws.session import Clients
 from claim_check.aws.topics import Destinations
 from claim_check.messages.delivery import MessageAttribute, OutgoingMessage, SendResult
+from claim_check.outbox.relay import Relay
 from claim_check.payloads.writer import PayloadWriter
 from claim_check.testing.clock import ManualClock
 from claim_check.testing.objects import InMemoryObjects
+from tests.support.outbox_world import DESTINATION, OutboxWorld, relay_settings
 
 DESTINATIONS = {
     "sqs": "https://sqs.us-east-1.amazonaws.com/000000000000/documents",
     "sns": "arn:aws:sns:us-east-1:000000000000:documents",
     "events": "arn:aws:events:us-east-1:000000000000:event-bus/documents",
 }
+WHY = "This is why."
 MESSAGE = OutgoingMessage(body="{}", attributes={"eventType": MessageAttribute(data_type="String", value="Filed")})
 
 
@@ -50,13 +53,20 @@ class Service:
 
     def refused(self, code):
         """The answer that refuses one message, and blames its sender."""
-        return self._batch("Failed", {"Id": "0", "Code": code, "SenderFault": True}, {"ErrorCode": code})
+        return self._batch(
+            "Failed",
+            {"Id": "0", "Code": code, "SenderFault": True, "Message": WHY},
+            {"ErrorCode": code, "ErrorMessage": WHY},
+        )
 
     def error(self, status, code):
         """The answer that refuses the call."""
         if self.name == "sns":
-            return status, f"<ErrorResponse><Error><Code>{code}</Code></Error></ErrorResponse>".encode()
-        return status, json.dumps({"__type": code}).encode()
+            return (
+                status,
+                f"<ErrorResponse><Error><Code>{code}</Code><Message>{WHY}</Message></Error></ErrorResponse>".encode(),
+            )
+        return status, json.dumps({"__type": code, "message": WHY}).encode()
 
     def _batch(self, kind, entry, bus_entry):
         if self.name == "sns":
@@ -113,3 +123,18 @@ def test_a_refusal_is_final_unless_an_earlier_request_may_have_been_accepted(ser
     refused = service.refused("InvalidArgument")
     assert service.send(refused) == [SendResult(error_code="InvalidArgument", sender_fault=True)]
     assert service.send(failed, refused) == [SendResult(error_code="InvalidArgument")]
+
+
+@pytest.mark.parametrize("kind", ["entry", "call", "outage"])
+def test_the_outbox_keeps_the_explanation_beside_the_code(service, kind):
+    service.answers = {
+        "entry": [service.refused("Code")],
+        "call": [service.error(400, "Code")],
+        "outage": [service.error(500, "Code")] * 3,
+    }[kind]
+    world = OutboxWorld()
+    world.stage("o-1")
+    settings = relay_settings({DESTINATION: DESTINATIONS[service.name]})
+    world.deliver(Relay(world.table, service.destinations, settings, runtime=world.runtime(), parallel=1))
+    assert "Code" in world.row("o-1").last_message
+    assert world.row("o-1").last_message.endswith(f" ({WHY})")

@@ -1,0 +1,40 @@
+"""A row keeps why its destination did not take it, and nothing of its message."""
+
+import pytest
+
+from claim_check.messages.delivery import MessageAttribute, OutgoingMessage, SendResult
+from claim_check.outbox.explanations import MAX_CHARACTERS, describe
+
+BODY = '{"messageId":"o-1","payload":{"card":"4111 1111 1111 1111","pin":"9137"}}'
+MESSAGE = OutgoingMessage(body=BODY, attributes={"customer": MessageAttribute(data_type="String", value="ann")})
+DENIAL = "User: arn:aws:sts::1:assumed-role/relay/f is not authorized to perform: sqs:sendmessage on resource: orders"
+
+
+def described(explanation):
+    return describe(SendResult(error_code="Code", explanation=explanation), MESSAGE)
+
+
+@pytest.mark.parametrize(
+    "explanation, kept",
+    [
+        (DENIAL, DENIAL),
+        ("Invalid binary character '#x1F' in the message body", "Invalid binary character '#x1F' in the message body"),
+        (f"Value {BODY} is invalid", "Value ... is invalid"),
+        ("Malformed near 4111 1111 1111 1111.", "Malformed near ...."),
+        ("Can't read '9137' or \"9137\"", "Can't read '...' or \"...\""),
+        ("Value ann cannot be cast", "Value ... cannot be cast"),
+        ("a\0b\ud800c\nd", "a b c d"),
+    ],
+    ids=["denial", "character", "body", "part of the body", "quoted value", "attribute", "cannot be stored"],
+)
+def test_what_is_kept(explanation, kept):
+    assert described(explanation) == f"Code ({kept})"
+
+
+def test_its_length_is_bounded():
+    assert len(described("x" * 100_000)) == len("Code ()") + MAX_CHARACTERS
+
+
+@pytest.mark.parametrize("explanation", [None, ""])
+def test_a_code_can_stand_alone(explanation):
+    assert described(explanation) == "Code"
