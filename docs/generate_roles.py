@@ -39,7 +39,7 @@ NEEDS: Final[Mapping[tuple[str, str, str], str]] = {
     ("consumer", "inbox", "dynamodb:PutItem"): "process",
     ("consumer", "payloads", "s3:GetObjectVersion"): "process",
     ("consumer", "payloads", "s3:GetObject"): "process without version",
-    ("consumer", "payloads of Extended Clients", "s3:GetObject"): "process foreign",
+    ("consumer", "Extended Client payloads", "s3:GetObject"): "process foreign",
     ("consumer", "role that reads payloads", "sts:AssumeRole"): "process another tenant",
     ("consumer", "handler's table", "dynamodb:GetItem"): "process",
     ("consumer", "handler's table", "dynamodb:PutItem"): "process",
@@ -95,8 +95,8 @@ NEEDS: Final[Mapping[tuple[str, str, str], str]] = {
     ("ingester", "ledger", "dynamodb:GetItem"): "ingest",
     ("ingester", "ledger", "dynamodb:PutItem"): "ingest",
     ("ingester", "ledger", "dynamodb:UpdateItem"): "ingest, failing",
-    ("ingester", "followed objects", "s3:GetObjectVersion"): "ingest",
-    ("ingester", "followed objects", "s3:GetObject"): "ingest without version",
+    ("ingester", "ingested objects", "s3:GetObjectVersion"): "ingest",
+    ("ingester", "ingested objects", "s3:GetObject"): "ingest without version",
     ("ingester", "handler's table", "dynamodb:PutItem"): "ingest",
     ("ingester", "handler's table", "dynamodb:DeleteItem"): "ingest a removal",
     ("ingester", "queue", "sqs:ChangeMessageVisibility"): "ingest, failing",
@@ -107,8 +107,8 @@ NEEDS: Final[Mapping[tuple[str, str, str], str]] = {
     ("ingest_reconciliation", "ledger", "dynamodb:UpdateItem"): "compare",
     ("ingest_reconciliation", "ledger", "dynamodb:Query"): "compare",
     ("ingest_reconciliation", "queue", "sqs:SendMessage"): "compare",
-    ("ingest_reconciliation", "followed bucket", "s3:ListBucket"): "compare",
-    ("ingest_reconciliation", "followed objects", "s3:GetObject"): "look again",
+    ("ingest_reconciliation", "ingested bucket", "s3:ListBucket"): "compare",
+    ("ingest_reconciliation", "ingested objects", "s3:GetObject"): "look again",
     ("ingest_forwarder", "queue", "sqs:SendMessage"): "forward",
 }
 """The case that fails without a right: (kind of function, what the right is on, action)."""
@@ -127,19 +127,19 @@ UNSEEN: Final[Mapping[tuple[str, str], str]] = {
     ("everything", "xray:PutTraceSegments"): "traces",
     ("everything", "xray:PutTelemetryRecords"): "traces",
     ("queue", "sqs:GetQueueAttributes"): "event source mapping",
-    ("queue of failed runs", "sqs:SendMessage"): "failed invocation",
+    ("failed-invocation queue", "sqs:SendMessage"): "failed invocation",
     ("outbox", "dynamodb:DescribeStream"): "event source mapping",
     ("outbox", "dynamodb:GetRecords"): "event source mapping",
     ("outbox", "dynamodb:GetShardIterator"): "event source mapping",
     ("everything", "dynamodb:ListStreams"): "event source mapping",
     ("bucket", "s3:ListBucket"): "missing object",
-    ("bucket of Extended Clients", "s3:ListBucket"): "missing object",
-    ("followed bucket", "s3:ListBucket"): "missing object",
+    ("Extended Client bucket", "s3:ListBucket"): "missing object",
+    ("ingested bucket", "s3:ListBucket"): "missing object",
     ("bucket", "s3:GetEncryptionConfiguration"): "encryption headers",
     ("archive", "s3:GetEncryptionConfiguration"): "encryption headers",
-    ("customer key", "kms:Decrypt"): "customer managed key",
-    ("customer key", "kms:GenerateDataKey"): "customer managed key",
-    ("customer key", "kms:DescribeKey"): "customer managed key",
+    ("customer managed key", "kms:Decrypt"): "customer managed key",
+    ("customer managed key", "kms:GenerateDataKey"): "customer managed key",
+    ("customer managed key", "kms:DescribeKey"): "customer managed key",
 }
 """Permissions whose need the emulator cannot show: (what the permission is on, action), and why, as on the page."""
 
@@ -156,9 +156,9 @@ _OWN: Final = {
     "CLAIM_CHECK_INBOX_TABLE": "inbox",
     "CLAIM_CHECK_OUTBOX_TABLE": "outbox",
     "CLAIM_CHECK_ARCHIVE_BUCKET": "archive",
-    "CLAIM_CHECK_FOREIGN": "bucket of Extended Clients",
+    "CLAIM_CHECK_FOREIGN": "Extended Client bucket",
     "CLAIM_CHECK_PAYLOAD_ROLE": "role that reads payloads",
-    "CLAIM_CHECK_INGEST_BUCKET": "followed bucket",
+    "CLAIM_CHECK_INGEST_BUCKET": "ingested bucket",
     "CLAIM_CHECK_INGEST_QUEUE_URL": "queue",
     "CLAIM_CHECK_INGEST_DLQ_URL": "dead-letter queue",
     "CLAIM_CHECK_INGEST_LEDGER_TABLE": "ledger",
@@ -172,8 +172,8 @@ _OWN: Final = {
 _OBJECTS: Final = {
     "bucket": "payloads",
     "archive": "archived messages",
-    "bucket of Extended Clients": "payloads of Extended Clients",
-    "followed bucket": "followed objects",
+    "Extended Client bucket": "Extended Client payloads",
+    "ingested bucket": "ingested objects",
 }
 """What the objects of a bucket are."""
 
@@ -312,14 +312,14 @@ def _target(resources: Template, function: Template, logical_id: str, suffix: st
     if function["LoggingConfig"]["LogGroup"] == reference:
         return "own log group"
     if function.get("DeadLetterConfig", {}).get("TargetArn") == {"Fn::GetAtt": [logical_id, "Arn"]}:
-        return "queue of failed runs"
+        return "failed-invocation queue"
     if _takes_failed_batches(resources, logical_id):
-        return "queue of failed runs"
+        return "failed-invocation queue"
     variables = function.get("Environment", {}).get("Variables", {})
     named = (name for name, value in variables.items() if f'"{logical_id}"' in json.dumps(value))
     targets = {_own(name, resources[logical_id]["Type"]) for name in named}
     if resources[logical_id]["Type"] == "AWS::KMS::Key":
-        return "customer key"
+        return "customer managed key"
     target = targets.pop() if len(targets) == 1 else "none of its settings"
     return _OBJECTS.get(target, f"{target}{suffix}") if suffix else target
 
@@ -371,7 +371,7 @@ def page(templates: Mapping[str, Template]) -> str:
     parts = []
     for label in dict.fromkeys(right.label for right in every):
         rows = [_row(right) for right in every if right.label == label and right.unseen not in OF_ALL]
-        parts += [f"## {label}", _table(("action", "on", "which is", "if", "needed by"), rows)]
+        parts += [f"### {label}", _table(("Action", "Resource", "What it is", "Condition", "Needed for"), rows)]
     text = "\n\n".join(parts)
     return MARKS.sub(lambda _: f"\n{text}\n\n", PAGE.read_text(encoding="utf-8"))
 

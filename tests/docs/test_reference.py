@@ -27,9 +27,11 @@ from tests.support.pages import DOCS, ROOT, blocks
 REFERENCE = DOCS / "reference"
 
 
-def rows(page: str) -> dict[str, str]:
-    """Rows of the tables of a page, but for those of classes, by each name in the first column."""
-    text = re.sub("<!-- api: .*?<!-- /api -->", "", (REFERENCE / page).read_text(encoding="utf-8"), flags=re.DOTALL)
+def rows(page: str, section: str | None = None) -> dict[str, str]:
+    """Table rows of a page, or of one of its `##` sections, by each name in the first column."""
+    text = (REFERENCE / page).read_text(encoding="utf-8")
+    if section is not None:
+        text = text.partition(f"\n## {section}\n")[2].partition("\n## ")[0]
     lines = re.findall(r"^\| (`.*?) \| (.*) \|$", text, re.MULTILINE)
     return {name: rest for names, rest in lines for name in re.findall(r"`([^`]+)`", names)}
 
@@ -79,11 +81,28 @@ def test_every_metric_is_described_with_its_unit() -> None:
 
 def test_every_attribute_and_state_of_a_row_is_described() -> None:
     inbox = {*tables.attribute_names(InboxRow).values(), tables.OPEN_SHARD, tables.OPEN_SINCE}
-    assert rows("inbox.md").keys() == inbox | set(InboxState.__args__)  # type: ignore[attr-defined]  # a Literal
+    assert rows("stored-data.md", "Inbox").keys() == inbox | set(InboxState.__args__)  # type: ignore[attr-defined]  # a Literal
     ledger = {*tables.attribute_names(LedgerRow).values(), tables.SORT_KEY} - {"bucket"}
-    assert ledger <= rows("ingest.md").keys()
-    assert set(LedgerState.__args__) <= set(re.findall(r"`(\w+)`", rows("ingest.md")["state"]))  # type: ignore[attr-defined]
-    assert rows("outbox.md").keys() == set(OutboxState.__args__)  # type: ignore[attr-defined]
+    described = rows("stored-data.md", "S3 ingestion")
+    assert ledger <= described.keys()
+    assert set(LedgerState.__args__) <= set(re.findall(r"`(\w+)`", described["state"]))  # type: ignore[attr-defined]
+    assert rows("stored-data.md", "Outbox").keys() == set(OutboxState.__args__)  # type: ignore[attr-defined]
+
+
+def test_every_table_of_postgresql_is_described() -> None:
+    migrations = "".join(path.read_text() for path in (ROOT / "lambda_src").rglob("*.sql"))
+    created = set(re.findall(r"^CREATE (?:TABLE IF NOT EXISTS|OR REPLACE VIEW) (\S+)", migrations, re.MULTILINE))
+    assert "claim_check.inbox" in created
+    assert rows("stored-data.md", "PostgreSQL tables").keys() == created
+
+
+def test_every_permission_that_the_cli_asks_for_is_listed_for_operators() -> None:
+    action = r"\b(?:cloudformation|cloudwatch|dynamodb|iam|lambda|logs|s3|sqs):[A-Z]\w+"
+    modules = [path for path in (ROOT / "ops").rglob("*.py") if path.parent.name != "local"]  # not the emulator's
+    asked = {name for path in modules for name in re.findall(action, path.read_text(encoding="utf-8"))}
+    operators = (REFERENCE / "permissions.md").read_text(encoding="utf-8").partition("\n## Function roles\n")[0]
+    assert "sqs:TagQueue" in asked
+    assert asked <= set(re.findall(action, operators))
 
 
 def test_every_field_of_a_message_is_described() -> None:

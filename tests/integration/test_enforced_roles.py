@@ -39,7 +39,7 @@ pytestmark = [
 
 ROOT: Final = Path(__file__).parents[2]
 PAGE: Final = ROOT / "docs" / "reference" / "permissions.md"
-FUNCTIONS: Final = re.findall(r"^## (\w+: \w+)$", PAGE.read_text(encoding="utf-8"), re.MULTILINE)
+FUNCTIONS: Final = re.findall(r"^### (\w+: \w+)$", PAGE.read_text(encoding="utf-8"), re.MULTILINE)
 """All functions, as the page names them; another test holds the page to the templates."""
 
 CASES: Final = {

@@ -1,4 +1,4 @@
-"""A pipeline without its standard alarms, and two alarms of your own."""
+"""Replace the standard alarms with two of your own."""
 
 from pathlib import Path
 

@@ -1,4 +1,4 @@
-"""A pipeline with the layer of AWS Distro for OpenTelemetry."""
+"""Trace a pipeline with the AWS Distro for OpenTelemetry layer."""
 
 from pathlib import Path
 
@@ -8,7 +8,7 @@ from aws_cdk import aws_lambda as lambda_
 
 from claim_check_cdk import ClaimCheckPipeline
 
-LAYER = "arn:aws:lambda:us-east-1:615299751070:layer:AWSOpenTelemetryDistroPython:35"  # of your Region
+LAYER = "arn:aws:lambda:us-east-1:615299751070:layer:AWSOpenTelemetryDistroPython:35"  # differs by Region
 
 app = cdk.App()
 stack = cdk.Stack(app, "Traced")
