@@ -29,7 +29,7 @@ _LABELS: Final = {
     "lastMessage": "details",
     "attempts": "attempts",
     "redriven": "redrives",
-    "committedItems": "committedItems",
+    "committedItems": "committed items",
     "nextAttemptBy": "next attempt by",
     "leaseUntil": "lease ends",
     "tenantId": "tenant",

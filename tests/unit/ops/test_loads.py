@@ -30,7 +30,7 @@ def test_a_paused_load_is_shown_with_its_items_and_not_as_failed(command):
     command.rows(PAUSED_ROW)
     _, shown, _ = command.run("inbox", "show", "a")
     _, listed, _ = command.run("inbox", "list")
-    assert re.search(r"committedItems +4,?200", shown)
+    assert re.search(r"committed items +4,?200", shown)
     assert re.search(r"state +PAUSED", shown)
     assert re.search(r"PAUSED .* 4,?200", listed)
     assert "FAILED" not in shown + listed
