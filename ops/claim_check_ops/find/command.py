@@ -105,9 +105,9 @@ def find(
         "notSearched": [asdict(gap) for gap in result.gaps],
         "otherTenants": list(result.other_tenants),
     }
-    tables = [_table(shown, show_keys=show_keys)] if shown else []
+    listing = _listing(shown, show_keys=show_keys) if shown else []
     lines = [*_summary(result, shown, show_keys=show_keys), *_next_steps(result.events), *_gaps(result)]
-    terminal.show(document, *tables, *lines, as_json=as_json)
+    terminal.show(document, *listing, *lines, as_json=as_json)
     if not result.events or not result.complete:
         raise typer.Exit(terminal.FAILED)
 
@@ -120,7 +120,8 @@ def _document(event: FoundEvent, *, show_keys: bool) -> dict[str, Any]:
     }
 
 
-def _table(events: Sequence[FoundEvent], *, show_keys: bool) -> Table:
+def _listing(events: Sequence[FoundEvent], *, show_keys: bool) -> Sequence[Table | str]:
+    """A table, or wrapped lines if it does not fit: a line for each value would fill the screen with five events."""
     columns: dict[str, list[object]] = {
         "!time": [iso(event.time) for event in events],
         "where": [event.place for event in events],
@@ -133,7 +134,11 @@ def _table(events: Sequence[FoundEvent], *, show_keys: bool) -> Table:
     }
     if show_keys:
         columns["!file"] = [event.file for event in events]
-    return terminal.table(None, columns, zip(*columns.values(), strict=True))
+    rows = list(zip(*columns.values(), strict=True))
+    table = terminal.table(None, columns, rows)
+    if Console(width=terminal.columns() + 1).measure(table).maximum <= terminal.columns():
+        return [table]
+    return [*("  ".join(str(value) for value in row if value) for row in rows), ""]
 
 
 def _state(event: FoundEvent) -> str:
@@ -145,7 +150,7 @@ def _state(event: FoundEvent) -> str:
 
 def _domain_ref(event: FoundEvent) -> str:
     if event.domain_ref is None:
-        return "" if event.file else "(not stored)"
+        return "" if event.file else "(unknown)"
     return " ".join(f"{name}={value}" for name, value in event.domain_ref.items())
 
 
@@ -164,7 +169,7 @@ def _summary(result: SearchResult, shown: Sequence[FoundEvent], *, show_keys: bo
     if not show_keys and any(event.file for event in shown):
         yield "To see the names of files, add --show-keys."
     if result.other_tenants:
-        yield f"Check the spelling of the tenant. Tenants with similar names first: {', '.join(result.other_tenants)}."
+        yield f"Check the spelling of the tenant. Known tenants include {', '.join(result.other_tenants)}."
 
 
 def _next_steps(events: Sequence[FoundEvent]) -> Iterator[str]:

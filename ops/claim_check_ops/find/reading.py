@@ -88,7 +88,7 @@ class Reading:
         except _BoundReached:
             text = f"The search of {store} stopped at its limit of {counted(self.max_rows, 'row')}."
             self.gaps.append(Gap(kind="cut", place=place, text=text))
-        except (ClaimCheckError, ClientError, BotoCoreError) as error:
+        except (ClaimCheckError, ClientError, BotoCoreError, ImportError) as error:  # psycopg is optional
             text = f"Could not search {store}: {explained(error).rstrip('.')}."
             self.gaps.append(Gap(kind="failed", place=place, text=text))
 

@@ -85,7 +85,7 @@ def search(
     return SearchResult(
         events=sorted(_with_domain_refs(events), key=lambda event: event.time, reverse=True),
         gaps=reading.gaps,
-        searched=[*(one.name for one in consumers), *searched],
+        searched=sorted([*(one.name for one in consumers), *searched]),
         other_tenants=_other_tenants(reading, consumers),
     )
 
@@ -159,12 +159,12 @@ def _other_tenants(reading: Reading, consumers: Sequence[ConsumerSearch]) -> lis
     """Tenants that exist, if one that was asked for may be mistyped."""
     wanted = set(reading.selection.tenants)
     seen = set(reading.tenants_seen)
-    if wanted <= seen:
+    if wanted <= seen or any(gap.kind == "failed" for gap in reading.gaps):
         return []
     for consumer in consumers:
         seen.update(consumer.settings.tenants)
     for table in {consumer.settings.inbox_table for consumer in consumers}:
-        with suppress(ClaimCheckError):  # the search has reported it
+        with suppress(ClaimCheckError):  # the result does not depend on it
             rows = wiring.inbox_table(table).changed_rows(after=0.0, tenants=(), on_skipped=lambda _: None)
             seen.update(row.tenant_id for row in islice(rows, _SAMPLE_ROWS) if row.tenant_id)
     unknown = wanted - seen

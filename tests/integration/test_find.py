@@ -1,0 +1,305 @@
+"""``claim-check find`` on real stores: each event has one line, and what was not searched is said."""
+
+from __future__ import annotations
+
+import json
+import shlex
+import sys
+import time
+import uuid
+from dataclasses import replace
+
+import pytest
+
+from claim_check import Event, PermanentError, tables
+from claim_check.aws import wiring
+from claim_check.aws.session import Clients
+from claim_check.consume.inbox import InboxRow
+from claim_check.runtime import Runtime
+from claim_check.settings import (
+    WORKER_OUTPUT,
+    ConsumerSettings,
+    ProducerSettings,
+    RelaySettings,
+)
+from claim_check_ops import aws as aws_of_commands
+from tests.support.deployed import run_command
+from tests.support.fakes.aws_clients import FakeLambda, FakeSts
+from tests.support.fakes.stacks import FakeStacks
+from tests.support.tables import create_table
+
+pytestmark = pytest.mark.integration
+
+BUCKET = "payloads"
+HOUR = 3600
+
+
+def event(name, content="fine", *, tenant="acme", **more):
+    return Event.json(
+        content, event_type="OrderPlaced", tenant_id=tenant, message_id=name, domain_ref={"order": name}, **more
+    )
+
+
+def handle(message, _tx):
+    if message.json() == "bad":
+        raise PermanentError("cannot be booked")
+
+
+class Account:
+    """Queues and tables in the emulator. The functions and the worker that use them run in this process."""
+
+    def __init__(self, aws, database_url):
+        """``orders`` is a function; ``scans`` is a worker with a FIFO queue. They share one inbox."""
+        self.aws = aws
+        self.clients = Clients(aws.session)
+        aws.s3.create_bucket(Bucket=BUCKET)
+        self.table = database_url or create_table(self.clients)
+        self.inbox = wiring.inbox_table(self.table, self.clients)
+        self.consumers = {"orders": self._consumer("orders", ""), "scans": self._consumer("scans", ".fifo")}
+        relay = RelaySettings.to_environment(
+            name="outbox",
+            service="Shop/outbox",
+            table=database_url or create_table(self.clients),
+            destinations={"orders": {"producer": vars(self._producer("orders"))}},
+            ttl_seconds=24 * HOUR,
+        )
+        self.relay = RelaySettings.from_environment(relay)
+        self.functions = {"orders": self.consumers["orders"], "relay": relay}
+        self.stacks = FakeStacks({"Shop": {WORKER_OUTPUT: json.dumps(self.consumers["scans"])}})
+
+    def _consumer(self, name, suffix):
+        def queue():
+            attributes = {"FifoQueue": "true"} if suffix else {}
+            return self.aws.sqs.create_queue(QueueName=f"{uuid.uuid4()}{suffix}", Attributes=attributes)["QueueUrl"]
+
+        return ConsumerSettings.to_environment(
+            consumer=name,
+            service=f"Shop/{name}",
+            bucket=BUCKET,
+            queue_url=queue(),
+            dlq_url=queue(),
+            inbox_table=self.table,
+            inbox_ttl_seconds=24 * HOUR,
+            direct_calls=False,
+        )
+
+    def settings(self, name="orders"):
+        """The settings of a consumer."""
+        return ConsumerSettings.from_environment(self.consumers[name])
+
+    def _producer(self, name):
+        return ProducerSettings(bucket=BUCKET, queue_url=self.settings(name).queue_url, before_send_seconds=HOUR)
+
+    def publish(self, *events, to="orders"):
+        """Send events to the queue of a consumer."""
+        producer = wiring.producer(self._producer(to), clients=self.clients, runtime=Runtime())
+        for one in events:
+            producer.publish(one)
+
+    def consume(self, name="orders"):
+        """Process one batch."""
+        settings = self.settings(name)
+        queue = wiring.polled_queue(settings, self.clients)
+        consumer = wiring.consumer(settings, handler=handle, clients=self.clients, runtime=Runtime())
+        batch = queue.receive_batch(
+            settings.queue_url, count=10, wait_seconds=0, visibility_seconds=600, attempt_id=None
+        )
+        consumer.handle(batch, remaining_seconds=600)
+        queue.delete_batch(settings.queue_url, [delivery.receipt_handle for delivery in batch])
+
+    def send_staged(self):
+        """Run the relay once."""
+        wiring.relay(self.relay, clients=self.clients).run(remaining_seconds=600)
+
+    def put_row(self, name, state="COMPLETED", *, age=0, tenant="acme", **fields):
+        """Write a row of ``orders`` that was last changed so many seconds ago."""
+        key = tables.inbox_key(consumer="orders", tenant_id=tenant, idempotency_key=name)
+        changed = time.time() - age
+        row = InboxRow(key=key, state=state, consumer="orders", sqs_message_id=f"sqs-{name}", owner="o", **fields)
+        row = replace(row, tenant_id=tenant, message_id=name, first_seen_at=changed, updated_at=changed, ttl=2**32)
+        assert self.inbox.replace(row, guard=None) is None
+
+    def run(self, line, code=0):
+        """The output of a command that exits with this code."""
+        done = run_command(self.aws, *shlex.split(line))
+        assert done.returncode == code, done.stdout + done.stderr
+        return done.stdout
+
+    def find(self, options="--tenant acme --since 2h", code=0):
+        """The result of a search."""
+        return json.loads(self.run(f"find {options} --json", code))
+
+
+def open_account(aws, monkeypatch, database_url):
+    made = Account(aws, database_url)
+    fakes = {"lambda": FakeLambda(made.functions), "cloudformation": made.stacks, "sts": FakeSts()}
+    monkeypatch.setattr(aws_of_commands, "client", fakes.get)
+    return made
+
+
+@pytest.fixture
+def account(embedded_aws, monkeypatch):
+    return open_account(embedded_aws, monkeypatch, None)
+
+
+@pytest.fixture
+def any_account(embedded_aws, monkeypatch, store_url):
+    return open_account(embedded_aws, monkeypatch, store_url)
+
+
+def lines(found):
+    return sorted((one["place"], one["eventId"], one["state"]) for one in found["events"])
+
+
+def gaps(found):
+    return {gap["kind"]: gap for gap in found["notSearched"]}
+
+
+def test_each_event_has_one_line_in_each_place_and_its_command_works(any_account):
+    account = any_account
+    outbox = wiring.outbox(account.relay, clients=account.clients, runtime=Runtime())
+    with outbox.transaction() as tx:
+        outbox.stage(event("sent"), tx)
+    account.send_staged()
+    with outbox.transaction() as tx:
+        outbox.stage(event("staged"), tx)
+        outbox.stage(event("staged-by-other", tenant="other"), tx)
+    account.publish(event("both"), event("bad", "bad"), event("of-other", tenant="other"))
+    account.publish(event("both", group_id="g"), event("bad-scan", "bad", group_id="g"), to="scans")
+    account.consume("orders")
+    account.consume("scans")
+    account.put_row("load", "FAILED", last_code="Paused", fingerprint="f~d@1/1470")
+
+    found = account.find()
+    assert lines(found) == [
+        ("Shop/orders", "bad", "DEAD_LETTERED"),
+        ("Shop/orders", "both", "COMPLETED"),
+        ("Shop/orders", "load", "PAUSED"),
+        ("Shop/orders", "sent", "COMPLETED"),
+        ("Shop/outbox", "sent", "SENT"),
+        ("Shop/outbox", "staged", "PENDING"),
+        ("Shop/scans", "bad-scan", "DEAD_LETTERED"),
+        ("Shop/scans", "both", "COMPLETED"),
+    ]
+    assert (found["complete"], found["notSearched"], found["otherTenants"]) == (True, [], [])
+    for one in found["events"]:
+        if one["eventId"] == "load":
+            assert (one["committedItems"], one["domainRef"], one["reason"]) == (1470, None, None)
+        else:
+            assert (one["domainRef"], one["eventType"]) == ({"order": one["eventId"]}, "OrderPlaced")
+            assert one["size"] == len('"bad"' if "bad" in one["eventId"] else '"fine"')
+        assert (one["command"] is None) == (one["state"] in {"COMPLETED", "SENT"})
+        if one["command"]:  # dead letters are visible again, or `dlq show` would not find them
+            assert one["eventId"] in account.run(one["command"].removeprefix("claim-check "))
+    assert lines(account.find("--id sent")) == [("Shop/orders", "sent", "COMPLETED"), ("Shop/outbox", "sent", "SENT")]
+    assert lines(account.find("--tenant acme --type Other --pipeline Shop/outbox", code=1)) == []
+
+
+def test_the_time_range_selects_and_older_unfinished_events_are_counted(any_account):
+    any_account.put_row("new")
+    any_account.put_row("old", age=3 * HOUR)
+    any_account.put_row("stuck", "FAILED", age=3 * HOUR)
+    found = any_account.find()
+    assert lines(found) == [("Shop/orders", "new", "COMPLETED")]
+    assert (list(gaps(found)), gaps(found)["older"]["count"]) == (["older"], 1)
+    assert "stuck" in any_account.run(gaps(found)["older"]["command"].removeprefix("claim-check "))
+    earlier = any_account.find("--tenant acme --since 2d --before 2h")
+    assert [name for _, name, _ in lines(earlier)] == ["old", "stuck"]
+    assert list(gaps(earlier)) == ["expired"]
+
+
+def test_waiting_messages_are_counted_and_not_received(account):
+    account.publish(event("1"), event("2"))
+    assert gaps(account.find(code=1))["waiting"]["count"] == 2
+    received = account.aws.sqs.receive_message(
+        QueueUrl=account.settings().queue_url, MaxNumberOfMessages=10, AttributeNames=["ApproximateReceiveCount"]
+    )
+    assert [one["Attributes"]["ApproximateReceiveCount"] for one in received["Messages"]] == ["1", "1"]
+
+
+def test_messages_without_an_identity_of_their_own(account):
+    account.publish(event("twice"))
+    account.consume()
+    account.publish(event("twice", "changed"))
+    account.aws.sqs.send_message(QueueUrl=account.settings().queue_url, MessageBody="not ours")
+    account.consume()
+    found = account.find()
+    assert lines(found) == [("Shop/orders", "twice", "COMPLETED"), ("Shop/orders", "twice", "DEAD_LETTERED")]
+    assert gaps(found)["no tenant"]["count"] == 1
+    assert account.find("--since 2h")["matching"] == 3
+
+
+def test_a_mistyped_tenant_gets_suggestions_and_a_quiet_one_does_not(account):
+    for tenant in ("zeta", "acme-corp", "beta"):
+        account.put_row("1", tenant=tenant, age=3 * HOUR)
+    assert account.find("--tenant AcmeCorp --since 2h", code=1)["otherTenants"][0] == "acme-corp"
+    quiet = account.run("find --tenant acme-corp --since 2h", code=1)
+    assert quiet == "No matching event is recorded in Shop/orders, Shop/outbox, Shop/scans.\n"
+
+
+def test_a_store_that_fails_hides_no_other_and_is_never_taken_for_empty(account):
+    account.publish(event("bad", "bad"))
+    account.consume()
+    account.aws.dynamodb.delete_table(TableName=account.table)
+    found = account.find(code=1)
+    assert (lines(found), found["complete"]) == ([("Shop/orders", "bad", "DEAD_LETTERED")], False)
+    printed = account.run("find --tenant other", code=1)
+    assert "Could not search the inbox" in printed
+    assert "No matching" not in printed
+
+
+def test_a_database_that_this_machine_has_no_driver_for_is_reported(account, monkeypatch):
+    account.put_row("1")
+    account.functions["relay"] |= RelaySettings.to_environment(table="postgresql://localhost/shop")
+    monkeypatch.setitem(sys.modules, "claim_check.sql", None)
+    found = account.find(code=1)
+    assert (found["matching"], gaps(found)["failed"]["place"]) == (1, "Shop/outbox")
+
+
+def test_workers_that_cannot_be_listed_make_the_search_incomplete(account):
+    account.stacks.denied = True
+    assert "cloudformation:DescribeStacks" in gaps(account.find(code=1))["failed"]["text"]
+
+
+def test_the_bound_cuts_off_only_finished_events(any_account):
+    for number in range(5):
+        any_account.put_row(f"done-{number}")
+    any_account.put_row("failed", "FAILED", age=60)
+    found = any_account.find("--tenant acme --max-rows 3 --limit 1", code=1)
+    assert (lines(found), found["complete"]) == ([("Shop/orders", "failed", "FAILED")], False)
+    assert any_account.find("--tenant acme --max-rows 7")["matching"] == 6
+
+
+def test_the_bound_counts_the_rows_of_other_tenants_that_dynamodb_reads(account):
+    for number in range(8):  # more than two pages
+        account.put_row(str(number), tenant="other", last_message="x" * 350_000)
+    printed = account.run("find --tenant acme --max-rows 1", code=1)
+    assert "stopped at its limit of 1 row. Fix: raise --max-rows" in printed
+    assert "No matching" not in printed
+
+
+def test_a_fifo_group_that_cannot_be_read_to_its_end_is_reported(account):
+    for number in range(12):
+        account.aws.sqs.send_message(
+            QueueUrl=account.settings("scans").dlq_url,
+            MessageBody="{}",
+            MessageGroupId="g",
+            MessageDeduplicationId=str(number),
+        )
+    assert gaps(account.find(code=1))["cut"]["count"] == 2
+
+
+@pytest.mark.parametrize("options", ["--since yesterday", "--since 2999-01-01", "--since 1h --before 2h"])
+def test_a_time_range_that_cannot_match_is_rejected(embedded_aws, options):
+    done = run_command(embedded_aws, "find", *options.split())
+    assert (done.returncode, "--since" in done.stderr) == (2, True)
+
+
+def test_a_narrow_terminal_gets_a_wrapped_line_for_each_event(account):
+    names = [str(uuid.uuid4()) for _ in range(3)]
+    for name in names:
+        account.put_row(name)
+    printed = run_command(account.aws, "find", "--tenant", "acme", "--since", "2h", COLUMNS="80").stdout
+    assert all(name in printed for name in names)
+    assert max(map(len, printed.splitlines())) <= 80
+    assert len(printed.splitlines()) <= 2 * len(names) + 2
