@@ -32,8 +32,8 @@ class StateSettings(Settings):
     They have their own prefix, so that ``claim-check`` does not mistake a function that reads states for a consumer.
 
     Attributes:
-        consumer: Name of the consumer.
-        table: Table of its inbox: the name of a DynamoDB table, or the URL of a PostgreSQL database.
+        consumer: The name of the consumer whose events you're asking about.
+        table: Where its inbox is: a DynamoDB table name or a PostgreSQL database URL.
     """
 
     prefix: ClassVar[str] = f"{SETTING_PREFIX}STATE_"
