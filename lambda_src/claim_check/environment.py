@@ -139,7 +139,7 @@ def _checked(kind: Any, value: Any, name: str) -> Any:  # noqa: ANN401, C901, PL
     raise InvalidSetting(f"{name} = {value!r}: {_EXPECTED.get(kind, 'JSON of another form is needed')}")
 
 
-_EXPECTED: Final[Mapping[Any, str]] = {bool: "must be true or false", str: "a text is needed"}
+_EXPECTED: Final[Mapping[Any, str]] = {bool: "must be true or false", str: "must be a string"}
 
 
 def _number(kind: type, value: Any, allowed: Range, name: str) -> float:  # noqa: ANN401 - a text, or a number of JSON
@@ -151,7 +151,7 @@ def _number(kind: type, value: Any, allowed: Range, name: str) -> float:  # noqa
     if not allowed.minimum <= number <= allowed.maximum or number == float("inf") or (not whole and number == 0):
         limit = "" if allowed.maximum == float("inf") else f" and at most {allowed.maximum:.15g}"
         least = f"a whole number of at least {allowed.minimum:.15g}" if whole else "a number above 0"
-        raise InvalidSetting(f"{name} = {value!r}: {least}{limit} is needed")
+        raise InvalidSetting(f"{name} = {value!r}: must be {least}{limit}")
     return number
 
 

@@ -84,10 +84,10 @@ SequencerPad = Literal["right", "left"]
 @former("tracing")
 @dataclass(frozen=True, kw_only=True)
 class TelemetrySettings(Settings):
-    """Settings of logs and metrics.
+    """Settings for logs and metrics.
 
     Attributes:
-        service: Its name in logs and metrics, unique in an account and Region; by default its short name.
+        service: The service name in logs and metrics, unique within an account and Region. Default: its short name.
     """
 
     service: str | None = None
@@ -284,7 +284,7 @@ def _check_names(source: ForeignMessages | DropLocation, setting: str) -> None:
     for name in ("tenant_id", "event_type"):
         value = getattr(source, name)
         if value is not None and not is_name(value):
-            raise InvalidSetting(f"{setting} {name} = {value!r}: letters, digits and . _ -, 1 to 128 of them")
+            raise InvalidSetting(f"{setting} {name} = {value!r}: must be 1 to 128 letters, digits, and . _ -")
 
 
 def is_accepted_type(content_type: str, content_types: Collection[str]) -> bool:
@@ -382,27 +382,31 @@ class ConsumerSettings(TelemetrySettings):
         for location in self.load_from:
             _check_names(location, "load_from")
             if location.bucket == self.bucket:
-                raise InvalidSetting(f"load_from bucket {self.bucket!r}: is the consumer's own; files need another one")
+                raise InvalidSetting(
+                    f"load_from bucket {self.bucket!r}: is the consumer's own bucket. Fix: use a separate bucket "
+                    "for dropped files"
+                )
         if self.foreign is not None and self.bucket in self.foreign.bucket_names:
             raise InvalidSetting(
-                f"foreign bucket {self.bucket!r}: is the consumer's own; other producers need one of theirs, without "
-                "the demand for conditional writes"
+                f"foreign bucket {self.bucket!r}: is the consumer's own bucket. Fix: give other producers a "
+                "separate bucket that does not require conditional writes"
             )
 
 
 @former(arguments=True)
 @dataclass(frozen=True, kw_only=True)
 class DeadLetterSettings(TelemetrySettings):
-    """Settings of the function that samples, and perhaps archives, the dead-lettered messages of one consumer.
+    """Settings for the function that samples, and optionally archives, one consumer's dead-lettered messages.
 
     Attributes:
-        consumer: Name of the consumer.
-        dlq_url: Dead-letter queue of the consumer, if it has one.
-        inbox_table: Table of the inbox: the name of a DynamoDB table, or the URL of a PostgreSQL database.
-        inbox_ttl_seconds: Retention of inbox rows.
-        stuck_after_seconds: Time since the end of a lease or a failed attempt after which an event counts as stuck.
-        archive_bucket: Bucket of the archive. Without one, nothing is archived.
-        archive_after_seconds: Age in the dead-letter queue from which a message is archived. Required with a bucket.
+        consumer: The name of the consumer to monitor.
+        dlq_url: The URL of the consumer's dead-letter queue, if it has one.
+        inbox_table: Where the inbox is: a DynamoDB table name or a PostgreSQL database URL.
+        inbox_ttl_seconds: How long inbox rows are kept.
+        stuck_after_seconds: How long after its lease expires or an attempt fails an event counts as stuck.
+        archive_bucket: The bucket to archive messages in. Without one, nothing is archived.
+        archive_after_seconds: How long a message stays in the dead-letter queue before it's archived. Required if
+            there's an archive bucket.
     """
 
     consumer: str
@@ -428,13 +432,13 @@ class DeadLetterSettings(TelemetrySettings):
 
 @dataclass(frozen=True, kw_only=True)
 class WebhookSettings(Settings):
-    """Settings of the handler that delivers webhooks.
+    """Settings for the handler that delivers webhooks.
 
     Attributes:
-        table: Table of the endpoints.
-        secret: ARN of the secret from which the signing secrets of the endpoints are derived.
-        delays: Seconds before the second and each later attempt. Default: 51 attempts in 38 minutes.
-        allow_private: Whether endpoints can have private addresses.
+        table: The table that lists the endpoints.
+        secret: The ARN of the secret that each endpoint's signing secret is derived from.
+        delays: The delay in seconds before each retry. Default: 51 attempts in 38 minutes.
+        allow_private: Whether endpoints can have private IP addresses.
     """
 
     prefix: ClassVar[str] = f"{SETTING_PREFIX}WEBHOOK_"
@@ -451,8 +455,8 @@ class Destination:
     """A pipeline that an outbox publishes to.
 
     Attributes:
-        producer: How messages for it are made.
-        on_poison: What a row that cannot be sent does to its FIFO group.
+        producer: The producer settings used to build messages for this pipeline.
+        on_poison: What happens to the rest of a FIFO group when one of its rows can't be sent.
     """
 
     producer: ProducerSettings
@@ -461,12 +465,12 @@ class Destination:
 
 @dataclass(frozen=True, kw_only=True)
 class OutboxSettings(TelemetrySettings):
-    """What an application needs to stage messages.
+    """Settings for an application that stages events in an outbox.
 
     Attributes:
-        name: Name of the outbox, in metrics and logs.
-        table: Table of the rows: the name of a DynamoDB table, or the URL of a PostgreSQL database.
-        destinations: Pipelines to publish to, by name. The name is the first part of the keys of rows.
+        name: The outbox's name, as shown in metrics and logs.
+        table: Where the rows are stored: a DynamoDB table name or a PostgreSQL database URL.
+        destinations: The pipelines to publish to, by name. Each row's key starts with its destination's name.
     """
 
     prefix: ClassVar[str] = f"{SETTING_PREFIX}OUTBOX_"
@@ -486,18 +490,18 @@ class OutboxSettings(TelemetrySettings):
             raise InvalidSetting(f"{variable} is empty; an outbox needs a destination")
         for name in self.destinations:
             if not is_name(name):
-                raise InvalidSetting(f"{variable}: {name!r}: letters, digits and . _ -, 1 to 128 of them")
+                raise InvalidSetting(f"{variable}: {name!r}: must be 1 to 128 letters, digits, and . _ -")
 
 
 @former("outbox", arguments=True)
 @dataclass(frozen=True, kw_only=True)
 class RelaySettings(OutboxSettings):
-    """What relay and sweep need besides.
+    """Additional settings for an outbox's relay and sweep.
 
     Attributes:
-        ttl_seconds: How long a row is kept after its message was sent.
-        before_send_seconds: Maximum age of a row when its message is sent.
-        max_attempts: Attempts after which a row has failed, if the queue refuses its message.
+        ttl_seconds: How long a row is kept after its message is sent.
+        before_send_seconds: The maximum age of a row at the time its message is sent.
+        max_attempts: How many times the queue can reject a message before its row is marked as failed.
     """
 
     ttl_seconds: AtLeastOne
@@ -507,11 +511,11 @@ class RelaySettings(OutboxSettings):
 
 @dataclass(frozen=True, slots=True)
 class KeyFilter:
-    """A filter of a bucket's notifications.
+    """A filter on a bucket's notifications.
 
     Attributes:
-        prefix: How a key begins.
-        suffix: How it ends.
+        prefix: Match only keys that start with this.
+        suffix: Match only keys that end with this.
     """
 
     prefix: str = ""
@@ -524,10 +528,10 @@ class KeyFilter:
 
 @dataclass(frozen=True, kw_only=True)
 class ForwarderSettings(Settings):
-    """Settings of the function that puts S3's events into a FIFO queue.
+    """Settings for the function that forwards S3 events to a FIFO queue.
 
     Attributes:
-        queue_url: Queue of the notifications.
+        queue_url: The URL of the notification queue.
     """
 
     prefix: ClassVar[str] = f"{SETTING_PREFIX}INGEST_"
@@ -538,15 +542,15 @@ class ForwarderSettings(Settings):
 @former(arguments=True)
 @dataclass(frozen=True, kw_only=True)
 class LedgerSettings(ForwarderSettings, TelemetrySettings):
-    """Settings that an ingester and its reconciliation share.
+    """Settings shared by an ingester and its reconciliation.
 
     Attributes:
-        name: Name of the ingester.
+        name: The ingester's name.
         bucket: The only bucket whose events are processed.
-        ledger_table: Table of the ledger.
-        tombstone_seconds: How long the row of a deleted object is kept.
-        pad: Side on which the shorter of two sequencers is padded before they are compared.
-        filters: Filters of the bucket's notifications: ``[{"prefix": "in/", "suffix": ".csv"}]``. Default: none.
+        ledger_table: The table that records which changes have been applied.
+        tombstone_seconds: How long a deleted object's row is kept.
+        pad: Which side of the shorter sequencer to pad before comparing two sequencers.
+        filters: The bucket's notification filters, such as ``[{"prefix": "in/", "suffix": ".csv"}]``. Default: none.
     """
 
     name: str
@@ -560,25 +564,25 @@ class LedgerSettings(ForwarderSettings, TelemetrySettings):
 @former(arguments=True)
 @dataclass(frozen=True, kw_only=True)
 class IngestSettings(LedgerSettings):
-    """Settings of an ingester.
+    """Settings for an ingester.
 
     Attributes:
-        apply_put: ``package.module:function`` for created and overwritten objects.
-        apply_delete: ``package.module:function`` for removed objects.
-        dlq_url: Dead-letter queue. Without one, messages are retried until they expire.
-        payload_access: ``stream`` allows every way of reading. ``memory`` and ``file`` reserve room for each object in
-            advance. ``none`` opens no objects.
-        memory_budget_bytes: Memory for objects. Default: in Lambda the function's memory less 192 MiB,
-            elsewhere 320 MiB.
-        temp_budget_bytes: Temporary storage for objects.
-        expansion: Memory or storage that the handler needs for each byte of an object, with ``memory`` and ``file``.
-        concurrency: Messages that are processed at the same time.
-        max_attempts: Attempts before a message is dead-lettered.
-        visibility_seconds: Visibility timeout of the queue; 0 if it is not known.
-        max_object_bytes: Maximum size of an object.
-        tracebacks: Whether errors are logged with their tracebacks and texts, which can quote payloads.
-        retry_for_seconds: How long a failing message is retried at least, even after ``max_attempts``. Default: only
-            the attempts count.
+        apply_put: The handler for created and overwritten objects, as ``package.module:function``.
+        apply_delete: The handler for deleted objects, as ``package.module:function``.
+        dlq_url: The URL of the dead-letter queue. Without one, messages are retried until they expire.
+        payload_access: ``stream`` allows every way of reading. ``memory`` and ``file`` reserve memory or disk space for
+            each object up front. ``none`` never opens objects.
+        memory_budget_bytes: The memory available for objects. Default: the function's memory minus 192 MiB in Lambda,
+            and 320 MiB elsewhere.
+        temp_budget_bytes: The temporary storage available for objects.
+        expansion: With ``memory`` or ``file`` access, how many bytes the handler needs per byte of an object.
+        concurrency: How many messages to process at once.
+        max_attempts: The number of attempts before a message is dead-lettered.
+        visibility_seconds: The queue's visibility timeout, or 0 if unknown.
+        max_object_bytes: The largest object to accept.
+        tracebacks: Whether to log errors with their messages and tracebacks, which can quote payloads.
+        retry_for_seconds: The minimum time to keep retrying a failing message, even after ``max_attempts``. Default:
+            only attempts count.
     """
 
     apply_put: str
@@ -599,12 +603,12 @@ class IngestSettings(LedgerSettings):
 @former(arguments=True)
 @dataclass(frozen=True, kw_only=True)
 class ReconciliationSettings(LedgerSettings):
-    """Settings of a reconciliation of bucket and ledger.
+    """Settings for reconciling a bucket with its ledger.
 
     Attributes:
-        grace_seconds: Objects that are younger are skipped.
-        rate: Events that are queued per second.
-        every_seconds: Time between the starts of two runs.
+        grace_seconds: Objects newer than this are skipped.
+        rate: How many events to queue per second.
+        every_seconds: The time from the start of one run to the start of the next.
     """
 
     grace_seconds: int = INGEST_GRACE_SECONDS
@@ -615,19 +619,19 @@ class ReconciliationSettings(LedgerSettings):
 @former(arguments=True)
 @dataclass(frozen=True, kw_only=True)
 class ReconcilerSettings(TelemetrySettings):
-    """Settings of a reconciliation of payloads.
+    """Settings for reconciling payloads with the rows that point to them.
 
     Attributes:
-        name: Name of the reconciler in metrics and in the table of its state.
-        bucket: Bucket of the payloads.
-        inboxes: Table of the inbox of each consumer.
-        outboxes: Table of the outbox of each destination.
-        table: Table that keeps the progress of a run. Without one, a run cannot be resumed.
+        name: The reconciler's name in metrics and in its state table.
+        bucket: The bucket that holds the payloads.
+        inboxes: The inbox table for each consumer.
+        outboxes: The outbox table for each destination.
+        table: The table that records a run's progress. Without one, a run can't be resumed.
         payload_prefix: Only keys with this prefix are compared.
-        grace_seconds: Payloads that are younger are skipped.
-        every_seconds: Time between the starts of two runs.
-        keep_completed_seconds: Payloads that every consumer completed this long ago are deleted. Default: none.
-        received_keys: Patterns of the keys that a consumer receives. By default it receives all payloads.
+        grace_seconds: Payloads newer than this are skipped.
+        every_seconds: The time from the start of one run to the start of the next.
+        keep_completed_seconds: Delete a payload this long after every consumer has completed it. Default: never.
+        received_keys: Patterns for the keys that each consumer receives. By default, a consumer receives all payloads.
     """
 
     prefix: ClassVar[str] = f"{SETTING_PREFIX}RECONCILER_"
@@ -655,10 +659,10 @@ class ReconcilerSettings(TelemetrySettings):
 
 @dataclass(frozen=True, kw_only=True)
 class MigrationSettings(Settings):
-    """Settings of the function of `PostgresMigration`.
+    """Settings for the `PostgresMigration` function.
 
     Attributes:
-        database: URL of the PostgreSQL database whose tables it creates and updates.
+        database: The URL of the PostgreSQL database in which to create and update the tables.
     """
 
     prefix: ClassVar[str] = f"{SETTING_PREFIX}MIGRATION_"

@@ -167,7 +167,7 @@ def test_a_handler_that_writes_with_djangos_orm_is_warned(shop, is_async):
         await shop.Invoice.objects.acreate(cents=1)
         await sync_to_async(connections.close_all)()
 
-    with pytest.warns(RuntimeWarning, match="Django's ORM outside of its transaction.*Fix: ") as caught:
+    with pytest.warns(RuntimeWarning, match="Django's ORM outside its transaction.*Fix: ") as caught:
         run(handle_async if is_async else handle)
     assert is_async or caught[0].filename == __file__
     shop.Invoice.objects.create(cents=1)  # outside of a handler, or the warning would be an error

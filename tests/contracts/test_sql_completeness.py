@@ -140,7 +140,7 @@ def undo_what_a_session_has_committed(tx):
 )
 def test_any_other_rollback_that_undoes_a_write_fails_the_attempt(deliver, roll_back):
     row, uploads = deliver(around(roll_back))
-    assert_failed(row, "a rollback has undone writes")
+    assert_failed(row, "a rollback undid")
     assert uploads == []
 
 
@@ -240,7 +240,7 @@ def test_an_error_of_a_deferred_trigger_is_a_failed_commit(deliver):
         tx.connection.execute(INSERT)
 
     row, uploads = deliver(steps)
-    assert_failed(row, "refused the commit")
+    assert_failed(row, "rejected the commit")
     assert uploads == []
 
 

@@ -80,7 +80,7 @@ def test_a_load_stops_exactly_before_the_row_that_copy_rejects(database):
 def test_a_deferred_constraint_stops_a_load_at_its_item(database):
     database.execute(b"ALTER TABLE written ADD UNIQUE (number) DEFERRABLE INITIALLY DEFERRED")
     text = last_error(database, lambda _, tx: tx.load([*range(30), 7, 99], save))
-    assert text.startswith("item 31: PostgreSQL refused the commit")
+    assert text.startswith("item 31: PostgreSQL rejected the commit")
     assert written(database) == list(range(30))
 
 
@@ -194,11 +194,11 @@ def with_a_caught_error(tx):
     [
         (in_a_savepoint, "has left a savepoint"),
         (with_the_handlers_cursor, "use only the tx that apply(batch, tx) receives"),
-        (with_the_handlers_session, "has objects that it has not written"),
+        (with_the_handlers_session, "has unflushed objects"),
         (with_an_object_that_was_added_before, "has written before tx.load()"),
-        (with_a_session_that_is_never_committed, "has objects that it has not written"),
-        (with_a_session_that_is_closed_without_a_commit, "has objects that it has not written"),
-        (with_a_caught_error, "a statement had failed"),
+        (with_a_session_that_is_never_committed, "has unflushed objects"),
+        (with_a_session_that_is_closed_without_a_commit, "has unflushed objects"),
+        (with_a_caught_error, "a statement failed"),
     ],
 )
 @pytest.mark.usefixtures("url")

@@ -163,7 +163,7 @@ def test_a_handler_that_ends_the_process_decides_its_exit_code(make: Callable[..
 def test_a_queue_that_is_not_there_ends_it_with_words(make: Callable[..., Place]) -> None:
     with make().worker("--queue-url", "http://127.0.0.1/000000000000/nowhere") as process:
         printed = ended(process)
-    assert "SQS refused the receive: NonExistentQueue" in printed
+    assert "SQS rejected the receive request: NonExistentQueue" in printed
     assert process.returncode == 1
     assert "Traceback" not in printed
 

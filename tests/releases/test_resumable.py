@@ -267,7 +267,7 @@ def test_a_handler_that_does_not_reach_the_position_fails(items):
     sent = world.send()
     world.seed_row(sent, "FAILED", fingerprint=f"{sent.envelope.fingerprint}@1/5")
     world.deliver(world.consumer(loader(world, items) if items else lambda _, tx: write(tx, 1)))
-    assert "has committed 5 items" in world.row(sent).last_message
+    assert "committed 5 items" in world.row(sent).last_message
     assert (world.table.applied, world.row(sent).position) == ([], Position(1, 5))
 
 
@@ -284,7 +284,7 @@ def test_a_loop_that_writes_nothing_is_explained_at_the_deadline():
 
 
 def test_a_transaction_without_an_inbox_row_refuses_it():
-    with pytest.raises(InvalidSetting, match="needs the inbox row"):
+    with pytest.raises(InvalidSetting, match="needs an event's inbox row"):
         Transaction(Deadline(Runtime(), math.inf)).resumable([1])
 
 
@@ -373,7 +373,7 @@ def test_a_load_is_finished_only_in_the_form_in_which_it_began(begins_as_loop):
     first, other = forms if begins_as_loop else reversed(forms)
     interrupt(world, first, commits=2)
     world.deliver(world.consumer(other))
-    assert "this load was begun with" in world.row(sent).last_message
+    assert "this load was started with" in world.row(sent).last_message
     assert_loaded(world.table.applied, 2)
     world.settle(lambda: world.consumer(first))
     assert_loaded(world.table.applied, 5)

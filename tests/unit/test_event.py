@@ -69,10 +69,10 @@ CASES: list[tuple[str, object, str]] = [
     ("event_version", True, "is not a version"),
     ("event_version", "1", "is not a version"),
     ("event_version", 2**31, "is not a version"),
-    ("occurred_at", datetime(2026, 7, 6), "with a time zone"),  # noqa: DTZ001 - the point
-    ("occurred_at", "2026-07-06T10:15:30Z", "with a time zone"),
-    ("occurred_at", datetime.max.replace(tzinfo=WEST), "with a time zone"),
-    ("occurred_at", datetime.min.replace(tzinfo=EAST), "with a time zone"),
+    ("occurred_at", datetime(2026, 7, 6), "not a timezone-aware datetime"),  # noqa: DTZ001 - the point
+    ("occurred_at", "2026-07-06T10:15:30Z", "not a timezone-aware datetime"),
+    ("occurred_at", datetime.max.replace(tzinfo=WEST), "not a timezone-aware datetime"),
+    ("occurred_at", datetime.min.replace(tzinfo=EAST), "not a timezone-aware datetime"),
     ("group_id", "", "'' is not valid"),
     ("group_id", "g" * 129, "is not valid"),
     ("group_id", "a b", "is not valid"),

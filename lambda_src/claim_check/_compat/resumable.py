@@ -45,7 +45,7 @@ _NOTHING_COMMITTED: Final = (
     "no time is left, and tx.resumable() has committed no item. Fix: let each item write to tx; with SQLAlchemy, call "
     "commit() at the end of an item; raise the timeout if one item, or skipping the committed ones, takes that long"
 )
-_BEGUN_AS_LOAD: Final = f"this load was begun with tx.load(). Fix: finish it with that handler, {SKIP_FIX}"
+_BEGUN_AS_LOAD: Final = f"this load was started with tx.load(). Fix: finish it with that handler, {SKIP_FIX}"
 
 
 class Steps(Protocol):

@@ -118,6 +118,6 @@ def _refusable(call: Callable[[], _Answer], permission: str) -> _Answer:
         cause = error.__cause__
         code = code_of(cause) if isinstance(cause, ClientError | BotoCoreError) else str(error)
         raise ArchiveRefused(
-            f"the archive refuses access: {code}. Fix: check {permission} on {' and '.join(ARCHIVE_PREFIXES)}, "
-            "the bucket's name and policy, and its KMS key"
+            f"the archive denied access: {code}. Fix: check {permission} on {' and '.join(ARCHIVE_PREFIXES)}, the "
+            "bucket's name and policy, and its KMS key"
         ) from error

@@ -179,14 +179,14 @@ class DirectClient:
         )
         checksum = response.headers.get("x-amz-crc32")
         if checksum is not None and int(checksum) != zlib.crc32(response.data):
-            raise ValueError("the answer is damaged")
+            raise ValueError("the response is corrupted")
         answer = dict(json.loads(response.data))
         if response.status == HTTPStatus.OK:
             return {name: value for name, value in answer.items() if value is not None}
         code = answer.get("__type", "").rpartition("#")[2]
         if code not in _REFUSALS:
             rejected = HTTPStatus.BAD_REQUEST <= response.status < HTTPStatus.INTERNAL_SERVER_ERROR
-            raise (_RejectedError if rejected else ValueError)(f"the answer is HTTP {response.status}")
+            raise (_RejectedError if rejected else ValueError)(f"the response is HTTP {response.status}")
         error: Any = answer | {"Error": {"Code": code}, "ResponseMetadata": {"HTTPStatusCode": response.status}}
         raise ClientError(error, operation)
 

@@ -28,12 +28,12 @@ _FIX: Final = (
     "and set PGHOSTADDR=127.0.0.1"
 )
 _FIXES: Final = {
-    "password authentication failed": "Fix: write the current password to the secret of the database",
-    "too many c": "Fix: end connections that are not used, or decrease max_concurrency",
-    "remaining connection slots": "Fix: end connections that are not used, or decrease max_concurrency",
+    "password authentication failed": "Fix: write the current password to the database's secret",
+    "too many c": "Fix: end connections that are idle, or decrease max_concurrency",
+    "remaining connection slots": "Fix: end connections that are idle, or decrease max_concurrency",
     'FATAL:  database "': "Fix: create it, or name another one in the URL, or as database_name of PostgresStore",
-    "certificate verify failed": "Fix: check the address. If it is right, set PGSSLROOTCERT to the path of a bundle "
-    "with the authority of the server",
+    "certificate verify failed": "Fix: check the address. If it is right, set PGSSLROOTCERT to the path of the "
+    "server's CA bundle",
     "does not match host name": "Fix: use the endpoint of the database as the host. For a tunnel, set PGHOSTADDR",
 }
 """By a part of the server's answer."""
@@ -112,7 +112,7 @@ def _read_secret(arn: str) -> dict[str, Any]:
     except ValueError:
         secret = None
     if not isinstance(secret, dict):
-        raise Connection.OperationalError(f"the secret is not JSON as RDS writes it. {_SECRET_FIX}")
+        raise Connection.OperationalError(f"the secret is not JSON in the format that RDS uses. {_SECRET_FIX}")
     return secret
 
 

@@ -82,6 +82,6 @@ def _libpq_options(url: str) -> dict[str, Any]:
         return conninfo_to_dict(url)
     except Connection.ProgrammingError as error:
         if unknown := _UNKNOWN_OPTION.search(str(error)):
-            text = f"database: {unknown[1]}: is not an option of libpq. Fix: correct it, or remove it from the URL"
+            text = f"database: {unknown[1]}: is not a libpq option. Fix: correct it, or remove it from the URL"
             raise InvalidSetting(text) from None
         raise InvalidSetting(_MALFORMED) from None

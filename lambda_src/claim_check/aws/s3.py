@@ -61,12 +61,12 @@ _FIXES: Final = {
         "allow s3:PutObject on the payload prefix and the use of its KMS key. If a policy requires encryption headers, "
         "allow s3:GetEncryptionConfiguration, and make the required encryption the bucket's default encryption"
     ),
-    "BadDigest": "the content changed while it was published; publish it again",
+    "BadDigest": "the content changed while it was being published; publish it again",
     "EntityTooLarge": "one PUT takes up to 5 GiB: lower CLAIM_CHECK_MULTIPART_THRESHOLD_BYTES",
     "NoSuchBucket": "check the bucket's name and Region",
     "ParamValidationError": "check the bucket's name",
 }
-_CUT_OFF: Final = "S3: the answer was cut off"
+_CUT_OFF: Final = "S3: the response was cut off"
 _READ_RIGHTS: Final = "s3:GetObject, s3:GetObjectVersion, s3:ListBucket"
 _TAG_RIGHTS: Final = "s3:GetObjectTagging, s3:PutObjectTagging, s3:DeleteObjectTagging"
 _OPTIONAL_SIGNED: Final = {"x-amz-sdk-checksum-algorithm": "SHA256"}
@@ -184,7 +184,7 @@ class S3ObjectStore:
         except (ClientError, BotoCoreError) as error:
             if kind_of(error) == "transient":
                 raise Unavailable(f"S3: {code_of(error)}") from None
-            raise ReadRefused(f"S3 refuses to list bucket {request['Bucket']}: {code_of(error)}") from None
+            raise ReadRefused(f"S3 rejected the request to list bucket {request['Bucket']}: {code_of(error)}") from None
 
     # --- Writes -----------------------------------------------------------------------------------------------------
 
@@ -474,8 +474,8 @@ def _put_error(error: ClientError | BotoCoreError) -> Exception:
     if (own := publish_error_in(error)) is not None:
         return own
     if kind == "transient":
-        return Unavailable(f"S3 did not take the payload ({code})")
-    return PublishError(f"S3 refused the payload: {code}. Fix: {_FIXES.get(code, 'see the error code')}")
+        return Unavailable(f"S3 did not accept the payload ({code})")
+    return PublishError(f"S3 rejected the payload: {code}. Fix: {_FIXES.get(code, 'see the error code')}")
 
 
 def _read_error(error: ClientError | BotoCoreError, rights: str = _READ_RIGHTS) -> ConsumeError:
@@ -487,4 +487,4 @@ def _read_error(error: ClientError | BotoCoreError, rights: str = _READ_RIGHTS) 
         return AccessDenied("S3 has archived the object. Fix: restore it")
     if kind == "refused":
         return AccessDenied(f"S3 denied access to the object ({code}). Fix: allow {rights} and the use of the KMS key")
-    return Unavailable(f"S3 did not answer the request ({code})")
+    return Unavailable(f"S3 did not respond to the request ({code})")

@@ -17,4 +17,4 @@ def secret(client: Any, arn: str, _minute: int = 0) -> str:  # noqa: ANN401 - bo
     try:
         return str(client.get_secret_value(SecretId=arn)["SecretString"])
     except (ClientError, BotoCoreError) as error:
-        raise Unavailable(f"Secrets Manager does not return the secret of webhooks: {code_of(error)}") from None
+        raise Unavailable(f"Secrets Manager did not return the webhook secret: {code_of(error)}") from None

@@ -71,9 +71,10 @@ class SqsQueue:
             )
         except (ClientError, BotoCoreError) as error:
             if kind_of(error) in {"transient", "conflict"}:
-                raise Unavailable(f"SQS did not answer the receive ({code_of(error)})") from error
+                raise Unavailable(f"SQS did not respond to the receive request ({code_of(error)})") from error
             raise ReceiveRefused(
-                f"SQS refused the receive: {code_of(error)}; check the queue's URL, sqs:ReceiveMessage and the KMS key"
+                f"SQS rejected the receive request: {code_of(error)}. Fix: check the queue's URL, "
+                "sqs:ReceiveMessage and the KMS key"
             ) from error
         name = queue_name(queue_url)
         return [from_api(message, queue=name) for message in answer.get("Messages", [])]

@@ -106,10 +106,10 @@ def _assume(
         given = sts.assume_role(RoleArn=role, RoleSessionName=session, Policy=json.dumps(policy))["Credentials"]
     except (ClientError, BotoCoreError) as error:
         if kind_of(error) == "transient":
-            raise Unavailable(f"STS did not return the credentials of the tenant ({code_of(error)})") from error
+            raise Unavailable(f"STS did not return the tenant's credentials ({code_of(error)})") from error
         raise AccessDenied(
-            f"STS refused the credentials of the tenant ({code_of(error)}). "
-            "Fix: allow sts:AssumeRole on the payload role, and check the trust policy of that role"
+            f"STS denied the request for the tenant's credentials ({code_of(error)}). Fix: allow sts:AssumeRole on "
+            "the payload role, and check the trust policy of that role"
         ) from error
     return {
         "access_key": given["AccessKeyId"],

@@ -69,7 +69,7 @@ def _decode(
 
     decoded = reading.read(delivery, settings.foreign, translate)
     if isinstance(decoded.envelope.payload, PinnedClaim):  # only `drops` derives tenant and identity from the object
-        raise UntrustedReference("payloadRef: a dropped file, but the message is not one of load_from")
+        raise UntrustedReference("payloadRef: points to a dropped file, but the message did not come from load_from")
     if decoded.counter is not None:
         runtime.telemetry.count(decoded.counter)
     return decoded.envelope
@@ -80,7 +80,7 @@ def _check_version(envelope: Envelope, settings: ConsumerSettings) -> None:
         return
     versions = settings.event_types.get(envelope.event_type)
     if versions is None:
-        raise UnsupportedVersion(f"eventType: not among the types of consumer {settings.consumer}")
+        raise UnsupportedVersion(f"eventType: not accepted by consumer {settings.consumer}")
     if envelope.event_version not in versions:
         known = ", ".join(map(str, sorted(versions)))
         raise UnsupportedVersion(f"eventVersion: {envelope.event_version} is unknown; this consumer reads {known}")
@@ -97,7 +97,7 @@ def _check_age(envelope: Envelope, delivery: Delivery, ttl_seconds: int, runtime
 
 def _check_reference(envelope: Envelope, settings: ConsumerSettings) -> None:
     if settings.tenants and envelope.tenant_id not in settings.tenants:
-        raise UntrustedReference(f"tenantId: not among the tenants of consumer {settings.consumer}")
+        raise UntrustedReference(f"tenantId: not accepted by consumer {settings.consumer}")
     claim = envelope.payload
     if isinstance(claim, Inline):
         return
@@ -107,7 +107,7 @@ def _check_reference(envelope: Envelope, settings: ConsumerSettings) -> None:
     foreign = settings.foreign
     if isinstance(claim, UnverifiedClaim):
         if foreign is None or not foreign.allows(claim.bucket, claim.key, envelope.tenant_id):
-            raise UntrustedReference("s3BucketName, s3Key: not among the foreign buckets of this consumer")
+            raise UntrustedReference("s3BucketName, s3Key: not in this consumer's foreign buckets")
         return
     bucket = settings.bucket
     if foreign is not None and claim.bucket != bucket:
@@ -129,8 +129,8 @@ def _check_foreign_location(claim: Claim, tenant_id: str, foreign: ForeignMessag
         raise UntrustedReference("payloadRef.bucket: not allowed. Fix: if you trust it, add it to the foreign buckets")
     if not foreign.allows(claim.bucket, claim.key, tenant_id):
         raise UntrustedReference(
-            "payloadRef.key: not below a prefix that is allowed for the tenant of the message. Fix: if you trust it, "
-            "add its prefix to the foreign buckets"
+            "payloadRef.key: not under a prefix that is allowed for the message's tenant. Fix: if you trust it, add "
+            "its prefix to the foreign buckets"
         )
     _check_segments(claim.key)
 
@@ -143,6 +143,6 @@ def _check_segments(key: str) -> None:
 def _check_foreign_owner(claim: Claim, tenant_id: str, foreign: ForeignMessages) -> None:
     if not foreign.allows(claim.bucket, claim.key, tenant_id, own_only=True):
         raise UntrustedReference(
-            "payloadRef.key: its prefix is not for the tenant of the message. Fix: in ForeignMessages, put {tenant} "
-            "into the prefix, or set any_tenant=True if keys do not name their tenant"
+            "payloadRef.key: its prefix does not belong to the message's tenant. Fix: in ForeignMessages, put "
+            "{tenant} into the prefix, or set any_tenant=True if keys do not name their tenant"
         )

@@ -110,7 +110,7 @@ class Consumer:
             if not outcome.acknowledged
         ]
         if outcomes and not non_sqs_records and all(outcome.infrastructure for outcome in outcomes):
-            raise InfrastructureUnavailable(f"all {len(outcomes)} records failed for the infrastructure")
+            raise InfrastructureUnavailable(f"all {len(outcomes)} records failed because a service was unavailable")
         return {"batchItemFailures": [{"itemIdentifier": name} for name in dict.fromkeys([*failed, *non_sqs_records])]}
 
     def handle(self, deliveries: Sequence[Delivery], *, remaining_seconds: float) -> list[Outcome]:
@@ -308,7 +308,9 @@ def _records(event: Any) -> tuple[list[Delivery], list[str]]:  # noqa: ANN401 - 
     """The deliveries of an event, and the ids of records that are no SQS messages: those are never acknowledged."""
     records = event.get("Records") if isinstance(event, Mapping) else None
     if not isinstance(records, list):
-        raise MalformedBatch("the event has no list of Records: invoke this function by an SQS event source mapping")
+        raise MalformedBatch(
+            "the event has no list of Records: invoke this function through an SQS event source mapping"
+        )
     deliveries = []
     non_sqs_records = []
     for index, record in enumerate(records):
@@ -320,9 +322,13 @@ def _records(event: Any) -> tuple[list[Delivery], list[str]]:  # noqa: ANN401 - 
             case {"messageId": str(message_id)} if message_id:
                 non_sqs_records.append(message_id)
             case _:
-                raise MalformedBatch(f"record {index} has no messageId, so no answer could name it; nothing was done")
+                raise MalformedBatch(
+                    f"record {index} has no messageId, so its failure could not be reported; nothing was processed"
+                )
     if records and not deliveries:
-        raise MalformedBatch("no record has eventSource aws:sqs: invoke this function by an SQS event source mapping")
+        raise MalformedBatch(
+            "no record has eventSource aws:sqs: invoke this function through an SQS event source mapping"
+        )
     return deliveries, non_sqs_records
 
 

@@ -27,9 +27,9 @@ _LAMBDA_CONTEXT: Final = frozenset(
     {"aws_request_id", "function_name", "get_remaining_time_in_millis", "invoked_function_arn", "memory_limit_in_mb"}
 )
 _NOT_AN_ENTRY_POINT: Final = (
-    "{}: reads {} of Lambda's context, but a handler receives a message and a transaction. Fix: remove decorators "
-    "such as @logger.inject_lambda_context and log with message.logger, or apply them to the entry point that "
-    "claim_check.lambda_handler(handle) returns"
+    "{}: reads {} from the Lambda context, but a handler receives a message and a transaction. Fix: remove "
+    "decorators such as @logger.inject_lambda_context and log with message.logger, or apply them to the entry point "
+    "that claim_check.lambda_handler(handle) returns"
 )
 
 ExpectedClaim: TypeAlias = "Callable[[Envelope], Claim | Awaitable[Claim | None] | None]"
@@ -113,13 +113,13 @@ def _check_expected(handler: object, envelope: Envelope) -> None:
         return
     claim = envelope.payload
     if not isinstance(claim, Claim):
-        raise ClaimMismatch("payloadRef: missing, but the domain's record says that the payload is in S3")
+        raise ClaimMismatch("payloadRef: missing, but the application's record says that the payload is in S3")
     names = ["bucket", "key", "content_length", "sha256"]
     if None not in {claim.version_id, expected.version_id}:
         names.append("version_id")
     different = [name for name in names if getattr(claim, name) != getattr(expected, name)]
     if different:
-        raise ClaimMismatch(f"payloadRef: {', '.join(different)} not as in the domain's record")
+        raise ClaimMismatch(f"payloadRef: {', '.join(different)} not as in the application's record")
 
 
 class HandlerCanceled(HandlerFailed):
@@ -167,7 +167,9 @@ def _check_runs_when_called(function: object, name: str) -> None:
         raise InvalidSetting(f"{name}: is a class. Fix: name a function, or a method of an instance")
     for code in (function, type(function).__call__):
         if inspect.isgeneratorfunction(code) or inspect.isasyncgenfunction(code):
-            raise InvalidSetting(f"{name}: is a generator function, which a call does not run. Fix: remove its yield")
+            raise InvalidSetting(
+                f"{name}: is a generator function, so calling it would not run its body. Fix: remove its yield"
+            )
 
 
 def _run(awaitable: Awaitable[object]) -> object:

@@ -16,13 +16,13 @@ if TYPE_CHECKING:
 _Item = TypeVar("_Item")
 
 NO_INBOX_ROW: Final = (
-    "a load needs the inbox row of an event, which this transaction does not have. Fix: call it in the handler of a "
-    "pipeline or a worker; for the files in a bucket, use pipeline.load_from() instead of S3Ingest"
+    "a load needs an event's inbox row, which this transaction does not have. Fix: call it from a pipeline or "
+    "worker handler; to load files from a bucket, use pipeline.load_from() instead of S3Ingest"
 )
-_NESTED: Final = "tx.load() was called in the function of another load. Fix: call it in the handler itself"
+_NESTED: Final = "tx.load() was called inside another load's apply function. Fix: call it in the handler itself"
 _OUTER_TRANSACTION: Final = (
-    "the handler's transaction was used while tx.load() applied a batch. Fix: use only the tx that apply(batch, tx) "
-    "receives, and create cursors and sessions from it"
+    "the handler's transaction was used while tx.load() was applying a batch. Fix: use only the tx that "
+    "apply(batch, tx) receives, and create cursors and sessions from it"
 )
 
 

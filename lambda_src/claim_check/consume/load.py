@@ -37,21 +37,21 @@ _IN_ITERATOR: Final = (
     "the iterator of tx.load() has {}, which it would do again after an interruption. Fix: do that in apply(batch, tx)"
 )
 _OTHER_ITEMS: Final = (
-    "the items of tx.load() differ from the {} that an earlier attempt has committed, so nothing more was written. "
-    "Fix: pass the same items in the same order in each attempt, and create ids and timestamps in apply(batch, tx). "
-    "If you have changed the iterator, or which rows a model rejects, undo that and deal with bad items in apply; "
+    "the items of tx.load() differ from the {} that an earlier attempt committed, so nothing more was written. Fix: "
+    "pass the same items in the same order in each attempt, and create IDs and timestamps in apply(batch, tx). If "
+    "you have changed the iterator, or which rows a model rejects, undo that and deal with bad items in apply; "
     f"{SKIP_FIX}"
 )
 _BEGUN_AS_LOOP: Final = (
-    "this load was begun with tx.resumable(), whose position tx.load() cannot verify. "
-    f"Fix: finish it with the previous version of the handler, {SKIP_FIX}"
+    "this load was started with tx.resumable(), whose position tx.load() cannot verify. Fix: finish it with the "
+    f"previous version of the handler, {SKIP_FIX}"
 )
 _NO_PROGRESS: Final = (
-    "no time is left, and tx.load() has committed no item in this attempt. Fix: raise the timeout if one batch, or "
+    "time ran out before tx.load() committed any item in this attempt. Fix: raise the timeout if one batch, or "
     "reading past the committed items, takes that long; or lower size"
 )
 _AT_THE_SAME_TIME: Final = "tx.load() was called while another load was running. Fix: run them one after the other"
-_STILL_RUNNING: Final = "the handler has returned while tx.load() was running. Fix: wait for threads and tasks"
+_STILL_RUNNING: Final = "the handler returned while tx.load() was running. Fix: wait for threads and tasks"
 
 
 class _Discarded(Exception):

@@ -21,8 +21,8 @@ MAX_BYTES: Final = MIB
 """Encoded size at which a bounded batch ends."""
 
 _REUSED: Final = (
-    "the iterator of tx.load() has changed an item after it had yielded it, and a batch holds several items. "
-    "Fix: yield a new list, dict or object each time"
+    "the iterator of tx.load() changed an item after yielding it, but a batch holds several items. Fix: yield a new "
+    "list, dict or object each time"
 )
 
 _SLICE_ITEMS: Final = 50
@@ -74,7 +74,7 @@ class ItemSource:
     def __init__(self, items: Iterable[Any], monotonic: Callable[[], float]) -> None:
         """Raises `InvalidSetting` if the items cannot be the same in each attempt."""
         if isinstance(items, set | frozenset):
-            raise InvalidSetting("items: a set has another order in each process. Fix: pass sorted(items)")
+            raise InvalidSetting("items: a set's order differs between processes. Fix: pass sorted(items)")
         if hasattr(items, "itertuples"):
             raise InvalidSetting("items: a data frame yields its column names. Fix: pass frame.to_dict('records')")
         self._has_rows = hasattr(items, SOURCES)

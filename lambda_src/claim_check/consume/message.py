@@ -27,8 +27,9 @@ if TYPE_CHECKING:
 _Model = TypeVar("_Model")
 
 _ATTRIBUTES_NOT_KEPT: Final = (
-    "message.attributes: unknown in this rerun, because the event was completed before version 0.4, or they did not "
-    "fit into its inbox row. Fix: catch InvalidSetting where you read them, or have the producer send the event again"
+    "message.attributes: not available in this rerun, because the event was completed before version 0.4 or they "
+    "did not fit in its inbox row. Fix: catch InvalidSetting where you read them, or have the producer send the "
+    "event again"
 )
 
 
@@ -206,8 +207,8 @@ class Message:
             limit = self._read_limit
         if limit is not None and self.content_length > limit:
             raise PayloadTooLarge(
-                f"payload: {self.content_length} bytes exceed the limit of read(), {limit}. "
-                "Fix: raise the limit, or stream it with open()"
+                f"payload: {self.content_length} bytes exceed the read() limit of {limit}. Fix: raise the limit, "
+                "or stream it with open()"
             )
         return parsing.read_bytes(payload_of(self._readable()), refuse=limit is None)
 

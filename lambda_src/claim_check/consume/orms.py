@@ -23,8 +23,9 @@ _WRITE: Final = (
 )
 
 _OUTSIDE: Final = (
-    "the handler writes through {} outside of its transaction, so a retry or a crash repeats this write. Fix: {}, or "
-    "first insert message.effect_token into a unique column in the same transaction, and skip the work if it exists"
+    "the handler writes through {} outside its transaction, so a retry or a crash will repeat this write. Fix: {}, "
+    "or first insert message.effect_token into a unique column in the same transaction, and skip the work if it "
+    "exists"
 )
 _DJANGO_FIX: Final = "write through tx"
 _SQLALCHEMY_FIX: Final = "create the engine with creator=tx.join"

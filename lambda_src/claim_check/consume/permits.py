@@ -173,15 +173,17 @@ class Permit(Room):
         settings = self._permits.settings
         if need.memory > settings.memory_budget_bytes and settings.payload_access != "memory":
             raise PayloadTooLarge(
-                f"payload: needs {_mib(need.memory)} MiB of memory, and {settings.memory_budget_bytes // MIB} MiB are "
-                f"for payloads. Fix: raise memory_size_mib to {_mib(need.memory) + FUNCTION_BASE_MEMORY_MIB} or more "
-                f"(outside Lambda: {settings.variable('memory_budget_bytes')}), or stream it with open()"
+                f"payload: needs {_mib(need.memory)} MiB of memory, but only {settings.memory_budget_bytes // MIB} "
+                "MiB are available for payloads. Fix: raise memory_size_mib to "
+                f"{_mib(need.memory) + FUNCTION_BASE_MEMORY_MIB} or more (outside Lambda: "
+                f"{settings.variable('memory_budget_bytes')}), or stream it with open()"
             )
         if need.disk > settings.temp_budget_bytes:
             raise PayloadTooLarge(
-                f"payload: needs a temporary file of {_mib(need.disk)} MiB, because it is not read in one pass or is "
-                f"read during an SQL transaction, and {settings.temp_budget_bytes // MIB} MiB are for payloads. Fix: "
-                f"raise ephemeral_storage (outside Lambda: {settings.variable('temp_budget_bytes')})"
+                f"payload: needs a temporary file of {_mib(need.disk)} MiB, because it is not read in one pass or "
+                f"is read during an SQL transaction, but only {settings.temp_budget_bytes // MIB} MiB are available "
+                "for payloads. Fix: raise ephemeral_storage (outside Lambda: "
+                f"{settings.variable('temp_budget_bytes')})"
             )
 
     def hold(self, need: Amount, *, before_waiting: Callable[[], None]) -> None:
@@ -213,8 +215,8 @@ class Permit(Room):
         seconds = min(_MAX_WAIT_SECONDS, self.deadline.remaining() / 2)
         if not self._permits.wait(self, need, seconds=seconds):
             raise NoTurn(
-                "other messages used the memory or the temporary storage for too long; this one is delivered again. "
-                "Fix: raise memory_size_mib or ephemeral_storage, or lower batch_size"
+                "other messages used the memory or the temporary storage for too long; this one will be "
+                "redelivered. Fix: raise memory_size_mib or ephemeral_storage, or lower batch_size"
             )
 
 

@@ -54,8 +54,8 @@ if TYPE_CHECKING:
     from claim_check.settings import ConsumerSettings
 
 _NO_RECEIVES_LEFT: Final = (
-    "the load has used all receives of its message, and has committed {} items. Fix: redrive it, and it resumes there; "
-    "for files of this size, raise the timeout or max_receive_count, or use a worker"
+    "the message reached its maximum receive count after the load committed {} items. Fix: redrive it to resume "
+    "from there; for files of this size, raise the timeout or max_receive_count, or use a worker"
 )
 
 _NEVER_CLOSED: Final = "an earlier attempt was never closed"
@@ -175,7 +175,7 @@ class Processor:
             case Verdict.DEAD_LETTERED:
                 return Outcome(None, acknowledged=True)
             case Verdict.CONFLICT:
-                text = "idempotencyKey: known with other content, event type or event version"
+                text = "idempotencyKey: already used with different content, event type, or event version"
                 return self._dead_letter_without_row(task, errors.Conflict(text))
             case Verdict.WAIT:
                 return Outcome(Metric.DEFERRED, hide_seconds=self._seconds_until(row.lease_until))

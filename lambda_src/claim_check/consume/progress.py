@@ -137,7 +137,7 @@ class Progress:
     def _check_reached(self, reached: Position) -> None:
         if reached.loops < self.start.loops or reached.items < self.start.items:
             raise self.other_items(
-                f"an earlier attempt has committed {self.start.items} items of a load, but the handler returned after "
+                f"an earlier attempt committed {self.start.items} items of a load, but the handler returned after "
                 f"{reached.items}. Fix: load the same items in each attempt, {SKIP_FIX}"
             )
 

@@ -24,8 +24,8 @@ _LONGEST_DELAY_SECONDS: Final = 1.0
 """The longest delay is the larger of these two."""
 
 _TORN_READS: Final = (
-    "the handler raised an error, but the items that it had read with tx.get() were changing, however often it was "
-    "called. Fix: put the messages that change these items into one FIFO group"
+    "the handler raised an error, but the items it read with tx.get() kept changing on every call. Fix: put the "
+    "messages that change these items into one FIFO group"
 )
 
 _Result = TypeVar("_Result")

@@ -55,7 +55,9 @@ class Router:
             synchronous(handler)  # refuses what a call would not run
             for event_type in event_types:
                 if event_type in self._routes:
-                    raise InvalidSetting(f"router.on: {event_type} has a handler already. Fix: call both from one")
+                    raise InvalidSetting(
+                        f"router.on: {event_type} already has a handler. Fix: register one handler that calls both"
+                    )
                 self._routes[event_type] = handler
             return handler
 

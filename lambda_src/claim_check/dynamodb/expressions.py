@@ -123,7 +123,7 @@ def _parse(kind: str, expression: object) -> _Parsed:
     if expression is None:
         return _Parsed()
     if not isinstance(expression, str):
-        raise InvalidExpression(f"the {kind} expression is of type {type(expression).__name__}. Fix: pass text")
+        raise InvalidExpression(f"the {kind} expression is of type {type(expression).__name__}. Fix: pass a string")
     return _parse_text(kind, expression)
 
 
@@ -132,7 +132,7 @@ def _parse_text(kind: str, expression: str) -> _Parsed:
     size = len(expression.encode(errors="replace"))
     if size > _MAX_BYTES:
         raise InvalidExpression(
-            f"the {kind} expression has {size} bytes; DynamoDB takes {_MAX_BYTES}. Fix: use shorter placeholders"
+            f"the {kind} expression has {size} bytes; DynamoDB allows {_MAX_BYTES}. Fix: use shorter placeholders"
         )
     parser = _Parser(kind, expression)
     try:
@@ -249,7 +249,7 @@ class _Parser:
             self._fail(f"one of the functions {', '.join(functions)}")
         self._index += 1
         if self._arguments(read_argument) != functions[token]:
-            raise InvalidExpression(f"{token} has a wrong number of arguments. Fix: pass {functions[token]}")
+            raise InvalidExpression(f"{token} has the wrong number of arguments. Fix: pass {functions[token]}")
         return token
 
     def _arguments(self, read_argument: Callable[[], object]) -> int:
@@ -276,8 +276,8 @@ class _Parser:
         name = self._take(_NAME, "an attribute name or a placeholder")
         if name.upper() in RESERVED_WORDS:
             raise InvalidExpression(
-                f"the {self._kind} expression has {name}, a reserved word of DynamoDB. "
-                f'Fix: write #{name}, and pass names={{"#{name}": "{name}"}}'
+                f"the {self._kind} expression has {name}, a DynamoDB reserved word. Fix: write #{name}, and pass "
+                f'names={{"#{name}": "{name}"}}'
             )
         if name.startswith("#"):
             self._parsed.placeholders.add(name)

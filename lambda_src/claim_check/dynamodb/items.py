@@ -61,7 +61,7 @@ def check_attribute_name(name: str) -> None:
     size = len(name.encode())
     if not 0 < size <= _NAME_MAX_BYTES:
         raise UnsupportedValue(
-            f"has an attribute name of {size} bytes; DynamoDB takes 1 to {_NAME_MAX_BYTES}",
+            f"has an attribute name of {size} bytes; DynamoDB allows 1 to {_NAME_MAX_BYTES}",
             fix="rename the attribute, or leave it out",
         )
 
@@ -70,11 +70,12 @@ def check_key_attribute(name: str, value: object, max_bytes: int) -> None:
     """Raise `UnsupportedValue` for a value of `checked_item` that a key attribute cannot have."""
     if isinstance(value, bool) or not isinstance(value, str | bytes | int | float | Decimal):
         error = UnsupportedValue(
-            f"is a key attribute of type {type(value).__name__}", fix="use text, a number or bytes, as the table does"
+            f"is a key attribute of type {type(value).__name__}",
+            fix="use a string, a number, or bytes to match the table's key",
         )
     elif not 0 < value_size(value) <= max_bytes:
         error = UnsupportedValue(
-            f"is a key attribute of {value_size(value)} bytes; DynamoDB takes 1 to {max_bytes}",
+            f"is a key attribute of {value_size(value)} bytes; DynamoDB allows 1 to {max_bytes}",
             fix="use a placeholder for an empty key, and a hash for a long one",
         )
     else:
@@ -86,7 +87,8 @@ def check_key_attribute(name: str, value: object, max_bytes: int) -> None:
 def _checked(value: Any, level: int) -> Any:  # noqa: ANN401, PLR0911 - any value; a case for each type
     if level > _MAX_LEVELS:
         raise UnsupportedValue(
-            f"is nested deeper than the {_MAX_LEVELS} levels that DynamoDB takes", fix="store that part as JSON text"
+            f"is nested deeper than the {_MAX_LEVELS} levels that DynamoDB allows",
+            fix="store that part as a JSON string",
         )
     match value:
         case None | bool() | bytes():
@@ -129,7 +131,7 @@ def _checked_map(members: Mapping[Any, Any], level: int) -> dict[str, Any]:
     for key, member in members.items():
         name = _name_of(key)
         if name in checked:
-            raise UnsupportedValue("has two keys that are the same as text", fix="use keys of one type")
+            raise UnsupportedValue("has two keys that convert to the same string", fix="use keys of one type")
         checked[name] = _checked_at(name, member, level)
     return checked
 
@@ -144,18 +146,20 @@ def _name_of(key: object) -> str:
         return name
     if isinstance(name, int) and not isinstance(name, bool):
         return str(int(name))
-    raise UnsupportedValue(f"has a key of type {type(key).__name__}", fix="convert the key to text")
+    raise UnsupportedValue(f"has a key of type {type(key).__name__}", fix="convert the key to a string")
 
 
 def _checked_set(members: AbstractSet[Any], level: int) -> set[Any]:
     if not members:
-        raise UnsupportedValue("is an empty set, which DynamoDB does not take", fix="leave it out, or use a list")
+        raise UnsupportedValue("is an empty set, which DynamoDB does not allow", fix="leave it out, or use a list")
     checked = [_checked(member, level) for member in members]
     for kind in (str, bytes, int | float | Decimal):
         if all(isinstance(member, kind) for member in checked):
             return set({plain(member): member for member in checked}.values())  # 0.1 and Decimal("0.1") are one
     types = " and ".join(sorted({type(member).__name__ for member in members}))
-    raise UnsupportedValue(f"is a set of {types}; a set has only text, only numbers or only bytes", fix="use a list")
+    raise UnsupportedValue(
+        f"is a set of {types}; a set must hold only strings, only numbers, or only bytes", fix="use a list"
+    )
 
 
 def _check_number(value: float | Decimal) -> None:
@@ -166,17 +170,17 @@ def _check_number(value: float | Decimal) -> None:
         raise not_finite(value)
     digits = _significant_digits(number)
     if digits > MAX_DIGITS:
-        fix = "round it, or store it as text"
+        fix = "round it, or store it as a string"
         if isinstance(value, Decimal):
             fix += "; instead of Decimal(a_float), pass the float"
         raise UnsupportedValue(
-            f"is of type {type(value).__name__} with {digits} digits; DynamoDB takes {MAX_DIGITS}", fix=fix
+            f"is of type {type(value).__name__} with {digits} digits; DynamoDB allows {MAX_DIGITS}", fix=fix
         )
     if digits and not MIN_EXPONENT <= number.adjusted() <= MAX_EXPONENT:
         raise UnsupportedValue(
             f"is of type {type(value).__name__} with a magnitude outside of DynamoDB's range, "
             f"1E{MIN_EXPONENT} to less than 1E+{MAX_EXPONENT + 1}",
-            fix="round it, or store it as text",
+            fix="round it, or store it as a string",
         )
 
 

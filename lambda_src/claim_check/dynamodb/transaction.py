@@ -34,8 +34,8 @@ _NO_READER: Final = (
     "in outbox.transaction(), read with your own client and add a condition"
 )
 _CHANGED: Final = (
-    "table {}: an item changed between tx.get() and the commit, however often the handler was called. Fix: write "
-    "that item only through tx; if many messages change it at once, use tx.update() with ADD, or one FIFO group"
+    "table {}: an item changed between tx.get() and the commit, every time the handler was called. Fix: write that "
+    "item only through tx; if many messages change it at once, use tx.update() with ADD, or one FIFO group"
 )
 
 
@@ -354,7 +354,9 @@ class Transaction(BaseTransaction, RacingTransaction):
                 return
             write = self._pending.writes[list(self._pending.identities).index(lookup.identity)]
         if write.action != "ConditionCheck":
-            self._reject(f"table {write.table}: tx.get() after a write of the same item. Fix: read it before you write")
+            self._reject(
+                f"table {write.table}: tx.get() was called after writing the same item. Fix: read it before you write"
+            )
 
     def _add(self, write: TableWrite, if_condition_fails: ConsumeError | None) -> None:
         with self._lock:
@@ -362,7 +364,9 @@ class Transaction(BaseTransaction, RacingTransaction):
             identity = write.identity
             size = size_of(write)
             if identity in self._pending.identities:
-                self._reject(f"table {write.table}: one item twice in a transaction; merge the two writes")
+                self._reject(
+                    f"table {write.table}: cannot write one item twice in a transaction. Fix: merge the two writes"
+                )
             self._check_count(identity)
             self._grow(size)
             self._pending.identities[identity] = None

@@ -235,7 +235,7 @@ def _checked_names(names: Mapping[str, str] | None) -> dict[str, str]:
     checked = _checked_values(names)
     for name in checked.values():
         if not isinstance(name, str):
-            raise UnsupportedValue(f"has an attribute name of type {type(name).__name__}", fix="convert it to text")
+            raise UnsupportedValue(f"has an attribute name of type {type(name).__name__}", fix="convert it to a string")
         items.check_attribute_name(name)
     return checked
 
@@ -261,7 +261,7 @@ def merged(first: Mapping[str, Any], second: Mapping[str, Any]) -> dict[str, Any
     """The placeholders of two expressions in one write."""
     clash = [name for name in first if name in second and plain(first[name]) != plain(second[name])]
     if clash:
-        raise TransactionLimit(f"placeholder {clash[0]} means two things in one write; give one of them another name")
+        raise TransactionLimit(f"placeholder {clash[0]} has two meanings in one write. Fix: rename one of them")
     return {**first, **second}
 
 
@@ -271,7 +271,7 @@ def size_of(write: TableWrite) -> int:
     largest = max([size, *map(items.value_size, write.values.values())])
     if largest > DYNAMODB_MAX_ITEM_BYTES:
         raise TransactionLimit(
-            f"table {write.table}: an item of {largest} bytes; DynamoDB takes {DYNAMODB_MAX_ITEM_BYTES}. "
-            "Fix: put large values into S3, and their keys into the item"
+            f"table {write.table}: an item of {largest} bytes; DynamoDB allows {DYNAMODB_MAX_ITEM_BYTES}. Fix: "
+            "store large values in S3, and keep their keys in the item"
         )
     return size + items.item_size(write.values)

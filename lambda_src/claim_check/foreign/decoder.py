@@ -23,37 +23,39 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True, slots=True)
 class RawMessage:
-    """A message as its producer sent it, without the notification that SNS may have wrapped around it.
+    """A message as its producer sent it, with any SNS notification wrapper removed.
 
     Attributes:
-        body: Its body.
-        attributes: The values of its message attributes; bytes for a binary one.
+        body: The message body, as a string.
+        attributes: The message attributes by name. Binary attributes are bytes.
     """
 
     body: str = field(repr=False)
     attributes: Mapping[str, str | bytes] = field(default_factory=dict, repr=False)
 
     def json(self) -> Any:  # noqa: ANN401 - decoded JSON
-        """The body as JSON.
+        """Parse the body as JSON.
 
         Raises:
-            ValueError: It is not JSON.
+            ValueError: The body isn't valid JSON.
         """
         return json.loads(self.body.removeprefix(BYTE_ORDER_MARK))
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Decoded:
-    """What a decoder has found in a message.
+    """The event that your decoder extracted from a message.
 
     Attributes:
-        message_id: Identity of the event within its tenant: the same in every copy of the message.
-        payload: The claim of a payload in S3, or the payload itself.
-        event_type: By default the message attribute ``eventType``, or the value in `ForeignMessages`.
-        tenant_id: By default the message attribute ``tenantId``, or the value in `ForeignMessages`.
-        event_version: By default the value in `ForeignMessages`.
-        content_type: Media type of a payload that is no claim. By default the value in `ForeignMessages`.
-        correlation_id: Ties messages of one business transaction together.
+        message_id: The event's ID, unique within its tenant. It must be the same in every copy of the message.
+        payload: A claim that points to the payload in S3, or the payload itself.
+        event_type: The kind of event. Defaults to the ``eventType`` message attribute, or the value in
+            `ForeignMessages`.
+        tenant_id: The event's tenant. Defaults to the ``tenantId`` message attribute, or the value in
+            `ForeignMessages`.
+        event_version: The version of the payload's schema. Defaults to the value in `ForeignMessages`.
+        content_type: The media type, if ``payload`` isn't a claim. Defaults to the value in `ForeignMessages`.
+        correlation_id: An ID shared by all events of one business transaction.
     """
 
     message_id: str

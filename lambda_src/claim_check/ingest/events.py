@@ -23,17 +23,17 @@ Action = Literal["put", "delete", "look"]
 
 @dataclass(frozen=True, slots=True)
 class ObjectKey:
-    """The decoded key of an object. Its text is in no repr, log or error.
+    """A decoded S3 object key. The wrapper keeps the key out of reprs, logs, and errors.
 
     Attributes:
-        text: The key.
+        text: The key as a string, such as ``reports/2026 Q1.csv``.
     """
 
     text: str = field(repr=False)
 
     @property
     def hash(self) -> str:
-        """The form of the key in logs."""
+        """The hash that stands in for the key in logs."""
         return key_hash(self.text)
 
 
@@ -124,20 +124,21 @@ class OtherEvent:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ObjectChange:
-    """What a handler applies: an object as it is now, or its removal.
+    """The change that your ingest handler applies: an object's current state, or its deletion.
 
     Attributes:
-        bucket: Bucket.
-        key: Key; ``key.text`` is its text.
-        kind: Name of the event that led here, such as ``ObjectCreated:Put``.
-        version_id: Version that is applied, or the delete marker's, where the bucket keeps versions.
-        etag: Entity tag that is applied; None for a removal.
-        size: Bytes; None for a removal.
-        content_type: Media type; None for a removal.
-        metadata: User metadata.
-        sequencer: Of the event; None where the state is that of the bucket itself.
-        occurred_at: When it happened, epoch seconds, where that is known.
-        effect_token: The same whenever this change is applied again: for effects outside of the transaction.
+        bucket: The name of the bucket that changed.
+        key: The object's key. Use ``key.text`` to get it as a string.
+        kind: The name of the S3 event that triggered the change, such as ``ObjectCreated:Put``.
+        version_id: The version ID of the object or delete marker, if the bucket is versioned.
+        etag: The object's ETag, or None for a deletion.
+        size: The object's size in bytes, or None for a deletion.
+        content_type: The object's media type, or None for a deletion.
+        metadata: The object's user-defined metadata.
+        sequencer: The S3 event's sequencer, or None if the state was read directly from the bucket.
+        occurred_at: When the change happened, in epoch seconds, if known.
+        effect_token: A token that stays the same each time this change is applied. Pass it to external systems as an
+            idempotency key.
     """
 
     bucket: str

@@ -52,7 +52,7 @@ MAX_RECEIVES_TOGETHER: Final = 3
 
 @former(arguments=True)
 class S3Ingester(Consumer):
-    """Handles batches of S3's notifications."""
+    """Processes batches of S3 event notifications, and calls your handlers for each change."""
 
     def __init__(
         self,
@@ -65,16 +65,16 @@ class S3Ingester(Consumer):
         queue: MessageQueue,
         runtime: Runtime = Runtime(),
     ) -> None:
-        """Wire an ingester.
+        """Assemble an ingester from its parts.
 
         Args:
-            apply_put: Applies a created or overwritten object.
-            apply_delete: Applies a removed object.
-            settings: Bucket, queue, and limits.
-            ledger: What was applied.
-            objects: Reads the bucket.
-            queue: Hides messages that are delivered again later, and takes dead-lettered ones.
-            runtime: Time, logs and metrics.
+            apply_put: Your handler for created and overwritten objects.
+            apply_delete: Your handler for deleted objects.
+            settings: The bucket, the queue, and the limits to apply.
+            ledger: Records which changes have been applied.
+            objects: Reads objects from the bucket.
+            queue: Delays messages that will be retried, and sends failed ones to the dead-letter queue.
+            runtime: Provides the clock, logs, and metrics.
         """
         super().__init__(
             _Processor(

@@ -58,7 +58,7 @@ class Difference:
 
 @former(arguments=True)
 class LedgerReconciliation(Reconciliation):
-    """Compares one bucket with its ledger."""
+    """Compares a bucket with its ledger to find changes whose notifications were missed."""
 
     COUNTS = ("listed", "young", "new", "changed", "gone", "queued")
 
@@ -75,7 +75,7 @@ class LedgerReconciliation(Reconciliation):
         dry_run: bool = False,
         on_difference: Callable[[Difference], object] = lambda _: None,
     ) -> None:
-        """Use a bucket and its ledger; a dry run queues and saves nothing."""
+        """Assemble a reconciliation from its parts. A dry run doesn't queue or save anything."""
         super().__init__(
             checkpoint=MemoryCheckpoint() if dry_run else checkpoint,
             scope=settings.bucket,

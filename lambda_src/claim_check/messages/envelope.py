@@ -388,7 +388,7 @@ def payload_document(payload: Payload) -> dict[str, Any]:
     if isinstance(payload, PinnedClaim):
         return {"payloadRef": _pinned_reference(payload)}
     if isinstance(payload, UnverifiedClaim):
-        raise TypeError("an unverified claim has no envelope: what its content must be is not known")
+        raise TypeError("an unverified claim has no envelope, because its checksum is unknown")
     if isinstance(payload, Inline):
         name = _BINARY_BODY if isinstance(payload, BinaryInline) else "body"
         return {"inline": {"contentType": payload.content_type, name: payload.body}}
@@ -508,7 +508,7 @@ def _payload(document: Mapping[str, Any], *, binary: bool, compressed: bool) -> 
         inline = _unless_empty(inline)
         reference = _unless_empty(reference)
     if (inline is None) == (reference is None):
-        raise InvalidEnvelope("inline, payloadRef: exactly one of the two is needed")
+        raise InvalidEnvelope("inline, payloadRef: exactly one of the two is required")
     if inline is not None:
         fields = _object(inline, "inline")
         if binary and _BINARY_BODY in fields:
@@ -605,7 +605,7 @@ def _optional_text(fields: Mapping[str, Any], name: str) -> str | None:
 def _name(fields: Mapping[str, Any], name: str) -> str:
     value = _text(fields, name)
     if not object_keys.is_name(value):
-        raise InvalidEnvelope(f"{name}: allowed are letters, digits and . _ -, 1 to 128 of them, not . or ..")
+        raise InvalidEnvelope(f"{name}: expected 1 to 128 letters, digits, and . _ - (not . or ..)")
     return value
 
 

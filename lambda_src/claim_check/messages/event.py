@@ -58,10 +58,12 @@ _ATTRIBUTE_NAME_LIMIT: Final = (
     "letters, digits, - _ and single dots inside, up to 256, not starting with AWS. or Amazon."
 )
 _ATTRIBUTE_TEXT_LIMIT: Final = (
-    "at least one character; tab, line feed, carriage return, and well-formed Unicode from U+0020 but U+FFFE and U+FFFF"
+    "at least one character; tab, line feed, carriage return, and well-formed Unicode from U+0020 except U+FFFE and "
+    "U+FFFF"
 )
 _DOMAIN_REF_LIMIT: Final = (
-    f"names to whole numbers, UUIDs or text without control characters, up to {DOMAIN_REF_MAX_BYTES} bytes as JSON"
+    f"a mapping of names to integers, UUIDs, or strings without control characters, up to {DOMAIN_REF_MAX_BYTES} "
+    "bytes as JSON"
 )
 
 ID_FIELDS: Final = ("tenant_id", "event_type", "message_id", "correlation_id", "idempotency_key", "group_id")
@@ -249,7 +251,7 @@ def checked_payload(value: Any) -> bytes | Path | BinaryIO:  # noqa: ANN401 - wh
         return value
     problem = f"of type {type(value).__name__}"
     if isinstance(value, str):
-        fix = "pass Path(name) for a file, or text.encode() for text"
+        fix = "pass Path(name) for a file, or text.encode() for a string"
     elif not hasattr(value, "read"):
         fix = "use Event.json for a document, and copy other buffers with bytes()"
     elif hasattr(value, "encoding") or isinstance(value, codecs.StreamReader):
@@ -297,7 +299,7 @@ def _check_text(field: str, value: object, is_valid: Callable[[str], object], *,
 
 def _check_name(field: str, value: object) -> None:
     limit = "1 to 128 letters, digits, and . _ - (not . or ..)"
-    _check_text(field, value, object_keys.is_name, limit=limit, fix="map it to such a name before publishing")
+    _check_text(field, value, object_keys.is_name, limit=limit, fix="convert it to a valid name before publishing")
 
 
 def _check_id(field: str, value: object, max_length: int) -> None:
@@ -323,7 +325,7 @@ def _id_fix(value: object) -> str:
     if not isinstance(value, str):
         return "convert it with str()"
     if not value:
-        return "pass an id, or None if there is none"
+        return "pass an ID, or None if there is none"
     return "use a hash of it"
 
 
@@ -357,7 +359,7 @@ def _check_time(field: str, value: object) -> None:
             return
     raise InvalidEvent(
         field,
-        f"{shown(value)} is not a time with a time zone",
+        f"{shown(value)} is not a timezone-aware datetime",
         limit="a datetime with a time zone, in the years 1 to 9999 of UTC",
         fix="use datetime.now(UTC), or add the zone with replace(tzinfo=...)",
     )
@@ -382,7 +384,7 @@ def _checked_domain_ref(value: object) -> Mapping[str, str | int]:
 
 def _invalid_domain_ref(problem: str) -> InvalidEvent:
     return InvalidEvent(
-        "domain_ref", problem, limit=_DOMAIN_REF_LIMIT, fix="refer to domain objects by id, and put data in the payload"
+        "domain_ref", problem, limit=_DOMAIN_REF_LIMIT, fix="refer to domain objects by ID, and put data in the payload"
     )
 
 
@@ -403,7 +405,9 @@ def _is_reference(item: object) -> bool:
 
 def _checked_attributes(value: object) -> Mapping[str, str]:
     if not isinstance(value, Mapping):
-        raise InvalidEvent("attributes", f"of type {type(value).__name__}", limit="names to text", fix="pass a mapping")
+        raise InvalidEvent(
+            "attributes", f"of type {type(value).__name__}", limit="a mapping of names to strings", fix="pass a mapping"
+        )
     if not value:
         return _EMPTY
     copy = dict(value)

@@ -14,7 +14,7 @@ from claim_check.messages.values import UnsupportedValue, check_unicode, not_fin
 
 _ENCODER: Final = json.JSONEncoder(ensure_ascii=False, separators=(",", ":"), allow_nan=False)
 _LIMIT: Final = (
-    "dicts, lists, text, finite numbers, Decimal, booleans, None, datetime, date, time, UUID, Enum, dataclasses, "
+    "dicts, lists, strings, finite numbers, Decimal, booleans, None, datetime, date, time, UUID, Enum, dataclasses, "
     "pydantic models, NumPy values"
 )
 
@@ -32,7 +32,7 @@ def encode_json(document: object) -> bytes:
         fix = error.fix
     except RecursionError:
         problem = "the document contains itself, or is nested too deeply"
-        fix = "refer to such parts by id"
+        fix = "refer to such parts by ID"
     raise InvalidEvent("payload", f"cannot be encoded as JSON: {problem}", limit=_LIMIT, fix=fix)
 
 
@@ -73,7 +73,7 @@ def _member(key: object, value: object) -> str:
     except UnsupportedValue as error:
         raise UnsupportedValue(f"has a key that {error.problem}", fix=error.fix) from None
     if name.startswith(("[", "{")):
-        raise UnsupportedValue(f"has a key of type {type(key).__name__}", fix="convert the key to text")
+        raise UnsupportedValue(f"has a key of type {type(key).__name__}", fix="convert the key to a string")
     if not name.startswith('"'):
         name = f'"{name}"'
     return f"{name}:{_encoded_at(name[1:-1], value)}"

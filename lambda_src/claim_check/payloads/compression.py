@@ -98,7 +98,7 @@ def _unchanged_pieces(source: PayloadSource) -> Iterator[bytes]:
             source.on_progress("hash", length, length)  # lets a canceled task stop
         yield piece
     if is_file and digest.hexdigest() != source.sha256:
-        raise PublishError("payload: the content changed while it was published. Fix: publish it again")
+        raise PublishError("payload: the content changed while it was being published. Fix: publish it again")
 
 
 def _write(file: IO[bytes], piece: bytes) -> None:

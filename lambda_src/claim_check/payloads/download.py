@@ -121,9 +121,9 @@ class Download:
         if self.position > self.length or body.read(1):
             raise ChecksumMismatch("payload: longer than its claim")
         if self._expected is not None and self._hash.hexdigest() != self._expected:
-            raise ChecksumMismatch("payload: its SHA-256 is not the claim's")
+            raise ChecksumMismatch("payload: its SHA-256 does not match the claim")
         if self._checksum and self._running_checksum and self._running_checksum.digest() != self._checksum.value:
-            raise ChecksumMismatch(f"payload: its {self._checksum.algorithm} is not the one that S3 keeps of it")
+            raise ChecksumMismatch(f"payload: its {self._checksum.algorithm} does not match the one stored in S3")
         self.verified = True
         self.sha256 = self._hash.hexdigest()
         self.close()

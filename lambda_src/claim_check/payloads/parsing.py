@@ -75,7 +75,7 @@ def read_json(payload: Payload, parse_float: Callable[[str], Any] | None) -> Any
     except RecursionError:
         raise InvalidPayload("payload: its JSON is nested too deeply") from None
     except ValueError:
-        raise InvalidPayload("payload: its JSON has an integer with more digits than Python reads") from None
+        raise InvalidPayload("payload: its JSON has an integer with more digits than Python can parse") from None
 
 
 def read_model(payload: Payload, model: type[_Model]) -> _Model:
@@ -83,9 +83,7 @@ def read_model(payload: Payload, model: type[_Model]) -> _Model:
     try:
         from pydantic import ValidationError  # noqa: PLC0415 - optional
     except ImportError as error:
-        raise InvalidSetting(
-            "parse() needs pydantic 2. Fix: add pydantic to the requirements of your handler"
-        ) from error
+        raise InvalidSetting("parse() needs pydantic 2. Fix: add pydantic to your handler's requirements") from error
     adapter: TypeAdapter[_Model] = _adapter(model)  # type: ignore[arg-type]  # types are hashable
     document = _json_text(_read(payload, _MODEL_FACTORS, _model_memory), payload.content_type)
     try:

@@ -202,7 +202,7 @@ class Section(io.RawIOBase):
             raise PublishError("payload: the upload was stopped. Fix: publish it again")
         piece = self._file.read_at(self._start + position, wanted)
         if not piece:
-            raise PublishError("payload: the file became shorter while it was published. Fix: publish it again")
+            raise PublishError("payload: the file became shorter while it was being published. Fix: publish it again")
         return piece
 
     def readinto(self, buffer: WriteableBuffer, /) -> int:
@@ -261,7 +261,7 @@ def check_size(size: int, max_bytes: int) -> None:
             "payload",
             f"{size} bytes",
             limit=f"up to {max_bytes} bytes",
-            fix="raise max_payload_bytes of producer and consumers, or split the payload",
+            fix="raise max_payload_bytes on the producer and its consumers, or split the payload",
         )
 
 
@@ -327,7 +327,7 @@ def _spool(payload: BinaryIO, max_bytes: int, stack: ExitStack) -> BinaryIO:
 def _at_its_end(size: int, *, fix: str) -> InvalidEvent:
     return InvalidEvent(
         "payload",
-        f"the file has {size} bytes and stands at its end, so the payload would be empty",
+        f"the file has {size} bytes but is already at EOF, so the payload would be empty",
         limit="a file with content after its position, or an empty one",
         fix=fix,
     )

@@ -281,8 +281,9 @@ class PayloadWriter:
     def _check_duration(self, seconds: float) -> None:
         if seconds > self._before_send:
             raise PublishError(
-                f"payload: its upload took {seconds:.0f} s, and its retention counts from the beginning. Allowed: "
-                f"up to {self._before_send:.0f} s. Fix: raise before_send, or upload from a nearer network"
+                f"payload: its upload took {seconds:.0f} s, and its retention counts from the start of the upload. "
+                f"Allowed: up to {self._before_send:.0f} s. Fix: raise before_send, or upload from a network closer "
+                "to the bucket"
             )
 
     def _send_parts(self, source: PayloadSource, key: str, upload_id: str) -> list[UploadedPart]:
@@ -325,8 +326,8 @@ class PayloadWriter:
             return self._retry_parts.call(send, self._runtime, also=WriteConflict)
         except (Unavailable, WriteConflict) as error:
             raise PublishError(
-                f"payload: part {part.number} of {len(source.parts)} not taken after {self._retry.attempts} attempts: "
-                f"{str(error) or 'conflicting operations'}. Fix: publish it again"
+                f"payload: part {part.number} of {len(source.parts)} not accepted after {self._retry.attempts} "
+                f"attempts: {str(error) or 'conflicting operations'}. Fix: publish it again"
             ) from error
 
 
@@ -343,7 +344,7 @@ def _same(stored: StoredObject, new: _NewObject) -> StoredObject:
     if length == source.content_length and sha256 == source.sha256:
         return stored
     raise PayloadConflict(
-        f"payload: the object of this event has other content ({length} bytes instead of "
+        f"payload: this event's object already has different content ({length} bytes instead of "
         f"{source.content_length}). Fix: find out who writes into the payload prefix, or publish under a new "
         "idempotency key"
     )

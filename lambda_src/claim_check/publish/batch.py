@@ -72,8 +72,8 @@ class Batch:
         except Exception as error:
             published = sum(isinstance(result, Published) for result in self._results.values())
             error.add_note(
-                f"publish_batch had published {published} events when their iterator raised this. "
-                "Publishing them again with the same ids is safe."
+                f"publish_batch had published {published} events when their iterator raised this. Publishing them "
+                "again with the same IDs is safe."
             )
             raise
 

@@ -72,7 +72,7 @@ def to_event(invocation: object, *, message_id: str) -> Event:
         raise EventTooLarge(
             kind,
             f"{len(content)} bytes",
-            limit=f"up to {MAX_PAYLOAD_BYTES} bytes, which is what Lambda's request of 6 MiB holds in base64",
+            limit=f"up to {MAX_PAYLOAD_BYTES} bytes, the most that fits in Lambda's 6 MiB request as base64",
             fix="publish it in your own process with claim_check.Producer, which streams files of any size",
         )
     defaults = {"tenant_id": "", "event_type": "", "content_type": _PAYLOADS[kind], "message_id": message_id}

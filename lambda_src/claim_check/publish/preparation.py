@@ -95,13 +95,13 @@ class Preparation:
                 "group_id",
                 "missing, and the queue is FIFO",
                 limit="1 to 128 characters",
-                fix="use the id of what must stay in order, such as a document",
+                fix="use the ID of the entity whose events must stay in order, such as a document",
                 _reason="empty",
             )
         if event.attributes and is_event_bus(self.queue_url):
             raise InvalidEvent(
                 "attributes",
-                f"{', '.join(event.attributes)}, and the events of a bus have none",
+                f"{', '.join(event.attributes)}, but EventBridge events have no groups",
                 limit="no attributes",
                 fix="use domain_ref, which rules can match, too",
             )

@@ -131,7 +131,8 @@ def _answer(result: SendResult) -> Answer:
     if result.sqs_message_id is not None:
         return result.sqs_message_id
     if result.sender_fault:
-        return PublishError(f"the queue refused the message: {result.error_code}")
+        return PublishError(f"the queue rejected the message: {result.error_code}")
     return PublishError(
-        f"not accepted by the queue within the retries ({result.error_code}). Fix: publish it again with the same ids"
+        f"the queue did not accept the message before retries ran out ({result.error_code}). Fix: publish it again "
+        "with the same IDs"
     )

@@ -83,8 +83,8 @@ def header_by_shape(records: Sequence[Record]) -> Record:
 def second_header_error(first_line: int, second_line: int) -> InvalidPayload:
     """The rows of the second table could fit the first by chance, so they cannot be left to count as rejects."""
     return InvalidPayload(
-        f"payload: line {second_line} is a second header, with other columns than line {first_line}. "
-        "Fix: send each table as its own file"
+        f"payload: line {second_line} is a second header, with different columns from line {first_line}. Fix: send "
+        "each table as its own file"
     )
 
 

@@ -82,8 +82,8 @@ class Rows(Generic[_Row_co]):
             return self._builder.build(values)
         except InvalidRow as error:
             raise InvalidPayload(
-                f"payload: line {line} was valid when the file was checked, but is not now: {error}. "
-                "Fix: make the validators of the model depend only on the row"
+                f"payload: line {line} was valid when the file was checked, but is not now: {error}. Fix: make the "
+                "model's validators depend only on the row"
             ) from error
 
     def _check_instances(self, builder: InstanceBuilder) -> None:

@@ -104,7 +104,7 @@ async def join_async(tx: Any) -> JoinedAsync:  # noqa: ANN401 - whatever the app
     else:
         raise refused_type(
             tx,
-            limit="an AsyncConnection of psycopg 3, or an AsyncSession or AsyncConnection of SQLAlchemy",
+            limit="a psycopg 3 AsyncConnection, or a SQLAlchemy AsyncSession or AsyncConnection",
             fix="pass one of them, or call outbox.stage() if the transaction is synchronous",
         )
     await joined.check()
@@ -124,8 +124,8 @@ def _framework_of(tx: Any) -> Joined:  # noqa: ANN401 - whatever the application
     raise refused_type(
         tx,
         limit=(
-            "a connection of psycopg 3, django.db.connection, a Session or Connection of SQLAlchemy, the tx of a "
-            "handler whose inbox is in PostgreSQL, or that of outbox.transaction()"
+            "a psycopg 3 connection, django.db.connection, a SQLAlchemy Session or Connection, the tx of a handler "
+            "whose inbox is in PostgreSQL, or the one from outbox.transaction()"
         ),
         fix="pass the one that has your transaction",
     )
@@ -242,7 +242,7 @@ def _failed() -> InvalidEvent:
 
 
 def _other_database(name: str, *, allowed: Sequence[str]) -> InvalidEvent:
-    fix = "pass a connection to the database of the outbox"
+    fix = "pass a connection to the outbox's database"
     return InvalidEvent("tx", f"a connection of {name}", limit=", ".join(allowed), fix=fix)
 
 
@@ -255,6 +255,6 @@ def _explaining_missing_tables() -> Iterator[None]:
         if _UNDEFINED_TABLE not in {getattr(cause, "sqlstate", None), getattr(cause, "pgcode", None)}:
             raise
         raise InvalidSetting(
-            "tx: its database has no table claim_check.outbox. Fix: pass a connection to the database of the outbox, "
-            "or run claim-check db migrate"
+            "tx: its database has no table claim_check.outbox. Fix: pass a connection to the outbox's database, or "
+            "run claim-check db migrate"
         ) from None

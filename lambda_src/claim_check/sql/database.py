@@ -68,13 +68,14 @@ Connection: TypeAlias = psycopg.Connection[tuple[Any, ...]]
 
 
 class Database:
-    """Connections of this process to one database. Each is used by one thread at a time, and kept for the next."""
+    """A pool of connections to one database. Each connection is used by one thread at a time, then reused."""
 
     def __init__(self, connect: Callable[[], Connection], *, dsql: bool = False) -> None:
-        """Open nothing yet.
+        """Create the pool without connecting yet.
 
-        ``connect`` opens a connection in autocommit mode. Aurora DSQL has neither settings of a transaction nor
-        notifications.
+        Args:
+            connect: Opens a new connection in autocommit mode.
+            dsql: Whether the database is Aurora DSQL, which supports neither transaction settings nor notifications.
         """
         self._connect = connect
         self.dsql = dsql
@@ -301,7 +302,7 @@ def failure(error: psycopg.Error, refused: type[ClaimCheckError]) -> ClaimCheckE
     """The library's error for one of PostgreSQL's."""
     if is_temporary(error):
         return Unavailable(f"PostgreSQL: {code_of(error)}")
-    return refused(f"PostgreSQL refuses the statement: {code_of(error)}")
+    return refused(f"PostgreSQL rejected the statement: {code_of(error)}")
 
 
 # --- Rows -----------------------------------------------------------------------------------------------------------

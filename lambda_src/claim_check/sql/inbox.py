@@ -105,7 +105,7 @@ class PostgresInbox:
         try:
             taken = self._database.execute(_TAKE, values)
         except (*UNSTORABLE, UnicodeError) as error:
-            raise InvalidEnvelope(f"PostgreSQL does not take the row: {type(error).__name__}") from None
+            raise InvalidEnvelope(f"PostgreSQL rejected the row: {type(error).__name__}") from None
         if not taken:
             return self._refused(wanted.key)
         first_seen_at, *kept, interrupted, _ = taken[0]

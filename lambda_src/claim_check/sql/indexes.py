@@ -55,7 +55,9 @@ def build(connection: Connection, definitions: Mapping[str, str], *, seconds: fl
                     connection.execute(_UNLOCK)
             return
         if time.monotonic() >= ends:
-            raise Unavailable("PostgreSQL: another process is building the indexes. Fix: repeat this when it has ended")
+            raise Unavailable(
+                "PostgreSQL: another process is building the indexes. Fix: try again when it has finished"
+            )
         time.sleep(_POLL_SECONDS)
 
 

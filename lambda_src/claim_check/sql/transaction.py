@@ -41,8 +41,8 @@ _TRANSACTION_TIMEOUT: Final = 17_00_00
 _IDLE_TIMEOUT: Final = "idle_in_transaction_session_timeout"
 
 _NOT_FLUSHED: Final = (
-    "a session of SQLAlchemy has objects that it has not written, and the batch would be committed without them. "
-    "Fix: create the session in apply(batch, tx) with creator=tx.join, and call its commit() before it is closed"
+    "a SQLAlchemy session has unflushed objects, and the batch would be committed without them. Fix: create the "
+    "session in apply(batch, tx) with creator=tx.join, and call its commit() before it is closed"
 )
 
 CHANNEL: Final = "claim_check_outbox"
@@ -144,7 +144,7 @@ class Transaction(BaseTransaction):
 
     def refusal(self, _: int) -> ConsumeError:
         """Return the error for a rejected commit. Only the library calls this."""
-        return CommitFailed("PostgreSQL refused the commit: a deferred constraint is violated")
+        return CommitFailed("PostgreSQL rejected the commit: a deferred constraint is violated")
 
     def commit(self, statement: bytes = b"", values: Mapping[str, Any] | None = None) -> bool:
         """Execute a final statement and commit in one round trip. Only the library calls this.
@@ -186,7 +186,7 @@ class Transaction(BaseTransaction):
                     connection.execute(statement, values)
                 connection.execute(b"COMMIT")  # commit() would wait for an answer of its own
         except psycopg.Error as error:
-            state.failure = f"PostgreSQL refused the commit: {code_of(error)}"
+            state.failure = f"PostgreSQL rejected the commit: {code_of(error)}"
             raise
         self._has_committed = True
         if self.staged and not self._database.dsql:  # afterwards: a commit with a notification locks out all others

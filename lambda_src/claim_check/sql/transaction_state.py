@@ -22,12 +22,12 @@ if TYPE_CHECKING:
     from claim_check.sql.database import Connection
 
 _ROLLED_BACK: Final = (
-    "a rollback has undone writes of the handler, so nothing was committed. Fix: for SQLAlchemy, pass creator=tx.join; "
-    "to undo some writes, use a savepoint: with tx.connection.transaction()"
+    "a rollback undid some of the handler's writes, so nothing was committed. Fix: for SQLAlchemy, pass "
+    "creator=tx.join; to undo some writes, use a savepoint: with tx.connection.transaction()"
 )
 _ENDED_BY_STATEMENT: Final = (
-    "a statement COMMIT or ROLLBACK has ended the transaction, so writes may be committed without the record of the "
-    "event. Fix: remove the statement, and check these writes before you redrive the message"
+    "a COMMIT or ROLLBACK statement ended the transaction, so writes may have been committed without the event's "
+    "inbox row. Fix: remove the statement, and check these writes before you redrive the message"
 )
 _HEARTBEAT_SECONDS: Final = 2
 """Longest time for which the request of a heartbeat holds the lock. A statement holds it until its end."""
@@ -197,12 +197,12 @@ class TransactionState:
             raise CommitFailed(self.failure)
         if self.status is TransactionStatus.INERROR:
             raise CommitFailed(
-                "a statement had failed, and the handler went on. Fix: do not catch its error, or execute it in a "
+                "a statement failed, but the handler continued. Fix: do not catch its error, or execute it in a "
                 "savepoint: with tx.connection.transaction()"
             )
         if self.status is TransactionStatus.ACTIVE:
             raise CommitFailed(
-                "a statement still runs. Fix: wait for threads, and read the rows of stream() to the end"
+                "a statement is still running. Fix: wait for threads, and read the rows of stream() to the end"
             )
 
     def _is_another_transaction(self) -> bool:

@@ -50,10 +50,10 @@ class EventState:
 
 
 def state_of(row: InboxRow, now: float) -> EventState:
-    """The state that a row records.
+    """Return the state that an inbox row records.
 
     Raises:
-        UnsupportedVersion: This version does not know the state of the row.
+        UnsupportedVersion: This version doesn't recognize the row's state.
     """
     if error := unknown_state_of(row):
         raise error

@@ -31,7 +31,7 @@ class Query:
 def query_for(event: Published | Staged | Id, *, tenant_id: Id | None, sqs_message_id: str | None) -> Query:
     """Check the arguments of `EventStates.get`; raises `InvalidEvent`."""
     if sqs_message_id is not None:
-        _checked_name("sqs_message_id", sqs_message_id, fix="pass the id that publishing has returned, or leave it out")
+        _checked_name("sqs_message_id", sqs_message_id, fix="pass the ID that publishing returned, or leave it out")
     if isinstance(event, Published):
         return _published_query(event, tenant_id)
     keys = (event.idempotency_key,) if isinstance(event, Staged) else idempotency_keys(_checked_id(event))
@@ -46,9 +46,7 @@ def _published_query(published: Published, tenant_id: Id | None) -> Query:
         return Query(tenant_id=tenant, idempotency_keys=keys, sqs_message_id=published.sqs_message_id)
     if tenant_id is not None and id_text(tenant_id) != envelope.tenant_id:
         problem = f"{shown(tenant_id)} has not published this event"
-        raise InvalidEvent(
-            "tenant_id", problem, limit="the tenant of the event", fix="leave it out", _reason="malformed"
-        )
+        raise InvalidEvent("tenant_id", problem, limit="the event's tenant", fix="leave it out", _reason="malformed")
     return Query(
         tenant_id=envelope.tenant_id,
         idempotency_keys=keys,
@@ -59,7 +57,7 @@ def _published_query(published: Published, tenant_id: Id | None) -> Query:
 
 
 def _checked_tenant(tenant_id: Id | None) -> str:
-    return _checked_name("tenant_id", id_text(tenant_id), fix="pass the tenant of the event")
+    return _checked_name("tenant_id", id_text(tenant_id), fix="pass the event's tenant")
 
 
 def _checked_name(field: str, value: object, *, fix: str) -> str:
@@ -72,8 +70,8 @@ def _checked_id(event: object) -> str:
     text = id_text(event)
     if isinstance(text, str) and text and _is_well_formed(text):
         return text
-    limit = "a Published, a UUID, an integer, or well-formed text"
-    fix = "pass the result of publish(), or the id of the event"
+    limit = "a Published, a UUID, an integer, or a well-formed string"
+    fix = "pass the result of publish(), or the event's ID"
     if isinstance(text, str):
         raise invalid_text("event", text, limit=limit, fix=fix)
     raise InvalidEvent("event", f"of type {type(event).__name__}", limit=limit, fix=fix)

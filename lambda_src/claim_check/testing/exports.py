@@ -77,7 +77,7 @@ def run_exported(
     elif database is None:
         writes = _run_change(synchronous(handler), exported, folder, runtime, tables)
     else:
-        raise InvalidSetting("database: the handlers of an ingest write to DynamoDB. Fix: leave it out")
+        raise InvalidSetting("database: ingest handlers write to DynamoDB. Fix: leave it out")
     return Result(writes, attempts=1, error=None, dead_letters={}, _tables=tables)
 
 
@@ -141,7 +141,7 @@ def _run_event(
         reading = Reading(delivery, exported.effect_token, exported.envelope)
         outcome = processor.process(reading, deadline=Deadline(runtime, _SECONDS), lease_seconds=_SECONDS, alone=True)
     if not outcome.acknowledged:
-        raise Unavailable("the inbox of the test could not be used, so the handler did not run")
+        raise Unavailable("the test's inbox could not be used, so the handler did not run")
     return writes
 
 

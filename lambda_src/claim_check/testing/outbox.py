@@ -82,8 +82,8 @@ class _OutboxRows(OutboxItems):
         if not isinstance(tx, Transaction):
             raise refused_type(
                 tx,
-                limit="the tx of a handler that writes to DynamoDB, or that of outbox.transaction()",
-                fix="to stage in a transaction of PostgreSQL, pass its URL: InMemoryOutbox(database=url)",
+                limit="the tx of a handler that writes to DynamoDB, or the one from outbox.transaction()",
+                fix="to stage in a PostgreSQL transaction, pass the database URL: InMemoryOutbox(database=url)",
             )
         return super().join(tx)
 

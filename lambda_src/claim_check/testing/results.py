@@ -109,4 +109,6 @@ def _name_of(table: str | Table) -> str:
 
 
 def _warn_not_evaluated(what: str, tables: str) -> None:
-    warn_caller(f"{what} to table {tables} were not evaluated. Fix: pass dynamodb=, a client of moto or the emulator")
+    warn_caller(
+        f"{what} to table {tables} were not evaluated. Fix: pass dynamodb= with a client for moto or the emulator"
+    )

@@ -261,7 +261,9 @@ def inbox_table(
         yield InMemoryInbox(applied=writes) if tables is None else tables.inbox(writes)
         return
     if tables is not None:
-        raise InvalidSetting("database and dynamodb: a handler's transaction is in one store. Fix: pass one of them")
+        raise InvalidSetting(
+            "database and dynamodb: a handler's transaction can use only one store. Fix: pass only one of them"
+        )
     from claim_check.sql import Database, PostgresInbox  # noqa: PLC0415 - psycopg is an extra
     from claim_check.sql.migrations import migrate  # noqa: PLC0415 - likewise
     from claim_check.testing.sql_outbox import connect  # noqa: PLC0415 - likewise

@@ -122,7 +122,7 @@ def to_declaration(document: object, *, max_bytes: int) -> Declaration:
         problem = f"{shown(length)} is not a length"
         raise InvalidEvent("contentLength", problem, limit="a whole number of bytes", fix="declare the file's size")
     if length > S3_MAX_SINGLE_PUT_BYTES:
-        limit = f"up to {S3_MAX_SINGLE_PUT_BYTES} bytes (5 GiB), which is what one PUT of S3 takes"
+        limit = f"up to {S3_MAX_SINGLE_PUT_BYTES} bytes (5 GiB), the limit for a single S3 PUT"
         fix = "publish it with claim_check.Producer, which uploads in parts"
         raise EventTooLarge("contentLength", f"{length} bytes", limit=limit, fix=fix)
     if length > max_bytes:
@@ -255,8 +255,8 @@ class Uploads:
             raise UploadRefused(
                 HTTPStatus.TOO_MANY_REQUESTS,
                 "tenantId",
-                "the quota of this tenant is used up",
-                limit="a number of requests in each hour",
+                "this tenant's quota is exhausted",
+                limit="a limited number of requests per hour",
                 fix="repeat the request in the next hour",
             )
         return self._with_stored_identity(declared)
@@ -383,7 +383,7 @@ def _verify(declared: Declaration, stored: StoredObject) -> None:
             raise UploadRefused(
                 HTTPStatus.CONFLICT,
                 name,
-                "the uploaded object has another value",
+                "the uploaded object has a different value",
                 limit="what was declared when the upload was granted, and S3's own SHA-256 of the whole object",
                 fix="declare what was uploaded, or upload under a new idempotency key",
             )

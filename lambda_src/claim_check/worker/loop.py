@@ -397,4 +397,4 @@ def _join(threads: Sequence[threading.Thread], until: float) -> None:
 
 def _check(name: str, value: float, least: float, most: float) -> None:
     if not least <= value <= most:
-        raise InvalidSetting(f"{name} = {value}: a number from {least:.15g} to {most:.15g} is needed")
+        raise InvalidSetting(f"{name} = {value}: must be a number from {least:.15g} to {most:.15g}")

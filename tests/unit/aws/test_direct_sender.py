@@ -54,13 +54,13 @@ def test_after_a_lost_answer_the_client_sends_the_same_message(server: Server, l
 @pytest.mark.parametrize("lost", LOST)
 def test_a_refusal_after_a_lost_answer_is_not_final(server: Server, lost: tuple[int, bytes, None]) -> None:
     server.answers = [lost, DENIED]
-    with pytest.raises(PublishError, match="publish it again with the same ids"):
+    with pytest.raises(PublishError, match="publish it again with the same IDs"):
         producer().publish(EVENT)
 
 
 def test_a_refusal_of_both_requests_is_final(server: Server) -> None:
     server.answers = [DENIED, DENIED]
-    with pytest.raises(PublishError, match=r"the queue refused the message.*AccessDenied"):
+    with pytest.raises(PublishError, match=r"the queue rejected the message.*AccessDenied"):
         producer().publish(EVENT)
     assert server.senders() == ["direct", "client"]
 

@@ -119,8 +119,8 @@ def test_a_password_that_is_not_encoded_is_refused_and_not_shown(password: str) 
     [
         ("postgresql://u:hidden%@host/db", "write % as %25"),
         ("postgresql://u:hidden@[::1/db", "the URL is malformed"),
-        ("postgresql://u:hidden@host/db?sslmod=require", "sslmod: is not an option of libpq"),
-        ("postgresql+asyncpg://u:hidden@host/db?sslmode=require&schema=public", "schema: is not an option of libpq"),
+        ("postgresql://u:hidden@host/db?sslmod=require", "sslmod: is not a libpq option"),
+        ("postgresql+asyncpg://u:hidden@host/db?sslmode=require&schema=public", "schema: is not a libpq option"),
         ("mysql://u:hidden@host/db", "mysql://: the scheme must be postgresql://"),
         ("jdbc:postgresql://host/db?password=hidden", "jdbc:postgresql://: the scheme must be postgresql://"),
         ("u:hidden@host/db", "must begin with postgresql://"),
@@ -202,10 +202,10 @@ def test_a_host_of_rds_in_a_secret_is_verified(
 @pytest.mark.parametrize(
     "secret, cause",
     [
-        ({"SecretString": "hidden"}, "is not JSON as RDS writes it"),
-        ({"SecretBinary": b"hidden"}, "is not JSON as RDS writes it"),
-        ({"SecretString": '["hidden"]'}, "is not JSON as RDS writes it"),
-        ({"SecretString": "1234"}, "is not JSON as RDS writes it"),
+        ({"SecretString": "hidden"}, "is not JSON in the format that RDS uses"),
+        ({"SecretBinary": b"hidden"}, "is not JSON in the format that RDS uses"),
+        ({"SecretString": '["hidden"]'}, "is not JSON in the format that RDS uses"),
+        ({"SecretString": "1234"}, "is not JSON in the format that RDS uses"),
         ({"SecretString": '{"username": "u", "password": "hidden"}'}, "has no host"),
         ({"SecretString": '{"username": "u", "password": "hidden", "host": ""}'}, "has no host"),
         ({"SecretString": '{"url": "postgresql://u:hidden@h/db"}'}, "has no host, username, password"),

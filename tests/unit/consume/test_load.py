@@ -243,7 +243,7 @@ def test_a_batch_that_takes_longer_than_an_invocation_is_explained_and_then_smal
     sent = world.send()
     handler = loader(90, slow(world, 1), size=90)
     world.deliver(world.consumer(handler))
-    assert world.row(sent).last_message.startswith("items 1 to 90: no time is left, and tx.load() has committed no")
+    assert world.row(sent).last_message.startswith("items 1 to 90: time ran out before tx.load() committed any")
     world.settle(lambda: world.consumer(handler))
     assert_loaded(world.table.applied, 90)
 
@@ -395,7 +395,7 @@ def test_a_later_attempt_with_other_items_writes_nothing(loads):
         tx.put(TOTALS, {"id": "done"})
 
     world.settle(lambda: world.consumer(handle))
-    assert "an earlier attempt has committed" in world.row(sent).last_message
+    assert "an earlier attempt committed" in world.row(sent).last_message
     assert (world.row(sent).state, world.row(sent).position, position.items) == ("DEAD_LETTERED", position, 4)
     assert_loaded(world.table.applied, 4)
 
@@ -410,7 +410,7 @@ def test_items_after_the_position_may_differ():
 
 def test_by_default_a_test_shows_that_the_items_are_not_the_same_each_time():
     result = run(lambda _, tx: tx.load([uuid4(), uuid4()], lambda *_: None))
-    assert "create ids and timestamps in apply" in str(result.error)
+    assert "create IDs and timestamps in apply" in str(result.error)
 
 
 # --- Misuse -----------------------------------------------------------------------------------------------------------
@@ -460,7 +460,7 @@ def returns_early(tx):
         (writes_first, "has written before tx.load()"),
         (lambda tx: tx.load((tx.put(ROWS, {"id": 0}) for _ in "a"), save), "the iterator of tx.load() has written"),
         (lambda tx: tx.load([1], lambda numbers, _: save(numbers, tx)), "use only the tx that apply(batch, tx)"),
-        (lambda tx: tx.load([1], lambda _, inner: inner.load([1], save)), "in the function of another load"),
+        (lambda tx: tx.load([1], lambda _, inner: inner.load([1], save)), "inside another load's apply function"),
         (lambda tx: tx.load([1], lambda *_: tx.load([1], save)), "while another load was running"),
         (lambda tx: tx.load({1, 2}, save), "sorted(items)"),
         (lambda tx: tx.load(groupby([1, 2]), save), "groupby without list()"),

@@ -83,7 +83,7 @@ def generator(*_):
         (lambda: router.on(save), "Fix: write @router.on"),
         (router.on, "needs event types"),
         (lambda: router.on("Order Placed"), "needs event types"),
-        (lambda: router.on("OrderPlaced")(save), "OrderPlaced has a handler already"),
+        (lambda: router.on("OrderPlaced")(save), "OrderPlaced already has a handler"),
         (lambda: Router().on("OrderPlaced")(generator), "is a generator function"),
     ],
     ids=["no call", "no type", "bad name", "twice", "generator"],

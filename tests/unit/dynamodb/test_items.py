@@ -100,7 +100,7 @@ def test_a_value_is_stored_in_the_obvious_way(value, stored):
         (float("nan"), "is a float that is NaN or infinite"),
         (Decimal("-Infinity"), "is a Decimal that is NaN or infinite"),
         (Decimal("sNaN"), "is a Decimal that is NaN or infinite"),
-        (Decimal(4711.99), "is of type Decimal with 43 digits; DynamoDB takes 38"),  # noqa: RUF032 - the mistake
+        (Decimal(4711.99), "is of type Decimal with 43 digits; DynamoDB allows 38"),  # noqa: RUF032 - the mistake
         (int("4711" * 10), "is of type int with 40 digits"),
         (4711e300, "is of type float with a magnitude outside"),
         (pd.NaT, "is NaT"),
@@ -114,7 +114,7 @@ def test_a_value_is_stored_in_the_obvious_way(value, stored):
         ("4711\ud800", "has text with a lone surrogate"),
         ({"4711\ud800": 1}, "has a key that has text with a lone surrogate"),
         ({(4711,): 1}, "has a key of type tuple"),
-        ({4711: 1, "4711": 2}, "has two keys that are the same as text"),
+        ({4711: 1, "4711": 2}, "has two keys that convert to the same string"),
     ],
     ids=lambda value: "set" if isinstance(value, set) else ascii(value),  # its order differs between processes
 )

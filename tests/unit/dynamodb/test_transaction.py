@@ -118,9 +118,9 @@ def test_a_write_names_its_whole_key(tx: Transaction) -> None:
 def test_an_item_that_dynamodb_does_not_take_is_refused_at_once(tx: Transaction) -> None:
     room = 400 * 1024 - len("pk1") - len("text")
     tx.put(DOCUMENTS, {"pk": "1", "text": "ü" * (room // 2)})
-    with pytest.raises(TransactionLimit, match=r"documents: an item of 409601 bytes; DynamoDB takes 409600\. Fix"):
+    with pytest.raises(TransactionLimit, match=r"documents: an item of 409601 bytes; DynamoDB allows 409600\. Fix"):
         tx.put(DOCUMENTS, {"pk": "2", "text": "x" * (room + 1)})
-    with pytest.raises(TransactionLimit, match="DynamoDB takes 409600"):
+    with pytest.raises(TransactionLimit, match="DynamoDB allows 409600"):
         tx.update(DOCUMENTS, {"pk": "3"}, "SET v = :v", values={":v": "x" * 409_601})
     tx.put(DOCUMENTS, {"pk": "4", "numbers": [7] * 130_000})
     assert len(tx.writes) == 2
@@ -128,7 +128,7 @@ def test_an_item_that_dynamodb_does_not_take_is_refused_at_once(tx: Transaction)
 
 def test_one_placeholder_means_one_thing(tx: Transaction) -> None:
     condition = Condition(expression="v < :v", values={":v": 2})
-    with pytest.raises(TransactionLimit, match="placeholder :v means two things"):
+    with pytest.raises(TransactionLimit, match="placeholder :v has two meanings"):
         tx.update(DOCUMENTS, {"pk": "1"}, "SET v = :v", values={":v": 1}, condition=condition)
 
 

@@ -150,7 +150,7 @@ def test_a_rerun_says_that_attributes_were_not_kept_but_only_to_a_handler_that_r
     payloads = []
 
     def handle(message, _tx):
-        with pytest.raises(InvalidSetting, match="unknown in this rerun"):
+        with pytest.raises(InvalidSetting, match="not available in this rerun"):
             _ = message.attributes
         payloads.append(message.read())
 

@@ -66,7 +66,7 @@ def test_a_buffer_at_its_end_is_refused_until_it_is_rewound(take):
     buffer = io.BytesIO()
     assert take(buffer).content_length == 0
     buffer.write(CONTENT)
-    with pytest.raises(InvalidEvent, match=r"8 bytes and stands at its end.*Fix: call seek\(0\)"):
+    with pytest.raises(InvalidEvent, match=r"8 bytes but is already at EOF.*Fix: call seek\(0\)"):
         take(buffer)
     buffer.seek(0)
     assert take(buffer).content_length == len(CONTENT)
@@ -87,7 +87,7 @@ def test_nothing_is_written_for_a_buffer_at_its_end():
 def test_a_download_that_was_read_before_is_refused(take):
     body = StreamingBody(urllib3.HTTPResponse(io.BytesIO(CONTENT), preload_content=False), len(CONTENT))
     assert take(body).content_length == len(CONTENT)
-    with pytest.raises(InvalidEvent, match=r"stands at its end.*Fix: open it again"):
+    with pytest.raises(InvalidEvent, match=r"already at EOF.*Fix: open it again"):
         take(body)
 
 

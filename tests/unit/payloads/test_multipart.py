@@ -401,7 +401,7 @@ def test_an_upload_that_was_aborted_elsewhere_begins_anew(setup: Setup, name: st
 
 def test_one_part_that_is_never_taken_aborts_the_upload(setup: Setup) -> None:
     setup.faults.fail("upload_part", Unavailable("S3 did not take the payload (SlowDown)"), skip=2, times=99)
-    with pytest.raises(PublishError, match=r"part 3 of 4 not taken after 4 attempts: .*SlowDown"):
+    with pytest.raises(PublishError, match=r"part 3 of 4 not accepted after 4 attempts: .*SlowDown"):
         setup.put()
     assert setup.calls == ["head", "start_upload", *["upload_part"] * 6, "abort_upload"]
     assert setup.nothing_left()

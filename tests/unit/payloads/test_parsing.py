@@ -150,7 +150,9 @@ def test_parse_names_the_line_of_malformed_json():
 
 def test_parse_without_pydantic_says_what_to_install(monkeypatch):
     monkeypatch.setitem(sys.modules, "pydantic", None)
-    assert "add pydantic to the requirements" in str(run(lambda message, _: message.parse(Order), b"{}").error)
+    assert "add pydantic to your handler's requirements" in str(
+        run(lambda message, _: message.parse(Order), b"{}").error
+    )
 
 
 @pytest.mark.parametrize("method, needs", [("read", 20), ("text", 40), ("json", 40)])
@@ -159,7 +161,7 @@ def test_what_cannot_fit_is_refused_before_it_is_downloaded(world, method, needs
     world.deliver(world.consumer(lambda message, _: getattr(message, method)(), memory_budget_bytes=16 * MIB))
     assert world.dead_lettered() == [(sent.sqs_message_id, ErrorCode.PAYLOAD_TOO_LARGE)]
     assert world.row(sent).last_message.startswith(
-        f"payload: needs {needs} MiB of memory, and 16 MiB are for payloads. "
+        f"payload: needs {needs} MiB of memory, but only 16 MiB are available for payloads. "
         f"Fix: raise memory_size_mib to {needs + 192}"
     )
     assert world.calls("read") == []

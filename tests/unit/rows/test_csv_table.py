@@ -173,7 +173,7 @@ class Order:
     ids=["appended", "titled", "padded", "renamed", "reordered", "far below"],
 )
 def test_a_second_table_makes_the_file_invalid(content, line, model):
-    assert f"line {line} is a second header, with other columns than line 1" in error_of(content, model)
+    assert f"line {line} is a second header, with different columns from line 1" in error_of(content, model)
 
 
 def test_a_table_is_not_a_title_even_if_no_name_recurs():

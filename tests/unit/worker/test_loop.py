@@ -982,5 +982,5 @@ def test_a_handler_that_never_returns_holds_up_no_other_message(*, fifo: bool) -
 )
 def test_numbers_out_of_range_are_refused_by_name(world: Fakes, options: dict[str, Any]) -> None:
     ((name, value),) = options.items()
-    with pytest.raises(InvalidSetting, match=f"{name} = {value}: a number from"):
+    with pytest.raises(InvalidSetting, match=f"{name} = {value}: must be a number from"):
         make_worker(world, **options)
