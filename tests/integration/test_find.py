@@ -191,6 +191,7 @@ def test_each_event_has_one_line_in_each_place_and_its_command_works(any_account
         assert (one["command"] is None) == (one["state"] in {"COMPLETED", "SENT"})
         if one["command"]:  # dead letters are visible again, or `dlq show` would not find them
             assert one["eventId"] in account.run(one["command"].removeprefix("claim-check "))
+    assert "1 event is partly loaded" in account.run("find --id load --consumer orders")
     assert lines(account.find("--id sent")) == [("Shop/orders", "sent", "COMPLETED"), ("Shop/outbox", "sent", "SENT")]
     assert lines(account.find("--tenant acme --type Other --pipeline Shop/outbox", code=1)) == []
 
