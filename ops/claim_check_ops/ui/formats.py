@@ -14,6 +14,7 @@ from claim_check_ops import terminal
 from claim_check_ops.terminal import counted
 
 _UNITS: Final = ((86_400, "day"), (3600, "hour"), (60, "minute"))
+_CLOCKS_DIFFER_SECONDS: Final = 5
 
 
 def visible(value: object) -> object:
@@ -60,7 +61,7 @@ def _ago(seconds: float) -> str:
     for size, unit in _UNITS:
         if count := int(abs(seconds) // size):
             return f"{counted(count, unit)} ago" if seconds > 0 else f"in {counted(count, unit)}"
-    return "just now"
+    return "in less than a minute" if seconds < -_CLOCKS_DIFFER_SECONDS else "just now"
 
 
 FILTERS: Final = {

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import time
 from collections.abc import Callable, Sequence
 from itertools import islice
 from typing import TYPE_CHECKING
@@ -50,6 +51,7 @@ class OutboxPages:
             status=status,
             component=next((one for one in status.components if (one.kind, one.name) == ("outbox", name)), None),
             page=Page(rows),
+            now=time.time(),
             selected=[row.key for row in rows if row.key in wanted],
             cut_at=MAX_ROWS if MAX_ROWS in {len(failed), len(pending)} else None,
         )
@@ -75,7 +77,7 @@ class OutboxPages:
         return _decide(FailedRows.discard, done=["discarded"])
 
 
-def _decide(decide: Callable[[FailedRows, str], Decided], *, done: Sequence[str]) -> str:
+def _decide(decide: Callable[[FailedRows, str], Decided], *, done: Sequence[Decided]) -> str:
     settings = _settings()
     keys = _keys()
     rows = wiring.outbox_table(settings.table).rows(keys)

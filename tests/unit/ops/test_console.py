@@ -29,6 +29,8 @@ from tests.support.status_world import VARIABLES, row
 
 MARKUP = "<b>'\"&amp;$(x)"
 LOAD = "f" * 64 + "@1/4200"
+FUTURE = 1e10
+"""Outbox rows are judged by the real clock."""
 
 
 def every_row(inbox, **_):
@@ -205,6 +207,7 @@ def test_the_bar_of_a_load_claims_no_total_and_moves_only_while_it_runs(console,
         assert ("value" in bar, "halted" in bar) == (False, not moves)
         assert "4,200 items committed · total unknown" in text(page)
         assert f">{state}</span>" in page
+        assert "data-refresh" in page or not moves
 
 
 def test_giving_up_a_paused_load_says_what_stays(console):
@@ -276,21 +279,31 @@ def test_an_outbox_retries_and_discards_only_what_is_selected(console, monkeypat
     monkeypatch.setattr(outbox_pages, "shared", lambda: SimpleNamespace(s3=None))
     assert "Everything is sent" in console.get("/outbox", function="relay")
     for number, state in enumerate(("PENDING", "FAILED", "FAILED", "FAILED")):
-        staged = row_of(key=f"k{number}", state=state, staged_at=1e10 + number, payload_key=None, last_message=MARKUP)
-        table.items[staged.key] = staged
+        staged = row_of(key=f"k{number}", state=state, staged_at=FUTURE + number, payload_key=None, last_message=MARKUP)
+        table.items[staged.key] = replace(staged, due_at=FUTURE)
     page = console.get(values(console.get("/"), r'href="(/outbox[^"]*)"')[0])
     assert (boxes(page), MARKUP in text(page)) == (["k1", "k2", "k3", "k0"], True)
+    assert text(page).count("Next attempt in") == 1
     confirmation = console.get("/confirm-discard", function="relay", key=["k0", "k2"])
     assert "Discard 1 message? 1 selected message is left out." in text(confirmation)
     assert table.items["k2"].state == "FAILED"
     console.client.post("/discard?function=relay", data={"key": field(confirmation, "key")})
-    assert "1 of 2 messages retried" in console.client.post("/retry?function=relay", data={"key": ["k1", "?"]}).text
+    assert (
+        "2 of 3 messages retried" in console.client.post("/retry?function=relay", data={"key": ["k0", "k1", "?"]}).text
+    )
     assert console.client.post("/retry?function=relay").status_code == 400
     assert [staged.state for staged in table.items.values()] == ["PENDING", "PENDING", "DISCARDED", "FAILED"]
 
 
 @pytest.mark.parametrize(
-    "seconds, words", [(-59, "just now"), (-60, "1 minute ago"), (-7300, "2 hours ago"), (3e5, "in 3 days")]
+    "seconds, words",
+    [
+        (-59, "just now"),
+        (-60, "1 minute ago"),
+        (-7300, "2 hours ago"),
+        (30, "in less than a minute"),
+        (3e5, "in 3 days"),
+    ],
 )
 def test_a_time_is_relative_and_exact_on_hover(monkeypatch, seconds, words):
     monkeypatch.setattr("time.time", lambda: 1_783_332_000 - seconds)

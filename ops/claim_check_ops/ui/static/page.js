@@ -57,7 +57,7 @@ setInterval(() => {
   for (const time of all("time")) {
     const seconds = (Date.parse(time.dateTime) - Date.now()) / 1000
     const [size, unit] = UNITS.find(([size]) => Math.abs(seconds) >= size) ?? []
-    time.textContent = unit ? relative.format(Math.trunc(seconds / size), unit) : "just now"
+    time.textContent = unit ? relative.format(Math.trunc(seconds / size), unit) : seconds > 5 ? "in less than a minute" : "just now"
   }
 }, 15000)
 
