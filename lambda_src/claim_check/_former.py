@@ -213,7 +213,7 @@ def current_variables(kind: type, variables: Mapping[str, str]) -> Mapping[str, 
 
 
 class Refusals:
-    """Gives refused events the error classes of version 0.1, in programs that use something of that version.
+    """Gives rejected events the error classes of version 0.1, in programs that use something of that version.
 
     Other programs keep exactly today's classes. ``except claim_check.InvalidText`` looks the name up only after the
     error was raised, so the errors that exist at that moment get their classes too.

@@ -46,7 +46,7 @@ class Backoff:
 DEFAULT_BACKOFF: Final = Backoff()
 
 OUTBOX_BACKOFF: Final = Backoff(base=5)
-"""Delays of an outbox row that its queue refused."""
+"""Delays of an outbox row that its queue rejected."""
 
 
 def receive_count_for(
@@ -69,7 +69,7 @@ def receives_for_retries(seconds: int, *, max_attempts: int, fifo: bool, crash_s
     Args:
         seconds: ``retry_for``.
         max_attempts: So many attempts can follow each other at once, if the handler raises `RetryLater`.
-        fifo: Whether it can stand behind nine messages that each fail for that long.
+        fifo: Whether it can wait behind nine messages that each fail for that long.
         crash_seconds: The shortest time after which it returns when a crash prevents its backoff. By default crashes
             are left out.
     """

@@ -54,7 +54,7 @@ class Settings:
 
     @classmethod
     def to_environment(cls, **values: object) -> dict[str, str]:
-        """Variables of these fields; those that are None are left out. A text may be a token of the CDK.
+        """Variables of these fields; those that are None are left out. A string may be a CDK token.
 
         Raises:
             TypeError: There is no such field.
@@ -105,7 +105,7 @@ def _parsed(kind: Any, text: str, name: str) -> Any:  # noqa: ANN401 - a type, a
 
 
 def _checked(kind: Any, value: Any, name: str) -> Any:  # noqa: ANN401, C901, PLR0911 - one rule per type
-    """A text, or a value out of JSON, as its type demands."""
+    """Convert a string or a JSON value to the field's type."""
     origin, inner = get_origin(kind), get_args(kind)
     if _is_union(kind):
         return (
@@ -142,7 +142,7 @@ def _checked(kind: Any, value: Any, name: str) -> Any:  # noqa: ANN401, C901, PL
 _EXPECTED: Final[Mapping[Any, str]] = {bool: "must be true or false", str: "must be a string"}
 
 
-def _number(kind: type, value: Any, allowed: Range, name: str) -> float:  # noqa: ANN401 - a text, or a number of JSON
+def _number(kind: type, value: Any, allowed: Range, name: str) -> float:  # noqa: ANN401 - a string or a JSON number
     whole, text = kind is int, str(value)
     try:
         number = int(text) if whole and text.isascii() and text.isdigit() else float("nan") if whole else float(text)

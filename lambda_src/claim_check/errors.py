@@ -86,7 +86,7 @@ class ErrorCode:
     ENDPOINT_REFUSED: Final = "EndpointRefused"
     DEADLINE_EXCEEDED: Final = "DeadlineExceeded"
     UNAVAILABLE: Final = "Unavailable"
-    """S3, SQS or the database answered with a throttle or a 5xx, or not at all: the attempt is refunded."""
+    """S3, SQS or the database throttled the request, returned a 5xx, or did not respond: the attempt is refunded."""
 
 
 ERROR_CODES: Final = frozenset(value for name, value in vars(ErrorCode).items() if name.isupper())

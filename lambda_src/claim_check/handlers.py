@@ -114,7 +114,7 @@ def of_queue(make: Callable[[], Any], queue_url: str | None) -> _Handler:
 
 
 def _producer() -> _Handler:
-    """An application invokes it with an event; the answer holds its ids, where its payload went, and its hash."""
+    """An application invokes it with an event; the response holds its IDs, where its payload went, and its hash."""
     from claim_check.aws.wiring import producer
     from claim_check.publish import invocation
 
@@ -144,7 +144,7 @@ def _dead_letters() -> _Handler:
 
 
 def _outbox_relay() -> _Handler:
-    """The outbox's stream invokes it; the answer names the first record to be delivered again."""
+    """The outbox's stream invokes it; the response names the first record to be delivered again."""
     from claim_check.aws.wiring import relay
     from claim_check.outbox.sweep import StreamRelay
 
@@ -162,7 +162,7 @@ def _outbox_sweep() -> _Handler:
 
 
 def _ingester() -> _Handler:
-    """SQS invokes it with S3's notifications; the answer names what is to be delivered again."""
+    """SQS invokes it with S3's notifications; the response names what is to be delivered again."""
     from claim_check.aws.wiring import ingester
 
     ingest_settings = settings.IngestSettings.from_environment(os.environ)
@@ -197,7 +197,7 @@ def _reconciler() -> _Handler:
 
 
 def _migration() -> _Handler:
-    """A deployment invokes it to create or update the tables in PostgreSQL; the answer is their version."""
+    """A deployment invokes it to create or update the tables in PostgreSQL; it returns their version."""
     from claim_check.aws.postgres import database
     from claim_check.runtime import Runtime
     from claim_check.sql.migrations import migrate_when_available

@@ -25,7 +25,7 @@ class Metric:
     UPLOADS_CONFIRMED: Final = "UploadsConfirmed"
     UPLOADS_REFUSED: Final = "UploadsRefused"
     NEW: Final = "New"
-    """Received, and never sent back from a DLQ."""
+    """Received, and never redriven from a DLQ."""
 
     PROCESSED: Final = "Processed"
     DUPLICATE: Final = "Duplicate"

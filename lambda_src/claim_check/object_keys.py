@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from typing import Final
 
 NAME_PATTERN: Final = re.compile(r"[A-Za-z0-9._-]{1,128}", re.ASCII)
-"""Tenant ids, event types and consumer names; ``.`` and ``..`` are refused besides (they are path segments)."""
+"""Tenant IDs, event types and consumer names; ``.`` and ``..`` are also rejected (they are path segments)."""
 
 METADATA_TENANT_ID: Final = "tenant-id"
 
@@ -34,7 +34,7 @@ GROUP_ID_MAX_LENGTH: Final = 128
 
 
 def is_name(text: str) -> bool:
-    """Whether ``text`` may be a tenant id, an event type or a consumer name."""
+    """Whether ``text`` may be a tenant ID, an event type or a consumer name."""
     return NAME_PATTERN.fullmatch(text) is not None and text not in {".", ".."}
 
 

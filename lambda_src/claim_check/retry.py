@@ -35,7 +35,7 @@ from claim_check.runtime import Runtime
 _Answer = TypeVar("_Answer")
 
 DEDUPLICATION_SECONDS: Final = 300
-"""SQS forgets a deduplication id after this time: a retry that comes later is a new message."""
+"""SQS forgets a deduplication ID after this time: a retry that comes later is a new message."""
 
 LONGEST_CALL_SECONDS: Final = 45
 """Longest that one call of an adapter takes, the SDK's own retries included (`claim_check.aws.session`)."""

@@ -1,4 +1,4 @@
-"""What the library takes from the process it runs in: time, randomness, ids, logs and metrics; and deadlines."""
+"""What the library takes from the process it runs in: time, randomness, IDs, logs and metrics; and deadlines."""
 
 from __future__ import annotations
 
@@ -27,14 +27,14 @@ def _new_id() -> str:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Runtime:
-    """Time, randomness, ids and telemetry as one value; the defaults are those of the process.
+    """Time, randomness, IDs and telemetry as one value; the defaults are those of the process.
 
     Attributes:
         now: Epoch seconds.
         monotonic: Seconds that never go back.
         sleep: Waits for so many seconds.
         random: Draws from [0, 1).
-        new_id: Makes an id of up to 36 characters, never the same twice.
+        new_id: Makes an ID of up to 36 characters, never the same twice.
         telemetry: Logs and metrics.
     """
 
@@ -47,7 +47,7 @@ class Runtime:
 
 
 class Deadline:
-    """A point in time after which a handler's streams and transaction refuse further work.
+    """A point in time after which a handler's streams and transaction reject further work.
 
     A thread cannot be stopped, so a handler that returns late must not be able to commit.
     """

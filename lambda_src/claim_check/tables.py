@@ -130,7 +130,7 @@ def open_since(state: str, since: float) -> str:
 
 
 def stored_names(state: str, former_states: Mapping[str, str]) -> list[str]:
-    """All names under which a state can be stored, the present one first."""
+    """All names under which a state can be stored, the current one first."""
     return [state, *(former for former, present in former_states.items() if present == state)]
 
 

@@ -9,7 +9,7 @@ from typing import Final, Literal
 ENVELOPE_VERSION: Final = 1
 
 COMPRESSED_ENVELOPE_VERSION: Final = 2
-"""Version of an envelope whose payload is compressed, so that a consumer that cannot read it refuses it."""
+"""Version of an envelope whose payload is compressed, so that a consumer that cannot read it rejects it."""
 
 Compression = Literal["gzip"]
 """How a payload is compressed in S3."""
@@ -39,16 +39,16 @@ ATTRIBUTE_REDRIVE: Final = "redrive"
 """Set by the redrive command, to distinguish replayed work from new work."""
 
 ORIGINAL_MESSAGE_ID: Final = "originalMessageId"
-"""Field of `ATTRIBUTE_DEAD_LETTERED`: SQS's id of the message that was dead-lettered."""
+"""Field of `ATTRIBUTE_DEAD_LETTERED`: SQS's ID of the message that was dead-lettered."""
 
 FIRST_MESSAGE_ID: Final = "firstMessageId"
-"""Field of `ATTRIBUTE_DEAD_LETTERED`, from the second dead-lettering on: SQS's id of the first delivery."""
+"""Field of `ATTRIBUTE_DEAD_LETTERED`, from the second dead-lettering on: SQS's ID of the first delivery."""
 
 DECODED: Final = "decoded"
 """Field of `ATTRIBUTE_DEAD_LETTERED`: what the consumer's decoder made of the message. See `foreign.records`."""
 
 REDRIVE_ROUND: Final = "round"
-"""Field of `ATTRIBUTE_REDRIVE`: how often the message was sent back, this time included."""
+"""Field of `ATTRIBUTE_REDRIVE`: how often the message was redriven, this time included."""
 
 REDRIVE_RUN: Final = "run"
 """Field of `ATTRIBUTE_REDRIVE`: which redrive sent it, for logs."""
@@ -74,7 +74,7 @@ ATTRIBUTE_NODE_POINTER: Final = "S3MessageBodyKey"
 """The pointer of sqs-extended-client for Node.js: ``(bucket)key``."""
 
 ENDPOINT: Final = "webhook.endpoint"
-"""Domain reference of a message for which `is_webhook_delivery` holds: the id of its endpoint."""
+"""Domain reference of a message for which `is_webhook_delivery` holds: the ID of its endpoint."""
 
 STORED: Final = "webhook.stored"
 """Domain reference of such a message if its payload is the claim of a payload in S3."""

@@ -1,4 +1,4 @@
-"""What the answer to a batch of messages means, for SQS, SNS and EventBridge alike."""
+"""What the response to a batch of messages means, for SQS, SNS and EventBridge alike."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from claim_check.errors import PublishError, Unavailable
 from claim_check.messages.delivery import SendResult
 
 NO_ANSWER: Final = "NoAnswer"
-"""Code of an entry that the answer does not mention."""
+"""Code of an entry that the response does not mention."""
 
 _Answer: TypeAlias = Mapping[str, Any]
 
@@ -50,7 +50,7 @@ def send_once(
 
 
 def results_by_id(answer: _Answer) -> dict[int, SendResult]:
-    """The results in an answer of SQS or SNS, whose entries have their indexes as ids."""
+    """The results in a response of SQS or SNS, whose entries have their indexes as IDs."""
     results = {}
     for entry in answer.get("Failed", []):
         results[int(entry["Id"])] = SendResult(
@@ -62,7 +62,7 @@ def results_by_id(answer: _Answer) -> dict[int, SendResult]:
 
 
 def results_in_order(answer: _Answer) -> dict[int, SendResult]:
-    """The results in an answer of EventBridge, which does not say whose fault a refusal is."""
+    """The results in a response of EventBridge, which does not say who caused a rejection."""
     results = {}
     for index, entry in enumerate(answer["Entries"]):
         if "EventId" in entry:
@@ -75,12 +75,12 @@ def results_in_order(answer: _Answer) -> dict[int, SendResult]:
 
 
 def _judged(result: SendResult, *, repeated: bool) -> SendResult:
-    """A refusal is final only if its cause lasts, and no earlier request can have sent the message."""
+    """A rejection is final only if its cause lasts, and no earlier request can have sent the message."""
     if result.sender_fault and (repeated or is_transient(str(result.error_code))):
         return replace(result, sender_fault=False)
     return result
 
 
 def _repeated(answer: _Answer) -> bool:
-    """Whether the SDK has repeated the call by itself: the first may have been accepted, and its answer lost."""
+    """Whether the SDK has repeated the call by itself: the first may have been accepted, and its response lost."""
     return bool(answer.get("ResponseMetadata", {}).get("RetryAttempts"))

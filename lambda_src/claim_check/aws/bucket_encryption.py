@@ -54,10 +54,10 @@ class BucketEncryption:
         return operation(**request, **encryption)
 
     def default_of(self, bucket: str) -> Mapping[str, str]:
-        """The arguments of a write that name a bucket's default encryption; none if S3 refuses to tell it.
+        """The arguments of a write that name a bucket's default encryption; none if S3 denies the request.
 
         Raises:
-            ClientError, BotoCoreError: S3 throttled, failed, or did not answer.
+            ClientError, BotoCoreError: S3 throttled, failed, or did not respond.
         """
         now = self._now()
         expires_at, encryption = self._defaults.get(bucket, (now, {}))

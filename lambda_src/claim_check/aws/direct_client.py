@@ -41,7 +41,7 @@ _INTERCEPTING: Final = ("aws_xray_sdk", "ddtrace", "moto", "newrelic", "opentele
 """Modules that trace or replace the calls of clients. As with a proxy, only the client is used then."""
 
 _REFUSALS: Final = frozenset({"ConditionalCheckFailedException", "TransactionCanceledException"})
-"""Error codes that are an answer: the client would get the same one."""
+"""Error codes that are final: the client would get the same one."""
 
 _JSON: Final = json.JSONEncoder(
     check_circular=False, separators=(",", ":"), default=lambda binary: base64.b64encode(binary).decode()
@@ -49,11 +49,11 @@ _JSON: Final = json.JSONEncoder(
 
 
 _FAILURES: Final = (HTTPError, OSError, LookupError, TypeError, ValueError)
-"""What a direct request raises if it is neither accepted nor refused by its condition."""
+"""What a direct request raises if it is neither accepted nor rejected by its condition."""
 
 
 class _RejectedError(ValueError):
-    """The service has answered with a status of 4xx, so the request had no effect."""
+    """The service responded with a status of 4xx, so the request had no effect."""
 
 
 class _Signer(SigV4Auth):
@@ -70,7 +70,7 @@ class _Signer(SigV4Auth):
 
 
 class _Connection(HTTPConnection):
-    """Connects anew after `_IDLE_SECONDS`. urllib3 itself notices only a connection that the server has closed."""
+    """Reconnects after `_IDLE_SECONDS`. urllib3 itself notices only a connection that the server has closed."""
 
     _used_at = math.inf
     """By the wall clock, which also runs while the process is frozen."""
@@ -115,9 +115,9 @@ def _connection_pool(endpoint_url: str, *, read_seconds: float, size: int) -> ur
 class DirectClient:
     """A client of DynamoDB or SQS whose most frequent calls need a fraction of the CPU time of boto3.
 
-    Credentials, endpoint and signature come from botocore. A call that is neither accepted nor refused by its
+    Credentials, endpoint and signature come from botocore. A call that is neither accepted nor rejected by its
     condition is repeated through the client, with its retries and errors; each of these calls is safe to repeat.
-    Binary values in answers stay encoded.
+    Binary values in responses stay encoded.
     See docs/internals/decisions.md#frequent-calls-bypass-the-clients-of-boto3.
     """
 
@@ -138,7 +138,7 @@ class DirectClient:
         """Everything else is the client's."""
         return getattr(self._client, name)
 
-    def _call(self, operation: str, **parameters: object) -> Any:  # noqa: ANN401 - the answer
+    def _call(self, operation: str, **parameters: object) -> Any:  # noqa: ANN401 - the response
         if self._may_bypass_client():
             try:
                 return self._call_directly(operation, parameters)
@@ -169,7 +169,7 @@ class DirectClient:
 
         Raises:
             ClientError: Its condition does not hold.
-            ValueError: The answer is another error, or is damaged.
+            ValueError: The response is another error, or is damaged.
         """
         request = self._signed(operation, parameters)
         headers = {**request.headers, "User-Agent": USER_AGENT}
@@ -208,7 +208,7 @@ class DirectClient:
 class DirectSender(DirectClient):
     """A `DirectClient` of SQS that also sends messages, for a caller that retries.
 
-    The client repeats only a send that had no effect. Any other failure is raised as a lost answer: the caller then
+    The client repeats only a send that had no effect. Any other failure is raised as a lost response: the caller then
     knows that the messages may have been sent, and keeps its retries within the deduplication interval of FIFO queues.
     """
 

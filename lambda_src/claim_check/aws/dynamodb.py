@@ -78,7 +78,7 @@ def to_dynamodb(item: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def _serialized(value: object) -> object:  # noqa: PLR0911 - a case for each type
-    """One value. boto3's serializer is slow, and refuses floats and numbers such as 10**40 that DynamoDB takes."""
+    """One value. boto3's serializer is slow, and rejects floats and numbers such as 10**40 that DynamoDB takes."""
     match value:
         case str():
             return {"S": value}
@@ -119,7 +119,7 @@ def from_dynamodb(item: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def _deserialized(value: Any) -> object:  # noqa: ANN401, PLR0911 - of any of DynamoDB's types; a case for each
-    """One value. boto3's deserializer refuses a number such as 1E+40, which DynamoDB returns with all its zeros."""
+    """One value. boto3's deserializer rejects a number such as 1E+40, which DynamoDB returns with all its zeros."""
     if "S" in value:
         return value["S"]
     if "N" in value:
@@ -139,8 +139,8 @@ def _deserialized(value: Any) -> object:  # noqa: ANN401, PLR0911 - of any of Dy
     return TypeDeserializer().deserialize(value)
 
 
-def _whole(answer: Any) -> Any:  # noqa: ANN401 - the answer of one of several calls
-    """An answer, unless it was cut off: botocore returns what is no JSON as an empty answer.
+def _whole(answer: Any) -> Any:  # noqa: ANN401 - the response of one of several calls
+    """A response, unless it was cut off: botocore returns anything that is not JSON as an empty response.
 
     Raises:
         Unavailable: It was; a write may have taken effect.
@@ -152,7 +152,7 @@ def _whole(answer: Any) -> Any:  # noqa: ANN401 - the answer of one of several c
 
 
 # --- Reads ----------------------------------------------------------------------------------------------------------
-# All raise `Unavailable` for throttles, faults of the service and lost answers, and `ReadRefused` for the rest.
+# All raise `Unavailable` for throttles, faults of the service and lost responses, and `ReadRefused` for the rest.
 
 
 def get_item(
@@ -244,7 +244,7 @@ def _pages(
         request["ExclusiveStartKey"] = answer["LastEvaluatedKey"]
 
 
-def _read(call: Callable[[], Any], table: str) -> Any:  # noqa: ANN401 - the answer of one of several calls
+def _read(call: Callable[[], Any], table: str) -> Any:  # noqa: ANN401 - the response of one of several calls
     try:
         return _whole(call())
     except (ClientError, BotoCoreError) as error:
@@ -267,7 +267,7 @@ def write(
     """Put or update one item; returns the attributes that ``returned`` asks for.
 
     Raises:
-        Unavailable: A conflict, a throttle, a fault of the service, or no answer.
+        Unavailable: A conflict, a throttle, a fault of the service, or no response.
         ClaimCheckError: ``invalid``, if DynamoDB does not take such an item, and ``refused``, if a retry cannot succeed
             for another reason. By default `Unavailable` too: the permissions or the configuration are wrong, and no
             message is to blame.
@@ -314,7 +314,7 @@ def transact(client: DynamoDBClient, writes: Sequence[TableWrite], *, token: str
     """Apply all writes or none; None on success. The same token makes a repeated request the same request.
 
     Raises:
-        Unavailable: A conflict, a throttle, a fault of the service, or no answer.
+        Unavailable: A conflict, a throttle, a fault of the service, or no response.
         CommitFailed: A retry cannot succeed.
     """
     items: list[Any] = [{change.action: _request(change)} for change in writes]
@@ -379,7 +379,7 @@ def _refusal(
     *,
     denied: str = "",
 ) -> ConditionFailed:
-    """The condition that refused a write; the first write's is reported before any other.
+    """The condition that rejected a write; the first write's is reported before any other.
 
     Raises:
         Unavailable: See `write`.

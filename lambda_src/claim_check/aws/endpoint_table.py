@@ -20,21 +20,21 @@ _REMOVED: Final = "removed#"
 
 
 class DynamoDbEndpoints:
-    """`claim_check.webhooks.endpoints.EndpointTable` on a table with the tenant and the endpoint's id as its keys."""
+    """`claim_check.webhooks.endpoints.EndpointTable` on a table with the tenant and the endpoint's ID as its keys."""
 
     def __init__(self, client: DynamoDBClient, table: str) -> None:
         self._client = client
         self._table = table
 
     def add(self, endpoint: Endpoint) -> None:
-        """Add an endpoint, or replace the one with the same id."""
+        """Add an endpoint, or replace the one with the same ID."""
         item = {**tables.to_item(endpoint), SORT_KEY: endpoint.endpoint_id}
         self._client.put_item(TableName=self._table, Item=to_dynamodb(item))
 
     def remove(self, tenant_id: str, endpoint_id: str) -> bool:
         """Remove an endpoint; events that wait for it are not delivered. Returns whether there was one.
 
-        A tombstone keeps its id, which is needed to find the deliveries of an event and erase them.
+        A tombstone keeps its ID, which is needed to find the deliveries of an event and erase them.
         """
         if self.find(tenant_id, endpoint_id) is None:
             return False
@@ -51,7 +51,7 @@ class DynamoDbEndpoints:
             self._client.delete_item(TableName=self._table, Key=_key(partition, endpoint_id))
 
     def ids(self, tenant_id: str) -> set[str]:
-        """The ids of the endpoints that a tenant has, or had."""
+        """The IDs of the endpoints that a tenant has, or had."""
         return {item[SORT_KEY] for partition in (tenant_id, _REMOVED + tenant_id) for item in self._items(partition)}
 
     def every(self, *, failures: int = 0) -> Iterator[Endpoint]:
@@ -101,7 +101,7 @@ class DynamoDbEndpoints:
         write(self._client, append)
 
     def history(self, tenant_id: str, endpoint_id: str, delivery_id: str) -> list[HistoryEntry]:
-        """The answers to a delivery, oldest first; none if its first attempt was accepted."""
+        """The responses to a delivery, oldest first; none if its first attempt was accepted."""
         key = {PARTITION_KEY: _history_partition(tenant_id, endpoint_id), SORT_KEY: delivery_id}
         item = get_item(self._client, self._table, key) or {}
         entries = (tables.from_item(HistoryEntry, entry) for entry in item.get("entries", []))

@@ -42,7 +42,7 @@ _KINDS: Final[dict[str, Kind]] = {
 }
 
 _STATUS_KINDS: Final[dict[int, Kind]] = {
-    HTTPStatus.NOT_MODIFIED: "exists",  # what some stores answer to a conditional write in place of 412
+    HTTPStatus.NOT_MODIFIED: "exists",  # what some stores return for a conditional write in place of 412
     HTTPStatus.PRECONDITION_FAILED: "exists",
     HTTPStatus.CONFLICT: "conflict",
     HTTPStatus.NOT_FOUND: "missing",
@@ -75,7 +75,7 @@ def kind_of(error: ClientError | BotoCoreError) -> Kind:
     status = status_of(error)
     if code in _KINDS:
         return _KINDS[code]
-    if code.isdigit():  # an answer without a body has only its status
+    if code.isdigit():  # a response without a body has only its status
         status = status or int(code)
     if status >= HTTPStatus.INTERNAL_SERVER_ERROR:
         return "transient"

@@ -38,7 +38,7 @@ _LOW_BITS: Final = bytes(byte & 0x7F for byte in range(256))
 _HIGH_BIT: Final = bytes(byte >> _BITS for byte in range(256))
 _BIT_AS_HIGH_BIT: Final = [bytes((byte >> bit & 1) << _BITS for byte in range(256)) for bit in range(_BITS)]
 _INSTEAD_OF_NUL: Final = "\x80"
-"""Many programs to which a table may be exported refuse NUL."""
+"""Many programs to which a table may be exported reject NUL."""
 
 
 def with_compressed_message(item: dict[str, Any]) -> dict[str, Any]:

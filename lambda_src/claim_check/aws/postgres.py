@@ -21,7 +21,7 @@ _OPTIONS: Final[dict[str, Any]] = {
     "application_name": "claim-check",
     "connect_timeout": 5,
     "keepalives_idle": 30,
-    "tcp_user_timeout": 10_000,  # milliseconds: the host of before a failover does not even refuse
+    "tcp_user_timeout": 10_000,  # milliseconds: after a failover, the old host does not even refuse connections
 }
 _FIX: Final = (
     "Fix: check address, security groups, and credentials. Outside the VPC of the database, open a tunnel to its port, "
@@ -36,7 +36,7 @@ _FIXES: Final = {
     "server's CA bundle",
     "does not match host name": "Fix: use the endpoint of the database as the host. For a tunnel, set PGHOSTADDR",
 }
-"""By a part of the server's answer."""
+"""By a part of the server's response."""
 
 _SECRET_FIX: Final = (
     "Fix: write the keys host, username and password to the secret. If RDS manages it, pass the cluster to "  # noqa: S105 - advice
@@ -67,7 +67,7 @@ def database(url: str) -> Database:
 
 
 def _connect(url: DatabaseUrl) -> Connection:
-    """Open a connection; credentials are read anew each time, so that a rotation needs no restart."""
+    """Open a connection; credentials are reloaded each time, so that a rotation needs no restart."""
     try:
         options = _OPTIONS | url.options | _credentials(url)
     except (ClientError, BotoCoreError) as error:
@@ -117,7 +117,7 @@ def _read_secret(arn: str) -> dict[str, Any]:
 
 
 def _lacking_in_secret(url: DatabaseUrl, options: dict[str, Any]) -> str | None:
-    """A text that names the keys which neither the secret nor the URL has; None if there are none, or no secret."""
+    """A message that names the keys that neither the secret nor the URL has; None if there are none, or no secret."""
     if url.auth in {None, "iam", "dsql"}:
         return None
     keys = [_FROM_SECRET[name] for name in ("host", "user", "password") if name not in options]

@@ -2,7 +2,7 @@
 
 A presigned URL covers only its *signed headers*. botocore signs by SigV2 by default, which drops If-None-Match, and
 some clients move the checksum into the query, where S3 does not compare it (boto/boto3#4367, aws/aws-sdk#480). So the
-signed headers are read back from the URL, and a grant that does not cover everything is refused.
+signed headers are read back from the URL, and a grant that does not cover everything is rejected.
 """
 
 from __future__ import annotations
@@ -135,7 +135,7 @@ class S3ObjectStore:
         except ClientError as error:
             if code_of(error) != str(HTTPStatus.BAD_REQUEST.value):
                 raise
-        # The error of a GET says what is bad: the version id, or our credentials.
+        # The error of a GET says what is bad: the version ID, or our credentials.
         answer = _whole(self._client.get_object, request)
         answer["Body"].close()
         return _stored(answer)
@@ -390,10 +390,10 @@ def _listed(entry: Mapping[str, Any]) -> ListedObject:
 
 
 def _whole(call: Callable[..., Mapping[str, Any]], request: Mapping[str, Any]) -> Mapping[str, Any]:
-    """The answer to a GET or HEAD. If a connection is closed within the headers, botocore parses what has arrived.
+    """The response to a GET or HEAD. If a connection is closed within the headers, botocore parses what has arrived.
 
     Raises:
-        Unavailable: The answer has no length, or ends in a date.
+        Unavailable: The response has no length, or ends in a date.
     """
     try:
         answer = call(**request)
@@ -426,7 +426,7 @@ def _base64(sha256: str) -> str:
 
 
 def _version(answer: Mapping[str, Any]) -> str | None:
-    """The version. A bucket whose versioning was suspended answers ``null``, which does not identify a version."""
+    """The version. A bucket whose versioning was suspended returns ``null``, which does not identify a version."""
     version_id: str | None = answer.get("VersionId")
     return None if version_id == "null" else version_id
 
@@ -481,7 +481,7 @@ def _put_error(error: ClientError | BotoCoreError) -> Exception:
 def _read_error(error: ClientError | BotoCoreError, rights: str = _READ_RIGHTS) -> ConsumeError:
     kind = kind_of(error)
     code = code_of(error)
-    if kind in {"missing", "exists"} or code == "InvalidArgument":  # another entity tag; not a version id of the bucket
+    if kind in {"missing", "exists"} or code == "InvalidArgument":  # another entity tag; not a version ID of the bucket
         return MissingPayload(f"S3 has no such object or version ({code})")
     if code == "InvalidObjectState":
         return AccessDenied("S3 has archived the object. Fix: restore it")

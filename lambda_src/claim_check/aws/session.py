@@ -46,7 +46,7 @@ def config_for(service: str, *, tls: bool = True) -> Config:
     """How clients are set up.
 
     Bodies sent to S3 carry a SHA-256 of ours that S3 verifies, so over TLS the signature does not hash them once more.
-    Answers are verified against the claim, not twice.
+    Responses are verified against the claim, not twice.
     """
     common: dict[str, Any] = {
         "connect_timeout": CONNECT_SECONDS,

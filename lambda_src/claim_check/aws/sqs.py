@@ -28,7 +28,7 @@ class SqsQueue:
     def __init__(self, client: SQSClient, *, polling: SQSClient | None = None) -> None:
         """Use a client (`claim_check.aws.session`).
 
-        ``polling`` is one for long polls, whose answers take longer.
+        ``polling`` is one for long polls, whose responses take longer.
         """
         self._client = client
         self._polling = polling or client
@@ -99,7 +99,7 @@ def _trace_context_kept(messages: Sequence[OutgoingMessage]) -> AbstractContextM
 def _in_tens(
     items: Sequence[_Item], entry_of: Callable[[_Item], dict[str, Any]], call: Callable[[list[Any]], Mapping[str, Any]]
 ) -> list[_Item]:
-    """Make calls with ten entries each, and once more for those that were refused. Returns what is still refused."""
+    """Make calls with ten entries each, and once more for those that were rejected. Returns what is still rejected."""
     left = list(items)
     for _ in range(2):
         refused = []

@@ -83,8 +83,8 @@ def _assume(
     This runs while a request to S3 is signed. An error of botocore would therefore be taken for one of S3.
 
     Raises:
-        AccessDenied: STS refuses.
-        Unavailable: STS throttled, failed, or did not answer.
+        AccessDenied: STS denied the request.
+        Unavailable: STS throttled, failed, or did not respond.
     """
     partition = role.split(":")[1]
     # It limits where; the role limits what.

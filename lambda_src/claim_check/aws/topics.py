@@ -41,7 +41,7 @@ class Destinations:
             return self._of_other_regions[service, region]
 
     def _publish(self, topic: str, messages: Sequence[OutgoingMessage]) -> list[SendResult]:
-        """One PublishBatch, whose answer is like that of SendMessageBatch."""
+        """One PublishBatch, whose response is like that of SendMessageBatch."""
         entries = []
         for index, message in enumerate(messages):
             optional = {"MessageGroupId": message.group_id, "MessageDeduplicationId": message.deduplication_id}

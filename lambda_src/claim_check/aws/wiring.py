@@ -54,7 +54,7 @@ if TYPE_CHECKING:
     from claim_check.worker.loop import Worker
 
 _WITHIN_A_REQUEST: Final = Retry(attempts=3, budget=5)
-"""An HTTP API waits 30 s at most; its clients repeat what was not answered."""
+"""An HTTP API waits 30 s at most; its clients repeat requests that got no response."""
 
 
 def _runtime(settings: s.TelemetrySettings, name: str) -> Runtime:
@@ -131,7 +131,7 @@ def producer(
         settings: Its settings.
         clients: See above.
         runtime: See above.
-        retry: How outages and refused messages are retried.
+        retry: How outages and rejected messages are retried.
     """
     from claim_check.aws.s3 import S3ObjectStore
     from claim_check.payloads.writer import PayloadWriter
@@ -202,7 +202,7 @@ def payload_objects() -> ObjectStore:
 def upload_api(
     settings: s.UploadSettings, *, clients: Clients | None = None, runtime: Runtime | None = None
 ) -> UploadApi:
-    """The function behind an upload API."""
+    """The function that serves an upload API."""
     from claim_check.aws.s3 import S3ObjectStore
     from claim_check.uploads.api import UploadApi
     from claim_check.uploads.grants import Uploads
@@ -434,7 +434,7 @@ def outbox(settings: s.OutboxSettings, *, clients: Clients | None = None, runtim
 
 
 def relay(settings: s.RelaySettings, *, clients: Clients | None = None) -> Relay:
-    """What publishes the rows of an outbox, behind `StreamRelay` and `Sweep`."""
+    """The outbox's publisher, used by `StreamRelay` and `Sweep`."""
     from claim_check.outbox.relay import Relay
 
     clients = clients or shared()

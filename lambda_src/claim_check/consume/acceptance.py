@@ -1,6 +1,6 @@
-"""Where a message is refused: the checks that it must pass before the inbox is read.
+"""Where a message is rejected: the checks that it must pass before the inbox is read.
 
-A refused message is dead-lettered without a retry. Two later steps can refuse it, too: the inbox, if its identity is
+A rejected message is dead-lettered without a retry. Two later steps can reject it, too: the inbox, if its identity is
 known with other content (`inbox.gate`), and `payload_reader`, for the size or the media type of its payload.
 """
 

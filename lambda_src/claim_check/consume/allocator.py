@@ -45,6 +45,6 @@ def _glibc() -> CDLL | None:
         library = CDLL("libc.so.6")
     except (ImportError, OSError):
         return None
-    if not hasattr(library, "malloc_trim"):  # musl answers to this name, too
+    if not hasattr(library, "malloc_trim"):  # musl recognizes this name, too
         return None
     return library

@@ -1,4 +1,4 @@
-"""Batches of received messages: one outcome for each, one answer for Lambda.
+"""Batches of received messages: one outcome for each, one response for Lambda.
 
 The messages of an ordering group (a message group on FIFO, an identity on standard queues) are handled one after the
 other, ordering groups side by side. A message whose earlier attempt has no recorded end may have crashed the
@@ -266,7 +266,7 @@ class Consumer:
             return self.processor.process(reading, deadline=deadline, lease_seconds=lease_seconds, alone=alone)
 
     def _hide(self, deliveries: Sequence[Delivery], outcomes: Sequence[Outcome]) -> None:
-        """Hide what is delivered again later; what SQS refuses keeps the queue's own visibility."""
+        """Hide what is delivered again later; what SQS rejects keeps the queue's own visibility."""
         changes = [
             VisibilityChange(delivery.receipt_handle, outcome.hide_seconds)
             for delivery, outcome in zip(deliveries, outcomes, strict=True)
@@ -283,9 +283,9 @@ def _all_end(running: Sequence[Future[_Group]], *, within: float) -> bool:
 
 
 def deferred_after(outcome: Outcome) -> Outcome:
-    """The outcome of messages behind one that failed, where order matters.
+    """The outcome of messages that follow a failed one, where order matters.
 
-    The failed message must be delivered first again, so those behind it stay hidden for as long.
+    The failed message must be delivered first again, so those after it stay hidden for as long.
     """
     return Outcome(Metric.DEFERRED, hide_seconds=outcome.hide_seconds, infrastructure=outcome.infrastructure)
 
@@ -294,7 +294,7 @@ _NOT_STARTED: Final = Outcome(Metric.DEFERRED, hide_seconds=1)
 """The message was not started: it has no lease, and no attempt was counted."""
 
 _UNFINISHED: Final = Outcome(Metric.RETRIED)
-"""The handler was still running at the deadline, or the message was behind such a one."""
+"""The handler was still running at the deadline, or the message was waiting for such a handler."""
 
 
 def give_back(event: Any, queue: MessageQueue, queue_url: str) -> None:  # noqa: ANN401 - whatever Lambda hands over
@@ -305,7 +305,7 @@ def give_back(event: Any, queue: MessageQueue, queue_url: str) -> None:  # noqa:
 
 
 def _records(event: Any) -> tuple[list[Delivery], list[str]]:  # noqa: ANN401 - whatever Lambda hands over
-    """The deliveries of an event, and the ids of records that are no SQS messages: those are never acknowledged."""
+    """The deliveries of an event, and the IDs of records that are no SQS messages: those are never acknowledged."""
     records = event.get("Records") if isinstance(event, Mapping) else None
     if not isinstance(records, list):
         raise MalformedBatch(

@@ -79,7 +79,7 @@ def route_of(routes: Mapping[str, Callable[..., Any]], event_type: str) -> Calla
 
 
 def functions_of(handler: Callable[..., Any]) -> list[Callable[..., Any]]:
-    """The functions of the application behind a handler."""
+    """The application functions that a handler wraps."""
     routes = getattr(handler, ROUTES, None)
     if routes is None:
         return [handler]

@@ -29,7 +29,7 @@ class CommitUnavailable(CommitFailed):
 
 
 class TransactionConflict(CommitUnavailable):
-    """Another transaction changed the same rows: the attempt can begin anew at once."""
+    """Another transaction changed the same rows: the attempt can restart immediately."""
 
 
 class Deadlock(TransactionConflict):

@@ -64,7 +64,7 @@ def attribute_choices(
 
     A message of another sender can have ten attributes already. The last by name then moves into the added
     one. The choices get smaller, for a sender that does not know the size limit of its queue: the added attribute
-    is complete, lacks the result of a decoder, has only the ids, or is left out. Those that make the copy larger than
+    is complete, lacks the result of a decoder, has only the IDs, or is left out. Those that make the copy larger than
     ``max_bytes`` are omitted, but never the last.
     """
     replaced = {added, *reason_attributes(delivery.attributes)}
@@ -100,8 +100,8 @@ def _dead_letter_copies(
     """Copies of a message, with less and less of the reason.
 
     Body, attributes, trace header and group are the original's. If the message is too large for the reason to fit into
-    it, only the log and the inbox row have the reason. On FIFO, the deduplication id is the original's SQS
-    message id. With the event's own id, SQS would discard the copy if the event is dead-lettered again.
+    it, only the log and the inbox row have the reason. On FIFO, the deduplication ID is the original's SQS
+    message ID. With the event's own ID, SQS would discard the copy if the event is dead-lettered again.
     """
     reason: dict[str, Any] = {
         "errorCode": code,
@@ -139,7 +139,7 @@ class DeadLetterSender:
 
         Raises:
             Unavailable: It is unknown whether SQS accepted it; the next delivery finishes the dead-lettering.
-            PublishError: SQS refuses the copy.
+            PublishError: SQS rejects the copy.
         """
         fifo = is_fifo(self._dlq_url)
         *larger, smallest = _dead_letter_copies(

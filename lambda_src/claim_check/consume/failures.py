@@ -151,7 +151,7 @@ def code_of_failed_dead_lettering(error: Exception) -> str:
 def after_failed_dead_lettering(error: Exception, *, failures: int, fraction: float) -> Outcome:
     """The outcome of a message whose copy did not reach the dead-letter queue.
 
-    A refusal can last for hours, so the message's group continues. In an outage it waits.
+    A rejection can last for hours, so the message's group continues. In an outage it waits.
     """
     unavailable = isinstance(error, errors.Unavailable)
     outcome = retried_after_backoff(failures, fraction, infrastructure=unavailable)

@@ -42,7 +42,7 @@ class Outcome:
         hide_seconds: How long it stays hidden; None leaves what the queue says.
         infrastructure: The infrastructure caused the failure.
         set_aside: It may crash the process: to be handled again in this batch, alone.
-        group_continues: Messages behind it in its FIFO group are handled although it is not acknowledged.
+        group_continues: Messages after it in its FIFO group are handled although it is not acknowledged.
     """
 
     name: str | None
@@ -54,7 +54,7 @@ class Outcome:
 
     @property
     def blocks_group(self) -> bool:
-        """Whether the messages behind it in its FIFO group must wait until it is delivered again."""
+        """Whether the messages after it in its FIFO group must wait until it is delivered again."""
         return not (self.acknowledged or self.group_continues)
 
 
@@ -80,5 +80,5 @@ class MessageProcessor(Protocol[_Content]):
             deadline: When the handler must stop.
             lease_seconds: How long a lease lasts: past the end of this process's time, unless it is extended.
             alone: Whether nothing else runs beside it; a possibly crashing message runs only alone.
-            on_lease: Receives the lease before the attempt starts, to extend it; may refuse the attempt by raising.
+            on_lease: Receives the lease before the attempt starts, to extend it; may reject the attempt by raising.
         """

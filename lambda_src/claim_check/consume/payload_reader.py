@@ -54,7 +54,7 @@ def handle_payload(
 ) -> _Result:
     """Handle a payload, and again from the start where that helps.
 
-    That is once if the payload differs, since the bytes of one answer may have been damaged, and after `StartOver`.
+    That is once if the payload differs, since the bytes of one response may have been damaged, and after `StartOver`.
     """
     differed = False
     while True:
@@ -206,7 +206,7 @@ class PayloadReader:
         return Download(opened.body, length=length, sha256=None, checksum=opened.info.checksum, fetch_again=fetch_again)
 
     def _fetch(self, tenant_id: str, claim: Claim | UnverifiedClaim) -> OpenedObject:
-        """One GET; length and type are checked by the answer's headers before anything is read."""
+        """One GET; length and type are checked by the response's headers before anything is read."""
         has_hash = isinstance(claim, Claim)
         with fetching(self._runtime), _explaining_missing_file(claim):
             opened = self._objects(tenant_id).open(

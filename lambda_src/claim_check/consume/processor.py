@@ -1,7 +1,7 @@
 """One message through the consumer's protocol: reject it, or take its lease, attempt it, and record the result.
 
 Errors of messages and handlers are never raised: every path returns an `Outcome`. `acceptance` decides whether a
-message is refused, and `failures` whether it is tried again.
+message is rejected, and `failures` whether it is tried again.
 """
 
 from __future__ import annotations
@@ -126,7 +126,7 @@ class Processor:
         alone: bool,
         on_lease: Callable[[HeldLease], object] | None = None,
     ) -> Outcome:
-        """Dead-letter a refused message, or wait for memory and attempt it. `MessageProcessor` has the arguments."""
+        """Dead-letter a rejected message, or wait for memory and attempt it. `MessageProcessor` has the arguments."""
         log = MessageLog(self._telemetry, reading.delivery, reading.content)
         log.step("received")
         task = _Task(reading.delivery, deadline, lease_seconds, on_lease, log, began=self._runtime.now())
@@ -140,7 +140,7 @@ class Processor:
         deadline = task.deadline
         if reading.error is not None:
             return self._dead_letter_without_row(task, reading.error)
-        envelope = cast("Envelope", reading.content)  # only a refused message has none
+        envelope = cast("Envelope", reading.content)  # only a rejected message has none
         with self._permits.hold(envelope.payload.content_length, deadline) as permit:
             if permit is None or deadline.remaining() < START_SECONDS:
                 return Outcome(Metric.DEFERRED, hide_seconds=1)

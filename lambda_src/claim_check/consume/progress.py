@@ -62,7 +62,7 @@ class Progress:
         start: What was committed before the call.
         verify: Verifies the payload, and raises again if a read of it has failed.
         transaction: Opens another transaction in the store of the inbox.
-        advance: Commits writes together with a position; returns the number of a refused write.
+        advance: Commits writes together with a position; returns the number of a rejected write.
         is_rerun: Whether the event was completed before, and an operator has reopened it.
         is_replacement: Whether ``start`` may have been committed from another file, which an operator has replaced.
         has_failed_before: Whether the previous call failed. A load then commits early, to get as far as it can.
@@ -162,7 +162,7 @@ class Progress:
         return self._loader
 
     def commit(self, writes: object, position: Position) -> int | None:
-        """Commit writes together with a position. Returns the number of a refused write."""
+        """Commit writes together with a position. Returns the number of a rejected write."""
         self.verify()
         refused = self.advance(writes, position)
         if refused is None:

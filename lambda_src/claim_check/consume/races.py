@@ -57,7 +57,7 @@ class RacingTransaction(ABC):
 
     @abstractmethod
     def _error_of_refusal(self, index: int) -> Exception:
-        """What to raise for a refused write: a `LostRace` if another call of the handler may succeed."""
+        """What to raise for a rejected write: a `LostRace` if another call of the handler may succeed."""
 
     @abstractmethod
     def _has_torn_reads(self) -> bool:
@@ -65,7 +65,7 @@ class RacingTransaction(ABC):
 
 
 def error_of_refusal(transaction: HandlerTransaction, index: int) -> Exception:
-    """What to raise for a refused write."""
+    """What to raise for a rejected write."""
     if isinstance(transaction, RacingTransaction):
         return transaction._error_of_refusal(index)  # noqa: SLF001 - its module
     return transaction.refusal(index)

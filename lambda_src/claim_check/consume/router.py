@@ -52,7 +52,7 @@ class Router:
             )
 
         def add(handler: _Handler) -> _Handler:
-            synchronous(handler)  # refuses what a call would not run
+            synchronous(handler)  # rejects what a call would not run
             for event_type in event_types:
                 if event_type in self._routes:
                     raise InvalidSetting(

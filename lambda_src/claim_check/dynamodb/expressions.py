@@ -42,7 +42,7 @@ _Path: TypeAlias = tuple[str, ...]
 
 
 class InvalidExpression(Exception):
-    """DynamoDB would refuse an expression, or its placeholders; the text has the fix."""
+    """DynamoDB would reject an expression, or its placeholders; the message has the fix."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -68,7 +68,7 @@ def check_expressions(
     values: Mapping[str, Any],
     key_names: Collection[str],
 ) -> None:
-    """Raise `InvalidExpression` if DynamoDB would refuse the expressions of a write, whatever the table contains."""
+    """Raise `InvalidExpression` if DynamoDB would reject the expressions of a write, whatever the table contains."""
     parsed_update = _parse("update", update)
     used = parsed_update.placeholders | _parse("condition", condition).placeholders
     _check_placeholders("names", defined=set(names), used={name for name in used if name.startswith("#")})

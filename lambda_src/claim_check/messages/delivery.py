@@ -70,7 +70,7 @@ class OutgoingMessage:
 def _size_of(value: str | bytes) -> int:
     if isinstance(value, bytes) or value.isascii():
         return len(value)
-    return len(value.encode("utf-8", "surrogatepass"))  # SQS refuses a lone surrogate, but not for its size
+    return len(value.encode("utf-8", "surrogatepass"))  # SQS rejects a lone surrogate, but not for its size
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -104,7 +104,7 @@ class MessageSender(Protocol):
 
         Raises:
             Unavailable: The whole call failed; it is unknown whether anything was sent.
-            PublishError: The whole call was refused; nothing was sent.
+            PublishError: The whole call was rejected; nothing was sent.
         """
 
 
@@ -121,26 +121,26 @@ class MessageQueue(MessageSender, Protocol):
             count: 1 to 10.
             wait_seconds: How long to wait while there is none.
             visibility_seconds: How long they are hidden from others.
-            attempt_id: FIFO only: the same for a repetition whose earlier answer was lost, so that its messages come
+            attempt_id: FIFO only: the same for a repetition whose earlier response was lost, so that its messages come
                 again instead of blocking their groups.
 
         Raises:
-            Unavailable: Throttled, failed, or no answer; messages may have been hidden.
-            ReceiveRefused: The queue refuses.
+            Unavailable: Throttled, failed, or no response; messages may have been hidden.
+            ReceiveRefused: The queue rejects the request.
         """
 
     def delete_batch(self, queue_url: str, receipt_handles: Sequence[str]) -> list[str]:
-        """Delete messages, in calls of ten. Returns those that were refused even when tried again; never raises."""
+        """Delete messages, in calls of ten. Returns those that were rejected even when tried again; never raises."""
 
     def change_visibility(self, queue_url: str, changes: Sequence[VisibilityChange]) -> list[VisibilityChange]:
-        """Hide messages, in calls of ten. Returns those that were refused even when tried again; never raises."""
+        """Hide messages, in calls of ten. Returns those that were rejected even when tried again; never raises."""
 
 
 _SQS_ID: Final = re.compile("[!-~]{1,128}")
 
 
 def is_sqs_id(value: object) -> TypeGuard[str]:
-    """Whether SQS can have given this id to a message, or takes it as a deduplication id."""
+    """Whether SQS can have given this ID to a message, or takes it as a deduplication ID."""
     return isinstance(value, str) and _SQS_ID.fullmatch(value) is not None
 
 
@@ -153,7 +153,7 @@ class Delivery:
     """A received message.
 
     Attributes:
-        sqs_message_id: SQS's id of this message; a redriven copy has another.
+        sqs_message_id: SQS's ID of this message; a redriven copy has another.
         sent_at: When SQS accepted it, epoch seconds.
         receive_count: How often it was received, this time included.
         dead_letter_source: ARN of the queue that SQS itself moved it from, on messages received from a DLQ.
@@ -204,7 +204,7 @@ class Delivery:
 
     @property
     def first_message_id(self) -> str:
-        """SQS's id of this message when it was first sent, as its dead-lettering and its redrive recorded it."""
+        """SQS's ID of this message when it was first sent, as its dead-lettering and its redrive recorded it."""
         for name in (*reason_attributes(self.attributes), ATTRIBUTE_REDRIVE):
             noted = self.noted(name)
             message_id = noted.get(FIRST_MESSAGE_ID) or noted.get(ORIGINAL_MESSAGE_ID)
@@ -248,7 +248,7 @@ def from_lambda(record: Any) -> Delivery | None:  # noqa: ANN401 - any event
 
 
 def from_api(message: Mapping[str, Any], *, queue: str) -> Delivery:
-    """Read a message as ReceiveMessage answers it."""
+    """Read a message as ReceiveMessage returns it."""
     return _delivery(
         message_id=message["MessageId"],
         receipt_handle=message["ReceiptHandle"],

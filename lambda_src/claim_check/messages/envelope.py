@@ -380,7 +380,7 @@ def dump(document: Any) -> str:  # noqa: ANN401 - JSON
 
 
 NOT_XML: Final = re.compile("[\ud800-\udfff\ufffe\uffff]")
-"""Characters that JSON allows and SQS refuses. They occur only inside strings, so they can be escaped."""
+"""Characters that JSON allows and SQS rejects. They occur only inside strings, so they can be escaped."""
 
 
 def payload_document(payload: Payload) -> dict[str, Any]:
@@ -596,7 +596,7 @@ def _text(fields: Mapping[str, Any], name: str) -> str:
 
 
 def _optional_text(fields: Mapping[str, Any], name: str) -> str | None:
-    """Go and Protocol Buffers write a text that is not set as an empty one."""
+    """Go and Protocol Buffers write an unset string as an empty one."""
     if fields.get(name) in (None, ""):
         return None
     return _text(fields, name)

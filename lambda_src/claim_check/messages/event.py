@@ -36,11 +36,11 @@ from claim_check.wire_format import (
 
 MESSAGE_ID_MAX_LENGTH: Final = 128
 KEY_MAX_LENGTH: Final = 1024
-"""Longest idempotency key and correlation id, characters."""
+"""Longest idempotency key and correlation ID, characters."""
 
 CONTENT_TYPE_MAX_LENGTH: Final = 255
 DOMAIN_REF_MAX_BYTES: Final = 4 * KIB
-"""The domain reference is for a few ids, as JSON."""
+"""The domain reference is for a few IDs, as JSON."""
 
 EVENT_VERSION_MAX: Final = 2**31 - 1
 DOMAIN_INTEGER_MAX: Final = 2**53 - 1
@@ -49,7 +49,7 @@ DOMAIN_INTEGER_MAX: Final = 2**53 - 1
 _CONTENT_TYPE: Final = re.compile(r"[!#$%&'*+.^_`|~0-9A-Za-z-]+/[!#$%&'*+.^_`|~0-9A-Za-z-]+([ \t]*;[ -~]*)?", re.ASCII)
 _GROUP_ID: Final = re.compile("[!-~]{1,128}")
 _CONTROL: Final = re.compile("[\x00-\x1f\x7f-\x9f\u2028-\u202e\u2066-\u2069\ud800-\udfff]")
-"""What no id may have: it breaks or reorders lines. `str.isprintable` would also refuse joined emoji."""
+"""What no ID may have: it breaks or reorders lines. `str.isprintable` would also reject joined emoji."""
 
 _ATTRIBUTE_NAME: Final = re.compile(r"[A-Za-z0-9_-]+(\.[A-Za-z0-9_-]+)*", re.ASCII)
 _ATTRIBUTE_NAME_MAX_LENGTH: Final = 256
@@ -78,7 +78,7 @@ _SHOWN_LENGTH: Final = 80
 _PAYLOAD_LIMIT: Final = "bytes, pathlib.Path, or a file opened in binary mode"
 
 Id: TypeAlias = str | UUID | int | Enum
-"""An id as callers pass it."""
+"""An ID as callers pass it."""
 
 
 class Upload(Protocol):
@@ -86,7 +86,7 @@ class Upload(Protocol):
 
     @property
     def file(self) -> Any:  # noqa: ANN401 - each framework has its own type
-        """The binary file behind its asynchronous methods."""
+        """The binary file that its asynchronous methods wrap."""
 
 
 Content: TypeAlias = bytes | Path | BinaryIO | Upload
@@ -227,7 +227,7 @@ def guess_content_type(payload: object) -> str:
     return UNKNOWN_TYPE
 
 
-def id_text(value: Any) -> Any:  # noqa: ANN401 - what is no id is left for its check
+def id_text(value: Any) -> Any:  # noqa: ANN401 - what is no ID is left for its check
     """The text of an `Id`; any other value as it is."""
     if value is None or type(value) is str:
         return value
@@ -389,7 +389,7 @@ def _invalid_domain_ref(problem: str) -> InvalidEvent:
 
 
 def _reference(item: Any) -> object:  # noqa: ANN401 - checked afterwards
-    """Integers stay numbers; other ids become text."""
+    """Integers stay numbers; other IDs become text."""
     if isinstance(item, Enum):
         return _reference(item.value)
     if _is_integer(item):

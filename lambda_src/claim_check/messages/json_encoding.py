@@ -88,4 +88,4 @@ def _number(value: int | float | Decimal) -> str:  # noqa: PYI041 - the three ar
         if not math.isfinite(value):
             raise not_finite(value)
         return float.__repr__(value)  # subclasses have a repr of their own
-    return str(Decimal(value))  # `str` refuses more than 4,300 digits
+    return str(Decimal(value))  # `str` rejects more than 4,300 digits

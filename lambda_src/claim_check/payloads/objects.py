@@ -1,4 +1,4 @@
-"""Objects in S3 buckets: what a store answers, and the interfaces that the library uses.
+"""Objects in S3 buckets: what a store returns, and the interfaces that the library uses.
 
 `claim_check.aws.s3` implements all of them in one class; the tests keep a fake that passes the same contract suite.
 """
@@ -70,7 +70,7 @@ class WriteConflict(Exception):
 
 
 class UploadGone(Exception):
-    """A multipart upload does not exist any more: aborted, or completed (its answer may have been lost)."""
+    """A multipart upload does not exist any more: aborted, or completed (its response may have been lost)."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -85,7 +85,7 @@ class UploadedPart:
 class ObjectReader(Protocol):
     """Reads objects. Each method is one request.
 
-    Both raise `AccessDenied` if the store refuses, and `Unavailable` if it throttles, fails or does not answer.
+    Both raise `AccessDenied` if the store denies access, and `Unavailable` if it throttles, fails or does not respond.
     """
 
     def head(
@@ -107,7 +107,7 @@ class ObjectStore(ObjectReader, Protocol):
     """Reads and conditional writes of objects.
 
     The writes raise `Unavailable` if the store throttles, fails or does not answer: it is then unknown whether anything
-    was written. They raise `PublishError` if it refuses: nothing was written.
+    was written. They raise `PublishError` if it rejects the write: nothing was written.
     """
 
     def put_if_absent(
@@ -121,7 +121,7 @@ class ObjectStore(ObjectReader, Protocol):
         content_type: str,
         metadata: Mapping[str, str],
     ) -> str | None:
-        """Write an object unless the key exists; the store verifies the SHA-256. Returns the version id, if any.
+        """Write an object unless the key exists; the store verifies the SHA-256. Returns the version ID, if any.
 
         Raises:
             ObjectExists: There is an object of that key.
@@ -129,7 +129,7 @@ class ObjectStore(ObjectReader, Protocol):
         """
 
     def start_upload(self, *, bucket: str, key: str, content_type: str, metadata: Mapping[str, str]) -> str:
-        """Start a multipart upload and return its id; there is no object before it is completed."""
+        """Start a multipart upload and return its ID; there is no object before it is completed."""
 
     def upload_part(
         self,
@@ -152,7 +152,7 @@ class ObjectStore(ObjectReader, Protocol):
     def complete_upload_if_absent(
         self, *, bucket: str, key: str, upload_id: str, parts: Sequence[UploadedPart], content_length: int
     ) -> str | None:
-        """Make an object of an upload's parts unless the key exists. Returns the version id, if any.
+        """Make an object of an upload's parts unless the key exists. Returns the version ID, if any.
 
         Raises:
             ObjectExists: There is an object of that key; the upload stays.
@@ -231,6 +231,6 @@ class ObjectListing(Protocol):
         Each page is one request, sent when the page is needed.
 
         Raises:
-            ReadRefused: The store refuses, or there is no such bucket.
-            Unavailable: Throttled, failed, or no answer.
+            ReadRefused: The store denies access, or there is no such bucket.
+            Unavailable: Throttled, failed, or no response.
         """

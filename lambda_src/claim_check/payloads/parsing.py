@@ -51,7 +51,7 @@ _ERRORS_SHOWN: Final = 3
 
 
 def read_bytes(payload: Payload, *, refuse: bool = True) -> bytes:
-    """The payload; without ``refuse``, also if it exceeds the memory for payloads."""
+    """The payload; without ``refuse``, even if it exceeds the memory for payloads."""
     if refuse:
         payload.check_memory(payload.length)
     payload.reserve_memory(BYTES_FACTOR * payload.length)

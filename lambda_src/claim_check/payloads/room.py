@@ -52,5 +52,5 @@ class Room:
     def hold(self, need: Amount, *, before_waiting: Callable[[], None]) -> None:
         """Hold this amount from now on, or all that there is; wait until it is free.
 
-        ``before_waiting`` is called if it is not free yet, and can refuse to wait by raising `StartOver`.
+        ``before_waiting`` is called if it is not free yet, and can decline to wait by raising `StartOver`.
         """

@@ -97,7 +97,7 @@ def declared_decoding(content_type: str, errors: str = "strict") -> Decoding:
         return Decoding("utf-8", errors)
     try:
         name = codecs.lookup(_LABELS.get(label.lower(), label)).name
-        "".encode(name)  # refuses codecs that are not for text, such as zlib
+        "".encode(name)  # rejects codecs that are not for text, such as zlib
     except (LookupError, UnicodeError):
         return Decoding("utf-8", errors, unknown_label=label)
     if name in _NO_CHARSETS:

@@ -123,7 +123,7 @@ class PayloadWriter:
 
         Raises:
             PayloadConflict: The key has other content.
-            PublishError: The write was refused, or did not succeed within the retries.
+            PublishError: The write was rejected, or did not succeed within the retries.
         """
         metadata = {
             METADATA_TENANT_ID: tenant_id,
@@ -183,7 +183,7 @@ class PayloadWriter:
         return source.compressible or not is_compressed(stored)
 
     def _put(self, new: _NewObject, key: str) -> StoredObject | str | None:
-        """The version id of a new object, or the object that exists already, with the same payload."""
+        """The version ID of a new object, or the object that exists already, with the same payload."""
         in_parts = bool(new.body.parts)
         problem = ""
         for _ in (self._retry_parts if in_parts else self._retry).tries(self._runtime):
@@ -351,7 +351,7 @@ def _same(stored: StoredObject, new: _NewObject) -> StoredObject:
 
 
 def header_text(text: str) -> str:
-    """A text as S3 metadata takes it: printable ASCII as it is, anything else and ``%`` percent-encoded."""
+    """Encode a string for S3 metadata: printable ASCII as it is, anything else and ``%`` percent-encoded."""
     return "".join(
         char if "!" <= char <= "~" and char != "%" else "".join(f"%{byte:02X}" for byte in char.encode())
         for char in text

@@ -123,7 +123,7 @@ class Batch:
         return _Wave(refused, self._threads.start(self._sender.send, self._calls(prepared), wait=last))
 
     def _settle(self, wave: _Wave) -> None:
-        """Wait for a wave's answers, and record the results."""
+        """Wait for a wave's responses, and record the results."""
         failed = wave.refused
         for call in wave.answers():
             for prepared, answer in call:

@@ -43,7 +43,7 @@ class Item:
 def pack(items: Iterable[Item], limits: Limits = SQS) -> list[list[Item]]:
     """Pack items into calls, in order, as many into each as its count and bytes allow.
 
-    An item that exceeds a call on its own gets a call of its own: the queue's answer to it is the right one.
+    An item that exceeds a call on its own gets a call of its own: the queue's response to it is the right one.
     """
     calls: list[list[Item]] = []
     call_bytes = 0
@@ -59,7 +59,7 @@ def pack(items: Iterable[Item], limits: Limits = SQS) -> list[list[Item]]:
 def rounds(items: Sequence[Item]) -> list[list[Item]]:
     """Split items so that no group appears twice in a round.
 
-    SendMessageBatch can refuse one entry and accept a later one of the same group, so one call never holds two of a
+    SendMessageBatch can reject one entry and accept a later one of the same group, so one call never holds two of a
     group: round n has the n-th item of every group, and starts when round n - 1 is settled. Items without a group all
     go in the first round.
     """

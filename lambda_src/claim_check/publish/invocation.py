@@ -1,4 +1,4 @@
-"""Events as JSON: what the producer function is invoked with, and what it answers.
+"""Events as JSON: what the producer function is invoked with, and what it returns.
 
 An invocation looks like this; everything but the first two and one payload is optional::
 
@@ -57,7 +57,7 @@ _PAYLOADS: Final = {
 def to_event(invocation: object, *, message_id: str) -> Event:
     """Read an invocation.
 
-    ``message_id`` is the identity of an event that has none: Lambda's request id stays the same when an asynchronous
+    ``message_id`` is the identity of an event that has none: Lambda's request ID stays the same when an asynchronous
     invocation is retried.
 
     Raises:
@@ -80,7 +80,7 @@ def to_event(invocation: object, *, message_id: str) -> Event:
 
 
 def to_answer(published: Published) -> dict[str, Any]:
-    """The function's answer: ids, where the payload is, its length and hash."""
+    """The function's response: IDs, where the payload is, its length and hash."""
     return {
         "messageId": published.message_id,
         "idempotencyKey": published.idempotency_key,

@@ -29,7 +29,7 @@ SMALL_BYTES: Final = 16 * KIB
 _COMPRESSION_BYTES: Final = len('"compression":"gzip","uncompressedLength"') - len('"contentLength"')
 
 CLAIM_SLACK_BYTES: Final = len(',"versionId":""') + 1024 + len(".999999999") + _COMPRESSION_BYTES
-"""What a claim may grow by once its object is written: a version id of up to 1,024 bytes, generation, compression."""
+"""What a claim may grow by once its object is written: a version ID of up to 1,024 bytes, generation, compression."""
 
 _TRACE_HEADER: Final = re.compile("Root=[!-~]{1,1000}", re.ASCII)
 

@@ -18,7 +18,7 @@ from claim_check.runtime import Runtime
 from claim_check.telemetry.spans import trace_error
 
 Answer: TypeAlias = str | ClaimCheckError
-"""SQS's id of a message, or why it was not accepted."""
+"""SQS's ID of a message, or why it was not accepted."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -82,7 +82,7 @@ class Sender:
         raise self.failed(prepared.draft.event, prepared.draft.message_id, answer).error
 
     def send(self, call: Sequence[Prepared]) -> list[tuple[Prepared, Answer]]:
-        """Send one call's messages: for each, SQS's id of it or why it was not accepted."""
+        """Send one call's messages: for each, SQS's ID of it or why it was not accepted."""
         messages = [prepared.message for prepared in call]
         results = send_all(self._queue, self._queue_url, messages, retry=self._retry, runtime=self._runtime)
         return [(prepared, _answer(result)) for prepared, result in zip(call, results, strict=True)]

@@ -29,9 +29,9 @@ def send_all(
 ) -> list[SendResult]:
     """Send up to ten messages, and again those that were not accepted for a temporary reason: one result each.
 
-    After a lost answer a message can be sent twice: a FIFO queue recognizes it by its deduplication id, elsewhere the
-    inbox does. A refusal after a lost answer is not final, since the message may have been sent. If a whole call is
-    refused, each of its messages is sent alone, since one may have caused that.
+    After a lost response a message can be sent twice: a FIFO queue recognizes it by its deduplication ID, elsewhere the
+    inbox does. A rejection after a lost response is not final, since the message may have been sent. If a whole call is
+    rejected, each of its messages is sent alone, since one may have caused that.
 
     ``started`` is when the retry's budget began, on the monotonic clock; now by default.
     """

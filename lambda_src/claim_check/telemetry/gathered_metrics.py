@@ -73,7 +73,7 @@ class GatheredMetrics:
         return True
 
     def _emit_after(self, seconds: float) -> None:
-        """Python waits for this thread on exit, also in children of `multiprocessing`, which skip `atexit`."""
+        """Python waits for this thread on exit, even in children of `multiprocessing`, which skip `atexit`."""
         threading.main_thread().join(seconds)
         with _lock:
             _waiting.discard(self)

@@ -41,7 +41,7 @@ class Demand:
         self.pollers = min(MAX_POLLERS, 1 + concurrency // _HANDLERS_PER_POLLER)
         self._monotonic = monotonic
         self._backlog = 0
-        """Full answers less partial ones, since the last empty one."""
+        """Full responses less partial ones, since the last empty one."""
         self._processed_at: deque[float] = deque(maxlen=0 if fifo else (self.pollers + 1) * SQS_MAX_BATCH_ENTRIES)
         self._paused_until = -math.inf
 

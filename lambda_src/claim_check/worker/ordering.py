@@ -117,7 +117,7 @@ class Schedule:
     def admit(self, records: Iterable[tuple[str, Record]]) -> list[Record]:
         """Add messages by the names of their ordering groups.
 
-        Returns those that are refused: on FIFO the groups without a free thread, and all once closed.
+        Returns those that are rejected: on FIFO the groups without a free thread, and all once closed.
         """
         refused = []
         with self._changed:
@@ -182,7 +182,7 @@ class Schedule:
     def give_up_overdue(self) -> list[tuple[Record, list[Record]]]:
         """Free the places of handlers that did not return in time: they may never do. Each needs a new thread.
 
-        Returns their messages, each with those behind it in order. Once closed, none is given up: all are released.
+        Returns their messages, each with those after it in order. Once closed, none is given up: all are released.
         """
         with self._changed:
             if self._closed:
@@ -237,7 +237,7 @@ class Schedule:
             return [records for records in removed if records]
 
     def drop_waiting(self, group: OrderingGroup) -> list[Record]:
-        """Remove and return the messages behind the current one, in order."""
+        """Remove and return the messages after the current one, in order."""
         with self._changed:
             return self._drop(group)
 

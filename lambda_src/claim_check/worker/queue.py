@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 
 RECEIVE_BACKOFF: Final = Backoff(base=1.0, cap=30.0)
 ATTEMPT_SECONDS: Final = 240
-"""How long an attempt id is used: SQS remembers it for five minutes."""
+"""How long an attempt ID is used: SQS remembers it for five minutes."""
 
 DELETE_ROUNDS: Final = 3
 """How often a delete is tried. A message that stays is delivered again as a duplicate, which is acknowledged."""
@@ -29,7 +29,7 @@ DELETE_ROUNDS: Final = 3
 
 @dataclass(frozen=True, slots=True)
 class _Attempt:
-    """A receive on FIFO that is repeated unchanged until it is answered."""
+    """A receive on FIFO that is repeated unchanged until it gets a response."""
 
     name: str
     count: int
@@ -74,10 +74,10 @@ class Poller:
     def receive(self, count: int, *, wait_seconds: int) -> list[Delivery] | None:
         """Receive messages once; None if that failed.
 
-        On FIFO a lost answer blocks the groups of its messages, so the repetition carries the same attempt id.
+        On FIFO a lost response blocks the groups of its messages, so the repetition carries the same attempt ID.
 
         Raises:
-            ReceiveRefused: The queue refuses, and has never answered before: a setting is wrong.
+            ReceiveRefused: The queue rejects the request, and has never responded before: a setting is wrong.
         """
         attempt = self._attempt_for(count, wait_seconds)
         failures_before = self._failed_receives
@@ -178,7 +178,7 @@ class QueueUpdates:
             changes, deletes = self._take()
             if not (changes or deletes):
                 return
-            if changes:  # a refused change keeps the present timeout
+            if changes:  # a rejected change keeps the current timeout
                 self._queue.change_visibility(self._queue_url, changes)
             if deletes:
                 self._delete(deletes)

@@ -34,7 +34,7 @@ class Receiver:
         stopping: threading.Event,
         pause: Callable[[float], object],
     ) -> None:
-        """``admit`` is called for each answer, also an empty one. ``pause`` waits after failures."""
+        """``admit`` is called for each response, even an empty one. ``pause`` waits after failures."""
         self._poller = poller
         self._schedule = schedule
         self._updates = updates

@@ -64,7 +64,7 @@ def may_take(  # noqa: PLR0911 - one arrow of the protocol each
 
 
 def taken(wanted: InboxRow, before: InboxRow | None) -> Taken:
-    """What the gate makes of a row: one attempt more, the history and the position of the present row kept.
+    """What the gate makes of a row: one attempt more, the history and the position of the current row kept.
 
     A row that was redriven once stays marked, whatever takes it later.
     """
@@ -84,7 +84,7 @@ def taken(wanted: InboxRow, before: InboxRow | None) -> Taken:
 
 
 def judge(row: InboxRow, wanted: InboxRow, *, now: float, max_attempts: int) -> Verdict:
-    """What a row that refused the gate means for this delivery."""
+    """What a row that rejected the gate means for this delivery."""
     if row.event_fingerprint != wanted.fingerprint:
         return Verdict.CONFLICT
     if row.state == "COMPLETED":

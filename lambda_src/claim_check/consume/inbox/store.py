@@ -43,14 +43,14 @@ class Guard:
 
 @dataclass(frozen=True, slots=True)
 class Refused:
-    """A conditional write was refused; `row` is the present row, or None if there is none."""
+    """A conditional write was rejected; `row` is the current row, or None if there is none."""
 
     row: InboxRow | None
 
 
 @dataclass(frozen=True, slots=True)
 class WriteRefused:
-    """The transaction was refused by a condition of the handler's own write number `index` (from 0)."""
+    """The transaction was rejected by a condition of the handler's own write number `index` (from 0)."""
 
     index: int
 
@@ -66,13 +66,13 @@ class HandlerTransaction(Protocol):
         """The writes, once the handler has returned; later ones raise, since they would be lost."""
 
     def refusal(self, index: int) -> ConsumeError:
-        """What the refusal of write number ``index`` means."""
+        """The error to raise if the write at ``index`` is rejected."""
 
 
 class InboxTable(Protocol):
     """Conditional writes of inbox rows. Every one is a single request; none is applied in part.
 
-    All raise `Unavailable` for throttles, conflicts, 5xx and lost answers: it is then unknown whether the write took
+    All raise `Unavailable` for throttles, conflicts, 5xx and lost responses: it is then unknown whether the write took
     effect, and repeating it is safe.
     """
 
@@ -82,21 +82,21 @@ class InboxTable(Protocol):
         """The transaction of one handler; what `complete` did not commit is undone when the block ends.
 
         Args:
-            deadline: Writes after it are refused.
+            deadline: Writes after it are rejected.
             end_reading: Verifies the payload. Called before anything is locked, so that no lock lasts for a download.
         """
 
     def take(self, wanted: InboxRow, *, now: float, max_attempts: int) -> Taken | Refused:
         """The gate's one conditional update: write ``wanted`` if `claim_check.consume.inbox.may_take` allows it.
 
-        Attempts, the position and the time of first sight carry over from the present row; one attempt is added.
+        Attempts, the position and the time of first sight carry over from the current row; one attempt is added.
 
         Raises:
             InvalidEnvelope: The table does not take such a row.
         """
 
     def replace(self, row: InboxRow, *, guard: Guard | None) -> Refused | None:
-        """Write ``row`` if the present one matches the guard (None: if there is no row). None on success."""
+        """Write ``row`` if the current one matches the guard (None: if there is no row). None on success."""
 
     def complete(
         self,
@@ -110,19 +110,19 @@ class InboxTable(Protocol):
 
         Args:
             row: The completed row, or that with the next position of a load.
-            guard: What the present row must match.
+            guard: What the current row must match.
             writes: What the handler's transaction has returned at its end.
             token: Makes a repeated request the same request, up to 36 characters.
 
         Raises:
-            CommitFailed: Refused for a reason that repeating cannot fix (validation, access).
+            CommitFailed: Rejected for a reason that repeating cannot fix (validation, access).
         """
 
 
 class InboxReader(Protocol):
     """Reads inbox rows for operators and for reconciliations. Only `completed_rows` scans the table.
 
-    All raise `ReadRefused` where the table refuses, and `Unavailable` for throttles, 5xx and lost answers.
+    All raise `ReadRefused` if the table denies access, and `Unavailable` for throttles, 5xx and lost responses.
     """
 
     def rows(self, keys: Sequence[str]) -> Mapping[str, InboxRow]:
