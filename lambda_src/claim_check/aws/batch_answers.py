@@ -19,7 +19,7 @@ NO_ANSWER: Final = "NoAnswer"
 _Answer: TypeAlias = Mapping[str, Any]
 
 _UNREADABLE: Final = (ResponseParserError, UnicodeDecodeError, KeyError)
-"""What reading a cut or foreign answer raises. Of JSON that is cut, botocore makes an empty answer instead."""
+"""Errors from reading a truncated or unrelated response. For truncated JSON, botocore returns an empty one."""
 
 
 def send_once(
@@ -32,19 +32,19 @@ def send_once(
 ) -> list[SendResult]:
     """Make one call with ``count`` messages, as `claim_check.messages.delivery.MessageSender.send_batch` describes it.
 
-    ``read`` finds the results in the answer, by the indexes of their messages. ``to_check`` is the advice in a refusal.
+    ``read`` extracts the results from the response, by message index. ``to_check`` is the advice for a rejection.
     """
     try:
         answer = call()
         results = read(answer)
     except (ClientError, BotoCoreError) as error:
         if kind_of(error) in {"transient", "conflict"} or _repeated(getattr(error, "response", None) or {}):
-            raise Unavailable(f"{service} did not take the messages ({code_of(error)})") from error
-        raise PublishError(f"{service} refused the messages: {code_of(error)}; check {to_check}") from error
+            raise Unavailable(f"{service} did not accept the messages ({code_of(error)})") from error
+        raise PublishError(f"{service} rejected the messages: {code_of(error)}; check {to_check}") from error
     except _UNREADABLE:
         results = {}
     if not results:
-        raise Unavailable(f"{service} may have taken the messages, but its answer was cut off")
+        raise Unavailable(f"{service} may have accepted the messages, but its response was cut off")
     unanswered = SendResult(error_code=NO_ANSWER)
     return [_judged(results.get(index, unanswered), repeated=_repeated(answer)) for index in range(count)]
 

@@ -147,7 +147,7 @@ def _whole(answer: Any) -> Any:  # noqa: ANN401 - the response of one of several
     """
     length = answer.get("ResponseMetadata", {}).get("HTTPHeaders", {}).get("content-length", "0")
     if answer.keys() <= {"ResponseMetadata"} and int(length) > len("{}"):
-        raise Unavailable("DynamoDB: the answer was cut off")
+        raise Unavailable("DynamoDB: the response was cut off")
     return answer
 
 
@@ -175,7 +175,7 @@ def get_items(
         rounds = 0
         while left:
             if rounds == _MAX_ROUNDS:
-                raise Unavailable("DynamoDB: keys are left unprocessed again and again")
+                raise Unavailable("DynamoDB: keys were repeatedly left unprocessed")
             request: Any = {table: {"Keys": left, "ConsistentRead": True}}
             answer = _read(partial(client.batch_get_item, RequestItems=request), table)
             yield from map(from_dynamodb, answer["Responses"].get(table, []))
@@ -250,7 +250,9 @@ def _read(call: Callable[[], Any], table: str) -> Any:  # noqa: ANN401 - the res
     except (ClientError, BotoCoreError) as error:
         if _is_temporary(code_of(error), error):
             raise Unavailable(f"DynamoDB: {code_of(error)}") from None
-        raise ReadRefused(f"DynamoDB refuses to show the table: {code_of(error)}{_denied(error, table)}") from None
+        raise ReadRefused(
+            f"DynamoDB rejected the request to describe the table: {code_of(error)}{_denied(error, table)}"
+        ) from None
 
 
 # --- Writes ---------------------------------------------------------------------------------------------------------
@@ -332,8 +334,8 @@ def _not_allowed(error: ClientError, writes: Sequence[TableWrite]) -> str:
     """DynamoDB's own text can contain keys, so this names what the transaction needs."""
     needed = dict.fromkeys(f"{_GRANTED_AS[change.action]} on {change.table}" for change in writes)
     return (
-        f"DynamoDB refused the write: {code_of(error)}, HTTP {status_of(error)}. Fix: {_NOT_ALLOWED[code_of(error)]}; "
-        f"the transaction needs {', '.join(needed)}"
+        f"DynamoDB rejected the write: {code_of(error)}, HTTP {status_of(error)}. Fix: "
+        f"{_NOT_ALLOWED[code_of(error)]}; the transaction needs {', '.join(needed)}"
     )
 
 
@@ -386,7 +388,7 @@ def _refusal(
         ClaimCheckError: See `write`.
     """
     if isinstance(error, ParamValidationError):
-        raise (invalid or refused)(f"the SDK refused the request: {code_of(error)}") from None
+        raise (invalid or refused)(f"the SDK rejected the request: {code_of(error)}") from None
     if not isinstance(error, ClientError):
         raise Unavailable(f"DynamoDB: no answer, {code_of(error)}") from None
     response: Any = error.response
@@ -402,7 +404,7 @@ def _refusal(
         raise Unavailable(f"DynamoDB: {cause}, HTTP {status_of(error)}") from None
     if cause in _INVALID:
         refused = invalid or refused
-    raise refused(f"DynamoDB refused the write: {cause}, HTTP {status_of(error)}{denied}") from None
+    raise refused(f"DynamoDB rejected the write: {cause}, HTTP {status_of(error)}{denied}") from None
 
 
 def _denied(error: ClientError | BotoCoreError, table: str) -> str:

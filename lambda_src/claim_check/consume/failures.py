@@ -29,7 +29,7 @@ from claim_check.retry import DEFAULT_BACKOFF
 
 @dataclass(frozen=True, slots=True)
 class Reason:
-    """Why a message failed: an error code, a text that may be logged, and the traceback if that may be logged, too."""
+    """Why a message failed: an error code, a description that is safe to log, and the traceback if that is enabled."""
 
     code: str
     text: str

@@ -103,7 +103,7 @@ def check_content_type(content_type: str, settings: ConsumerSettings) -> None:
     """
     if not is_accepted_type(content_type, settings.content_types):
         accepted = sorted(media_type.lower() for media_type in settings.content_types)
-        raise UnsupportedContentType(f"contentType: this consumer takes {', '.join(accepted)}")
+        raise UnsupportedContentType(f"contentType: this consumer accepts {', '.join(accepted)}")
 
 
 def _type_with_charset(claim: Claim | UnverifiedClaim, stored: StoredObject) -> str:
@@ -157,7 +157,7 @@ class PayloadReader:
         length = payload.content_length
         max_bytes = self._settings.max_payload_bytes
         if length > max_bytes:
-            raise PayloadTooLarge(f"contentLength: {length} bytes; this consumer takes {max_bytes}")
+            raise PayloadTooLarge(f"contentLength: {length} bytes; this consumer accepts at most {max_bytes}")
         check_content_type(payload.content_type, self._settings)
         if self._settings.payload_access == "none":
             return None

@@ -106,7 +106,7 @@ class ObjectReader(Protocol):
 class ObjectStore(ObjectReader, Protocol):
     """Reads and conditional writes of objects.
 
-    The writes raise `Unavailable` if the store throttles, fails or does not answer: it is then unknown whether anything
+    The writes raise `Unavailable` if the store throttles, fails or does not respond: it is unknown whether anything
     was written. They raise `PublishError` if it rejects the write: nothing was written.
     """
 

@@ -28,22 +28,25 @@ _NOT_SEEN: Final = EventState(status="not-seen")
 
 
 class EventStates:
-    """Reads what one consumer has done with events. Safe to share between threads."""
+    """Looks up an event's progress in one consumer, for example to show an upload's status.
+
+    Create one with `from_environment` or `from_stack`. It's safe to share between threads.
+    """
 
     def __init__(
         self, read_row: Callable[[str], InboxRow | None], *, consumer: str, runtime: Runtime = Runtime()
     ) -> None:
-        """Use `InboxStore.state_row` of the consumer's inbox."""
+        """Read states with ``read_row``, which is `InboxStore.state_row` of the consumer's inbox."""
         self._read_row = read_row
         self._consumer = consumer
         self._runtime = runtime
 
     @staticmethod
     def from_environment(variables: Mapping[str, str] = os.environ) -> EventStates:
-        """The states of a pipeline, with the settings of ``pipeline.state_environment()``.
+        """Create a reader from the environment variables that ``pipeline.state_environment()`` provides.
 
         Args:
-            variables: These settings. By default the environment variables of this process.
+            variables: The variables to read. Defaults to ``os.environ``.
 
         Raises:
             InvalidSetting: A variable is missing or malformed.
@@ -59,17 +62,17 @@ class EventStates:
     @staticmethod
     @former_arguments
     def from_stack(name: str, *, pipeline: str | None = None) -> EventStates:
-        """The states of a pipeline of a deployed stack, with the credentials and the Region of this process.
+        """Create a reader for a pipeline in a deployed stack, using your current AWS credentials and Region.
 
-        It is meant for scripts: a service needs no access to CloudFormation if you set its variables.
+        This is meant for scripts. In a service, use `from_environment`, which needs no access to CloudFormation.
 
         Args:
-            name: Name of the stack.
-            pipeline: Which pipeline, if the stack has several: its ``consumer_name``, by default its construct id, or
-                its name in ``claim-check status``.
+            name: The name of the CloudFormation stack.
+            pipeline: Which pipeline to use if the stack has several. Pass its ``consumer_name`` (by default its
+                construct ID) or the name shown by ``claim-check status``.
 
         Raises:
-            InvalidSetting: There is no such stack or pipeline, or the stack was deployed with an earlier version.
+            InvalidSetting: The stack or pipeline doesn't exist, or the stack was deployed with an earlier version.
         """
         from claim_check.aws import stacks  # noqa: PLC0415 - states can be read without boto3
 
@@ -83,23 +86,26 @@ class EventStates:
         sqs_message_id: str | None = None,
         wait_seconds: float = 0,
     ) -> EventState:
-        """The state of an event. Reads are strongly consistent.
+        """Look up an event's state with a strongly consistent read.
 
         Args:
-            event: The result of publishing or staging it, or its id. If it has an idempotency key, pass that in place
-                of the id.
-            tenant_id: Its tenant; required unless you pass the result of publishing it.
-            sqs_message_id: With an id, SQS's id of the message. Without it, a message that the consumer has refused,
-                such as one of an unknown event type, stays ``not-seen``.
-            wait_seconds: How long to wait until it is done, also through outages of the inbox. When the time is up, the
-                last known state is returned. By default the inbox is read once.
+            event: The result of publishing or staging the event, or its ID. If the event has an idempotency key, pass
+                that instead of the ID.
+            tenant_id: The event's tenant. Required unless ``event`` is the result of publishing it.
+            sqs_message_id: The SQS message ID, if ``event`` is an ID. Without it, a message that the consumer rejected
+                outright, such as one with an unknown event type, stays ``not-seen``.
+            wait_seconds: How long to wait for the event to complete or be dead-lettered, polling through any inbox
+                outage. By default the inbox is read once.
+
+        Returns:
+            The event's state. If ``wait_seconds`` runs out, this is the last known state, so check ``done``.
 
         Raises:
-            InvalidEvent: An id is missing or malformed.
-            InvalidSetting: ``wait_seconds`` is not a number of at least 0.
-            ReadRefused: The table does not exist, or a permission is missing.
-            Unavailable: The inbox did not answer once in all that time.
-            UnsupportedVersion: A later version has recorded a state that this one does not know.
+            InvalidEvent: An ID is missing or malformed.
+            InvalidSetting: ``wait_seconds`` is negative or not a number.
+            ReadRefused: The table doesn't exist, or you don't have permission to read it.
+            Unavailable: The inbox never responded.
+            UnsupportedVersion: A newer version of the library recorded a state that this one doesn't recognize.
         """
         query = query_for(event, tenant_id=tenant_id, sqs_message_id=sqs_message_id)
         deadline = Deadline(self._runtime, _checked_seconds(wait_seconds))
@@ -162,4 +168,6 @@ def _is_later(state: EventState, other: EventState) -> bool:
 def _checked_seconds(seconds: object) -> float:
     if isinstance(seconds, int | float) and not isinstance(seconds, bool) and seconds >= 0:
         return seconds
-    raise InvalidSetting(f"wait_seconds = {shown(seconds)}: must be a number of at least 0. Fix: pass seconds, as 30")
+    raise InvalidSetting(
+        f"wait_seconds = {shown(seconds)}: must be a number of at least 0. Fix: pass a number of seconds, such as 30"
+    )
