@@ -65,7 +65,7 @@ class ErrorCode:
     UNTRUSTED_REFERENCE: Final = "UntrustedReference"
     UNVERIFIED_PAYLOAD: Final = "UnverifiedPayload"
     INVALID_NOTIFICATION: Final = "InvalidNotification"
-    """No notification of S3's, or one that cannot be understood."""
+    """The message is not an S3 notification, or cannot be parsed."""
 
     CLAIM_MISMATCH: Final = "ClaimMismatch"
     """The claim differs from the domain's own record of the payload."""

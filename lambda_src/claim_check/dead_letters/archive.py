@@ -180,7 +180,7 @@ def decode_archived(content: bytes) -> ArchivedMessage:
     except (ValueError, RecursionError):
         raise InvalidArchivedMessage("content", "is no JSON") from None
     if not isinstance(raw, dict):
-        raise InvalidArchivedMessage("content", "is no JSON object")
+        raise InvalidArchivedMessage("content", "is not a JSON object")
     if _field(raw, "v", int) != ARCHIVE_VERSION:
         raise InvalidArchivedMessage("v", f"is not {ARCHIVE_VERSION}")
     return ArchivedMessage(
@@ -219,7 +219,7 @@ def _time(raw: Mapping[str, Any], name: str) -> float:
     try:
         return datetime.fromisoformat(_field(raw, name, str)).astimezone(UTC).timestamp()
     except (ValueError, OverflowError):
-        raise InvalidArchivedMessage(name, "is no time in ISO 8601") from None
+        raise InvalidArchivedMessage(name, "is not an ISO 8601 timestamp") from None
 
 
 def _attribute(path: str, raw: Mapping[str, Any]) -> MessageAttribute:

@@ -107,8 +107,8 @@ def read_exported(folder: Path) -> ExportedEvent | ExportedChange:
             return _exported(document, folder)
     except (OSError, ValueError, LookupError, TypeError, InvalidEnvelope) as error:
         raise InvalidSetting(
-            f"folder {folder}: is no complete export ({type(error).__name__}: {error}). "
-            "Fix: pass a folder that `claim-check dlq export` has written"
+            f"folder {folder}: is not a complete export ({type(error).__name__}: {error}). Fix: pass a folder "
+            "written by `claim-check dlq export`"
         ) from None
     if version != _VERSION:
         raise InvalidSetting(f"folder {folder}: has exportVersion {version!r}, not {_VERSION}. Fix: update claim-check")

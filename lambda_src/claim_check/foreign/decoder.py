@@ -136,4 +136,4 @@ def _payload(payload: object, content_type: str) -> Claim | Inline:
         return inline_of(payload, content_type)
     if isinstance(payload, str):
         return Inline(content_type=content_type, body=payload)
-    raise InvalidEnvelope(f"payload: a {type(payload).__name__}. Fix: pass a Claim, bytes, or text such as JSON")
+    raise InvalidEnvelope(f"payload: a {type(payload).__name__}. Fix: pass a Claim, bytes, or a string such as JSON")

@@ -62,9 +62,9 @@ def read_file(body: str, locations: Sequence[DropLocation]) -> Envelope:
         return _read_envelope(document, locations)
     record = _record(body)
     if not isinstance(record, ObjectEvent):
-        raise InvalidEnvelope(f"notification of S3: {record}")
+        raise InvalidEnvelope(f"S3 notification: {record}")
     if record.etag is None or record.size is None:
-        raise InvalidEnvelope("notification of S3: object: expected an entity tag and a size")
+        raise InvalidEnvelope("S3 notification: object: expected an ETag and a size")
     claim = claim_of(
         bucket=record.bucket, key=record.key.text, version_id=record.version_id, etag=record.etag, size=record.size
     )
@@ -127,7 +127,7 @@ def _time(seconds: float | None) -> datetime | None:
     try:
         return None if seconds is None else datetime.fromtimestamp(seconds, UTC)
     except (OverflowError, ValueError):
-        raise InvalidEnvelope("notification of S3: its time is out of range") from None
+        raise InvalidEnvelope("S3 notification: its time is out of range") from None
 
 
 def _is_from_s3(record: object) -> bool:

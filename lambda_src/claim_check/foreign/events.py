@@ -22,8 +22,8 @@ if TYPE_CHECKING:
 _JSON: Final = "application/json"
 
 _NOT_FOLLOWED: Final = (
-    "the data of an event is a string that contains a claim, which is incomplete or points outside of the foreign "
-    "buckets, so the handler receives that string. Fix: send bucket, key, size and sha256, and add the bucket to "
+    "an event's data is a string containing a claim that is incomplete or points outside the foreign buckets, so "
+    "the handler receives that string. Fix: send bucket, key, size and sha256, and add the bucket to "
     "ForeignMessages(buckets=…)"
 )
 
@@ -92,7 +92,7 @@ def read_eventbridge_event(document: dict[str, Any], text: str, foreign: Foreign
 def _required(event: Fields, name: str) -> str:
     value = event.identifier(name)
     if not isinstance(value, str):
-        raise InvalidEnvelope(f"{name}: expected text. Fix: send it with each event")
+        raise InvalidEnvelope(f"{name}: expected a string. Fix: send it with each event")
     return value
 
 
@@ -102,7 +102,7 @@ def _data(document: dict[str, Any], text: str) -> Inline:
     data = document.get("data")
     encoded = document.get("data_base64")
     if encoded and data is not None:
-        raise InvalidEnvelope("data, data_base64: a CloudEvent has one of the two. Fix: leave one out")
+        raise InvalidEnvelope("data, data_base64: a CloudEvent can have only one of the two. Fix: leave one out")
     if not encoded and data is None and event.first("dataref") is not None:
         raise UnverifiedPayload("dataref: has no size and no SHA-256. Fix: send a claim as data")
     if encoded is not None and data is None:
@@ -130,7 +130,7 @@ def _content(data: Inline, foreign: ForeignMessages) -> dict[str, Any]:
         return quoted
     document = parsed(data.body)
     if is_pointer(document):
-        raise UnverifiedPayload("the event contains a pointer of an Extended Client. Fix: send a claim with a SHA-256")
+        raise UnverifiedPayload("the event contains an Extended Client pointer. Fix: send a claim with a SHA-256")
     fields = Fields(document)
     tenant = {"tenantId": fields.identifier("tenantId")}
     reference = reference_in(fields)

@@ -111,8 +111,8 @@ def read_received(received: Received, foreign: ForeignMessages) -> Found:
         return Found(from_document(received.document))
     if is_pointer(received.document):
         raise InvalidEnvelope(
-            "body: a pointer of an Extended Client without its attribute ExtendedPayloadSize or SQSLargePayloadSize; "
-            "it was lost on the way, or the message was not sent by such a client"
+            "body: an Extended Client pointer without an ExtendedPayloadSize or SQSLargePayloadSize attribute; it "
+            "was lost on the way, or the message was not sent by such a client"
         )
     return _foreign_inline(received, foreign)
 
@@ -135,7 +135,7 @@ def unwrapped(delivery: Delivery) -> Received:
         body = document.get("Message")
         identity = document.get("MessageId")
         if kind in ("SubscriptionConfirmation", "UnsubscribeConfirmation"):  # no set: it may be unhashable
-            raise InvalidEnvelope(f"Type: {kind} of SNS, which is no message of a producer")
+            raise InvalidEnvelope(f"Type: {kind} from SNS, which is not a producer's message")
         if kind == "Notification" and isinstance(body, str) and isinstance(identity, str) and identity:
             attributes = json_attributes(document.get("MessageAttributes"), "Type", "Value", "Value")
             return Received(body, parsed(body), attributes, _text(document, "MessageId"), document.get("Subject"))
@@ -171,7 +171,7 @@ def _pointer(received: Received, size: int, foreign: ForeignMessages) -> Found:
         case {"s3BucketName": _, "s3Key": _} as fields:
             counter = Metric.FOREIGN_OBJECT
         case _:
-            raise InvalidEnvelope("body: marked as a pointer of an Extended Client, but it has another shape")
+            raise InvalidEnvelope("body: marked as an Extended Client pointer, but not in that format")
     if _HEADER in fields:
         return Found(_own_claim(fields, size), counter)
     _refuse_unless_allowed(foreign)
@@ -208,8 +208,8 @@ def _own_inline(received: Received) -> Envelope:
 def _foreign_inline(received: Received, foreign: ForeignMessages) -> Found:
     if not foreign.plain_bodies:
         raise InvalidEnvelope(
-            "body: neither an envelope nor a pointer, and this consumer takes no plain bodies. "
-            "Fix: read it with ForeignMessages(decode=…)"
+            "body: neither an envelope nor a pointer, and this consumer does not accept plain bodies. Fix: read it "
+            "with ForeignMessages(decode=…)"
         )
     _refuse_unless_allowed(foreign)
     payload = UnverifiedInline(content_type=foreign.content_type, body=_well_formed(received.body, "body"))
@@ -239,8 +239,8 @@ def _foreign_envelope(
 def _refuse_unless_allowed(foreign: ForeignMessages) -> None:
     if not foreign.allow_unverified:
         raise UnverifiedPayload(
-            "body: has no identity and no hash in a known format. Fix: read it with ForeignMessages(decode=…), or "
-            "set allow_unverified=True for the messages of an Extended Client"
+            "body: has no event ID or hash in a known format. Fix: read it with ForeignMessages(decode=…), or set "
+            "allow_unverified=True for Extended Client messages"
         )
 
 
@@ -304,9 +304,7 @@ def attribute_or_default(attributes: Mapping[str, MessageAttribute], name: str, 
             raise InvalidEnvelope(f"{name}: the message has none. Fix: send it, or set its default in ForeignMessages")
         return default
     if not isinstance(attribute.value, str) or not object_keys.is_name(attribute.value):
-        raise InvalidEnvelope(
-            f"attribute {name}: allowed are letters, digits and . _ -, 1 to 128 of them. Fix: send such a value"
-        )
+        raise InvalidEnvelope(f"attribute {name}: expected 1 to 128 letters, digits, and . _ -. Fix: send such a value")
     return attribute.value
 
 
@@ -321,7 +319,7 @@ def encode(envelope: Envelope, *, legacy: bool = False) -> tuple[str, dict[str, 
     """
     payload = envelope.payload
     if isinstance(payload, UnverifiedClaim):
-        raise TypeError("an unverified claim cannot be published: what its content must be is not known")
+        raise TypeError("an unverified claim cannot be published, because its checksum is unknown")
     if isinstance(payload, Inline):
         fields = dump({**header(envelope), "contentType": payload.content_type})
         return payload.body, {_HEADER: MessageAttribute(data_type="String", value=fields)}
@@ -380,6 +378,6 @@ def check_text(source: PayloadSource) -> None:
         raise InvalidEvent(
             "payload",
             "not UTF-8 text, and the wire format is the Extended Client's",
-            limit="text: those clients decode every payload as UTF-8, and fail at anything else",
+            limit="text: those clients decode every payload as UTF-8, and fail on anything else",
             fix="encode it (base64), or publish it in the wire format claim-check",
         ) from None

@@ -118,7 +118,7 @@ def _claim(document: Any, foreign: ForeignMessages) -> Mapping[str, Any] | None:
     elif not foreign.detects_formats:
         if in_senders_bucket:
             raise InvalidEnvelope(
-                "body: a claim of a payload in one of the foreign buckets, which is never taken for a plain body. "
+                "body: a claim for a payload in one of the foreign buckets, which is never treated as a plain body. "
                 "Fix: set detect_formats=True in ForeignMessages, or read it with decode"
             )
         return None
@@ -143,6 +143,6 @@ def _refuse_node_pointer(received: Received, foreign: ForeignMessages) -> None:
     bucket = str(attribute.value).removeprefix("(").partition(")")[0]
     if foreign.detects_formats or bucket in foreign.bucket_names:
         raise InvalidEnvelope(
-            f"attribute {ATTRIBUTE_NODE_POINTER}: a pointer of sqs-extended-client for Node.js, which has no size and "
-            "no SHA-256. Fix: send a claim that has both"
+            f"attribute {ATTRIBUTE_NODE_POINTER}: a pointer from sqs-extended-client for Node.js, which has no size "
+            "and no SHA-256. Fix: send a claim that has both"
         )

@@ -259,7 +259,9 @@ class Applier:
 
     def _check_size(self, size: int | None) -> None:
         if size is not None and size > self._settings.max_object_bytes:
-            raise PayloadTooLarge(f"size: {size} bytes; this ingester takes {self._settings.max_object_bytes}")
+            raise PayloadTooLarge(
+                f"size: {size} bytes; this ingester accepts at most {self._settings.max_object_bytes}"
+            )
 
     # --- Commit -----------------------------------------------------------------------------------------------------
 

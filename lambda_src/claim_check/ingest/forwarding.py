@@ -24,7 +24,7 @@ def forward(event: Mapping[str, Any], queue: MessageQueue, *, queue_url: str) ->
     """
     (result,) = queue.send_batch(queue_url, [to_message(event)])
     if result.sqs_message_id is None:
-        raise PublishError(f"SQS did not take an event of S3: {result.error_code}")
+        raise PublishError(f"SQS did not accept an S3 event: {result.error_code}")
     return result.sqs_message_id
 
 
@@ -38,4 +38,4 @@ def to_message(event: Mapping[str, Any]) -> OutgoingMessage:
                 group_id=ingest_group(bucket=bucket, key=key),
                 deduplication_id=event_id,
             )
-    raise InvalidNotification("no id, detail.bucket.name or detail.object.key: not an event of an object in S3")
+    raise InvalidNotification("no id, detail.bucket.name or detail.object.key: not an S3 object event")

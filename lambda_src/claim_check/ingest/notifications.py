@@ -84,7 +84,7 @@ def parse(body: str) -> list[Parsed]:
         return [_guarded(_synthetic, document)]
     if document.get("source") == "aws.s3" and isinstance(document.get("detail-type"), str):
         return [_guarded(_from_event_bridge, document)]
-    raise InvalidNotification("body: neither Records, nor an event of EventBridge's, nor a test event")
+    raise InvalidNotification("body: neither Records, nor an EventBridge event, nor a test event")
 
 
 def synthetic(*, bucket: str, key: str, seen: Seen) -> str:
@@ -166,7 +166,7 @@ def _synthetic(document: Mapping[str, Any]) -> ObjectEvent:
         raise InvalidNotification(f"{_VERSION}: unknown version")
     seen = (document.get("seenEtag"), document.get("seenRevision"))
     if not all(value is None or isinstance(value, str) for value in seen):
-        raise InvalidNotification("seenEtag, seenRevision: expected text or null")
+        raise InvalidNotification("seenEtag, seenRevision: expected a string or null")
     return ObjectEvent(
         bucket=_text(document.get("bucket"), "bucket"),
         key=_key(_text(document.get("key"), "key")),

@@ -224,7 +224,7 @@ class LedgerReconciliation(Reconciliation):
             self._messages = refused
             if not refused:
                 return
-        raise Unavailable(f"the queue did not take {len(self._messages)} synthetic events")
+        raise Unavailable(f"the queue did not accept {len(self._messages)} synthetic events")
 
     def _results(self, messages: list[OutgoingMessage]) -> list[SendResult]:
         try:

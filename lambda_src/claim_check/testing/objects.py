@@ -156,12 +156,12 @@ class InMemoryObjects:
             if self._current(bucket, key) is not None:
                 raise ObjectExists
             if [part.number for part in parts] != sorted(upload.parts) or not parts:
-                raise PublishError("the store refused the completion: InvalidPart")
+                raise PublishError("the store rejected the completion: InvalidPart")
             if any(part.tag != _tag(upload.parts[part.number]) for part in parts):
-                raise PublishError("the store refused the completion: InvalidPart")
+                raise PublishError("the store rejected the completion: InvalidPart")
             content = b"".join(upload.parts[part.number] for part in parts)
             if len(content) != content_length:
-                raise PublishError("the store refused the completion: InvalidRequest")
+                raise PublishError("the store rejected the completion: InvalidRequest")
             del self.uploads[upload_id]
             return self._write(bucket, key, content, upload.content_type, upload.metadata, started=upload.started)
 
@@ -248,17 +248,17 @@ class InMemoryObjects:
     @staticmethod
     def _check_headers(key: str, headers: Mapping[str, str]) -> None:
         if len(key.encode()) > 1024:
-            raise PublishError("the store refused the write: KeyTooLongError")
+            raise PublishError("the store rejected the write: KeyTooLongError")
         if not all(value.isascii() and value.isprintable() for value in headers.values()):
-            raise PublishError("the store refused the write: header values must be ASCII")
+            raise PublishError("the store rejected the write: header values must be ASCII")
 
     @classmethod
     def _check(cls, key: str, content: bytes, content_length: int, sha256: str, headers: Mapping[str, str]) -> None:
         cls._check_headers(key, headers)
         if len(content) != content_length:
-            raise PublishError("the store refused the write: IncompleteBody")
+            raise PublishError("the store rejected the write: IncompleteBody")
         if hashlib.sha256(content).hexdigest() != sha256:
-            raise PublishError("the store refused the write: BadDigest")
+            raise PublishError("the store rejected the write: BadDigest")
 
     def _current(self, bucket: str, key: str) -> FakeObject | None:
         versions = self.objects.get((bucket, key), [])

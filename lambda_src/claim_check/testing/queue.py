@@ -120,9 +120,9 @@ class InMemoryQueues:
             self.batches.append(tuple(messages))
             queue = self._queue(queue_url)
             if not 1 <= len(messages) <= 10:
-                raise PublishError("the queue refused the call: TooManyEntriesInBatchRequest")
+                raise PublishError("the queue rejected the call: TooManyEntriesInBatchRequest")
             if sum(size_of(message) for message in messages) > 1_048_576:
-                raise PublishError("the queue refused the call: BatchRequestTooLong")
+                raise PublishError("the queue rejected the call: BatchRequestTooLong")
             return [self._send(queue, message) for message in messages]
 
     def change_visibility(self, queue_url: str, changes: Sequence[VisibilityChange]) -> list[VisibilityChange]:
@@ -140,7 +140,7 @@ class InMemoryQueues:
             self.receives.append((count, wait_seconds, visibility_seconds, attempt_id))
             queue = self._queue(queue_url)
             if not 1 <= count <= 10 or not 0 <= wait_seconds <= 20 or (attempt_id is not None and not queue.fifo):
-                raise ReceiveRefused("the queue refused the call: InvalidParameterValue")
+                raise ReceiveRefused("the queue rejected the call: InvalidParameterValue")
             taken = self._again(queue, attempt_id) or self.receive(queue_url, count)
             for stored in taken:
                 stored.visible_at = self.clock.now() + visibility_seconds

@@ -65,7 +65,7 @@ class Endpoint:
         """
         _check_url(self.url)
         if not all(map(is_name, (self.key, self.endpoint_id, *self.event_types))):
-            raise InvalidSetting("tenant, id and event types of an endpoint: 1 to 128 letters, digits and . _ -")
+            raise InvalidSetting("an endpoint's tenant, ID, and event types must be 1 to 128 letters, digits and . _ -")
 
     def wants(self, event_type: str) -> bool:
         """Whether it receives events of this type."""

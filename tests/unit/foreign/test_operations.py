@@ -100,7 +100,7 @@ def test_the_archive_keeps_the_record():
     [
         (lambda message: message.json()["none"], "decode: builtins.KeyError"),
         (lambda message: replace(decode_shop(message), tenant_id="t-2"), "payloadRef.key"),
-        (lambda _: None, "body: has no identity"),
+        (lambda _: None, "body: has no event ID"),
     ],
 )
 def test_a_corrected_decoder_takes_effect_with_a_redrive(faulty, error):

@@ -79,7 +79,7 @@ def test_a_body_holds_only_characters_that_sqs_takes() -> None:
 )
 def test_what_is_no_event_of_an_object_fails_the_invocation(broken: dict[str, Any]) -> None:
     fifo = queue()
-    with pytest.raises(InvalidNotification, match=r"not an event of an object"):
+    with pytest.raises(InvalidNotification, match=r"not an S3 object event"):
         forward(broken, fifo, queue_url=QUEUE_URL)
     assert not fifo.batches
 
@@ -94,6 +94,6 @@ def test_an_event_that_comes_again_is_the_same_message() -> None:
 def test_an_event_that_sqs_does_not_take_fails_the_invocation() -> None:
     fifo = queue()
     fifo.refuse_entries[to_message(event()).body] = (1, False)
-    with pytest.raises(PublishError, match="SQS did not take an event") as caught:
+    with pytest.raises(PublishError, match="SQS did not accept an S3 event") as caught:
         forward(event(), fifo, queue_url=QUEUE_URL)
     assert "in/a" not in str(caught.value)

@@ -239,7 +239,7 @@ def test_an_id_of_different_messages_is_refused_with_their_sqs_ids(command):
 def test_an_incomplete_folder_is_refused(command, lost):
     command.run("export", dead(command.world).sqs_message_id, "case")
     Path("case", lost).unlink()
-    with pytest.raises(InvalidSetting, match=rf"no complete export .*{lost}.* Fix: "):
+    with pytest.raises(InvalidSetting, match=rf"not a complete export .*{lost}.* Fix: "):
         run_exported(documents, "case")
 
 
