@@ -29,15 +29,14 @@ from claim_check_ops.terminal import WRONG_USE, AsJson, counted, exit_codes, for
 
 _DONE: Final[frozenset[Decided]] = frozenset({"retried", "hurried", "discarded"})
 
-_IN_WORDS: Final[Mapping[Decided, str]] = {
-    "retried": "retried; the next sweep sends it",
-    "hurried": "hurried; the next sweep sends it, after any earlier messages of its group",
-    "discarded": "discarded",
-    "not failed": "not failed, so nothing was changed; it is due, was sent or discarded, or does not exist",
-    "unknown state": "unknown state; a newer version of claim-check wrote it. Fix: upgrade the CLI",
-    "of another outbox": "of another outbox. Fix: name that one with --outbox",
-    "too old": "too old to be sent safely. Fix: discard it, and publish the event again",
-    "payload gone": "payload gone from the bucket. Fix: discard it, and publish the event again",
+_MEANINGS: Final[Mapping[Decided, str]] = {
+    "retried": "The next sweep sends retried messages.",
+    "hurried": "The next sweep sends hurried messages, each after any earlier ones of its group.",
+    "not failed": "A message that has not failed is pending, was sent or discarded, or does not exist.",
+    "unknown state": "A row in an unknown state was written by a newer version, or is damaged.",
+    "of another outbox": "To change a message of another outbox, name that one with --outbox.",
+    "too old": "A message that is too old could lose its payload. Fix: discard it, and publish a new event.",
+    "payload gone": "A message cannot be sent without its payload. Fix: discard it, and publish a new event.",
 }
 
 OpenState = Literal["FAILED", "PENDING"]
@@ -155,7 +154,8 @@ def _decide(
         if every and hurry:
             delayed = [row.key for row in failed.delayed_rows() if row.key not in decided]
             decided |= {key: what for key in delayed if (what := decide(failed, key)) != "not failed"}
-    lines = [f"{key}: {_IN_WORDS[what]}" for key, what in decided.items()] or ["There are no failed messages."]
+    lines = [f"{key}: {what}" for key, what in decided.items()] or ["There are no failed messages."]
+    lines += [meaning for what, meaning in _MEANINGS.items() if what in decided.values()]
     terminal.show({"rows": decided}, *lines, as_json=as_json)
     if not set(decided.values()) <= _DONE:
         raise typer.Exit(terminal.FAILED)

@@ -128,7 +128,7 @@ def test_a_row_that_grew_too_old_is_failed_and_can_be_discarded(
     listed = CliRunner().invoke(app, ["outbox", "list", "--json"])
     assert [row["key"] for row in json.loads(listed.output)["rows"]] == [key]
     refused = CliRunner().invoke(app, ["outbox", "retry", key])
-    assert (refused.exit_code, refused.output.strip()) == (1, f"{key}: too old")
+    assert (refused.exit_code, refused.output.splitlines()[0]) == (1, f"{key}: too old")
     assert CliRunner().invoke(app, ["outbox", "discard", key]).exit_code == 0
 
     def sent() -> bool:

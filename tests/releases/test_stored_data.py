@@ -317,7 +317,7 @@ def test_an_unknown_outbox_row_is_reported_and_never_sent(pipeline, change):
     assert {line.fields["messageId"] for line in logged(pipeline, "does not know")} == {"failed"}
     rows = [row for state in ("FAILED", "PENDING") for row in command(pipeline, f"outbox list --state {state}")["rows"]]
     assert [row["messageId"] for row in rows if row["code"] == "UnsupportedVersion"] == ["failed"]
-    assert "cannot be sent: 1" in status_of_the_outbox(pipeline)
+    assert "1 committed message cannot be sent" in status_of_the_outbox(pipeline)
     key = item["pk"]["S"]
     assert command(pipeline, f"outbox retry {key}", code=1)["rows"] == {key: "unknown state"}
     assert item in pipeline.items("outbox")

@@ -168,7 +168,9 @@ def test_the_command_lists_what_is_failed(world: OutboxWorld) -> None:
 
 
 def test_the_command_sends_again_and_discards(world: OutboxWorld) -> None:
-    assert run("retry", world.key("o-1")).exit_code == 0
+    retried = run("retry", world.key("o-1"))
+    assert retried.exit_code == 0
+    assert retried.output.splitlines() == [f"{world.key('o-1')}: retried", "The next sweep sends retried messages."]
     assert world.row("o-1").state == "PENDING"
     again = run("discard", "--json", world.key("o-1"))
     assert (again.exit_code, json.loads(again.output)) == (1, {"rows": {world.key("o-1"): "not failed"}})
