@@ -20,6 +20,7 @@ from rich.table import Table
 
 from claim_check.errors import InvalidSetting
 from claim_check_ops import terminal
+from claim_check_ops.deployments import for_consumer
 from claim_check_ops.dlq import views
 from claim_check_ops.dlq.announcement import Announcement, stop_all
 from claim_check_ops.dlq.deletion import Deletion
@@ -48,6 +49,7 @@ from claim_check_ops.dlq.replacement import Replacement, may_need_another_file
 from claim_check_ops.dlq.replacement_views import show_plan, show_result
 from claim_check_ops.dlq.report import Report
 from claim_check_ops.dlq.role import ConsumerRole
+from claim_check_ops.inbox.copies import messages_to_export
 from claim_check_ops.inbox.loads import what_stays
 from claim_check_ops.options import (
     BytesPerSecond,
@@ -222,7 +224,10 @@ def export(
     archive_bucket: ArchiveBucket = None,
     as_json: AsJson = False,
 ) -> None:
-    """Write a dead-lettered message and its payload to private files, so that you can run your handler on it.
+    """Write a failed message and its payload to private files, so that you can run your handler on it.
+
+    The message can be dead-lettered, blocking its FIFO group, or skipped with `inbox skip`. The last two are read from
+    the inbox, so the order of the group and the message's receive count are not affected.
 
     The message stays where it is. The payload is read with your credentials, only from where the consumer may read, and
     is kept only if it matches its claim. Pass the folder to `claim_check.testing.run_exported`.
@@ -232,14 +237,11 @@ def export(
     """
     with terminal.exit_codes():
         check_new(folder)
-    with _dlq(function, consumer, ingest, dlq_url, archive_bucket, archive=archive, source_queue=source_queue) as dlq:
-        sample = _sample(
-            dlq,
-            None,
-            keep=lambda message: identity in message.ids,
-            visit=lambda _, messages: any(message.id == identity for message in messages),  # other ids are not unique
-        )
-        message = _only_one(_named(context, sample, identity), identity)
+    with _dlq(
+        function, consumer, ingest, dlq_url, archive_bucket, archive=archive, source_queue=source_queue, required=False
+    ) as dlq:
+        sample, named = _to_export(context, dlq, identity)
+        message = _only_one(named, identity)
         with terminal.progress(Console(stderr=True), f"Exporting {decimal(message.payload_bytes)}"):
             written = export_message(dlq, message, folder)
         document = {"sqsMessageId": message.id, "folder": str(folder), **terminal.camel_case(asdict(written))}
@@ -559,6 +561,29 @@ def _named(context: typer.Context, sample: Sample, identity: str) -> list[DeadLe
     raise typer.Exit(terminal.FAILED)
 
 
+def _to_export(context: typer.Context, dlq: DeadLetterQueue, identity: str) -> tuple[Sample, list[DeadLetteredMessage]]:
+    """The messages with an ID in the dead-letter queue, or else in the inbox; exits if there is none."""
+    sample = Sample()
+    if not dlq.is_missing:
+        sample = _sample(
+            dlq,
+            None,
+            keep=lambda message: identity in message.ids,
+            visit=lambda _, messages: any(message.id == identity for message in messages),  # other IDs are not unique
+        )
+    if not sample.messages and dlq.ingest is None and (kept := messages_to_export(dlq, identity)):
+        return sample, kept
+    if dlq.is_missing:
+        terminal.echo(
+            f"No blocking or skipped event has the ID {identity}. "
+            f"Fix: take an ID from `{for_consumer('inbox list', dlq.settings)}`. A message that the consumer rejects "
+            "before its handler runs, such as an invalid one, has no inbox row; the consumer's log has the reason",
+            err=True,
+        )
+        raise typer.Exit(terminal.FAILED)
+    return sample, _named(context, sample, identity)
+
+
 def _only_one(named: Sequence[DeadLetteredMessage], identity: str) -> DeadLetteredMessage:
     """The message that an id means: the latest, if they are copies of one.
 
@@ -646,10 +671,11 @@ def _dlq(
     *,
     archive: bool,
     source_queue: str | None = None,
+    required: bool = True,
 ) -> Iterator[DeadLetterQueue]:
     """The dead-letter queue that the options name; errors become exit codes."""
     with terminal.exit_codes(), exit_on_sigterm():
-        dlq = find_dlq(function, consumer, url, archive_bucket, archive=archive, ingest=ingest)
+        dlq = find_dlq(function, consumer, url, archive_bucket, archive=archive, ingest=ingest, required=required)
         try:
             yield replace(dlq, source_queue=source_queue)
         except KeyboardInterrupt:

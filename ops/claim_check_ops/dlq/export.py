@@ -13,6 +13,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, BinaryIO, Final
 
 from claim_check.consume.acceptance import read
+from claim_check.consume.inbox import SKIPPED
 from claim_check.consume.payload_reader import PayloadReader, handle_payload
 from claim_check.consume.permits import Permit, Permits
 from claim_check.dead_letters.archive import ArchivedMessage, UnreadableDelivery, encode_archived
@@ -117,7 +118,7 @@ def _event(settings: ConsumerSettings, message: DeadLetteredMessage) -> Exported
     last_error = None
     has_failed_before = attempt > 1 or message.delivery.redriven
     if has_failed_before and row is not None and row.sqs_message_id == original_message_id(message.delivery):
-        last_error = row.last_message
+        last_error = None if row.last_code == SKIPPED else row.last_message
     return ExportedEvent(
         envelope=message.envelope,
         attempt=attempt,

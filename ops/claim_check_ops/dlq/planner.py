@@ -136,7 +136,8 @@ class RedrivePlanner:
         if destination is None:
             text = "the queue it came from is unknown or has another dead-letter queue; name a queue with --to"
             return "NoDestination", text
-        needed = destination.retention_seconds + self.queue.retention_seconds
+        queues = {queue.arn: queue for queue in (destination, self.queue)}  # only one without a dead-letter queue
+        needed = sum(queue.retention_seconds for queue in queues.values())
         left = self._retention_left(message, payload)
         if left >= needed:
             return None

@@ -177,7 +177,8 @@ class DeadLetterQueue:
         if url is None:
             raise InvalidSetting(
                 f"Consumer {settings.consumer} has no dead-letter queue: failed messages block their group. "
-                "Fix: name a queue with --dlq-url"
+                f"Fix: find them with `{deployments.for_consumer('inbox list', settings)}`, "
+                "or name a queue with --dlq-url"
             )
         clients = clients or shared()
         runtime = Runtime()
@@ -191,6 +192,11 @@ class DeadLetterQueue:
             archive=None if archive_bucket is None else S3DeadLetterArchive(clients.s3, archive_bucket),
             runtime=runtime,
         )
+
+    @property
+    def is_missing(self) -> bool:
+        """Whether the consumer's own queue stands in for a dead-letter queue. Nothing may be received from it."""
+        return self.settings.dlq_url is None and self.url == self.settings.queue_url
 
     @cached_property
     def inspector(self) -> MessageInspector | NotificationInspector:
@@ -324,8 +330,12 @@ def find_dlq(
     *,
     archive: bool = True,
     ingest: str | None = None,
+    required: bool = True,
 ) -> DeadLetterQueue:
-    """The dead-letter queue that the options of a command name."""
+    """The dead-letter queue that the options of a command name.
+
+    Unless one is ``required``, a consumer without one gets an instance that `is_missing`.
+    """
     inventory = current_inventory()
     deployed = deployments.dead_letter_source(
         inventory, os.environ, function=function, consumer=consumer, ingest=ingest
@@ -337,6 +347,8 @@ def find_dlq(
     own = {name: value for name, value in os.environ.items() if name == ConsumerSettings.variable("direct_calls")}
     settings = ConsumerSettings.from_environment({**deployed.variables, **own})
     url = url or settings.dlq_url
+    if url is None and not required:
+        return DeadLetterQueue.of(settings, url=settings.queue_url)
     if archive and archive_bucket is None and url is not None:
         archive_bucket = deployments.archive_bucket(inventory, {} if function else os.environ, url)
     dlq = DeadLetterQueue.of(settings, url=url, archive_bucket=archive_bucket if archive else None)

@@ -72,8 +72,6 @@ class RedriveOptions:
 class Redrive:
     """One redrive of a dead-letter queue."""
 
-    _reruns = False
-
     def __init__(
         self,
         dlq: DeadLetterQueue,
@@ -280,9 +278,12 @@ class Redrive:
             run=self._report.run,
             now=self._runtime.now(),
             fifo=queue.fifo,
-            rerun=self._reruns,
+            rerun=self._is_rerun(step.message),
             max_bytes=queue.max_message_bytes,
         )
+
+    def _is_rerun(self, message: DeadLetteredMessage) -> bool:  # noqa: ARG002 - for `Rerun`
+        return False
 
     def _send(self, steps: Sequence[Planned]) -> list[Moved]:
         """Send the copies of one call when the rate allows; delete the messages whose copies were confirmed."""

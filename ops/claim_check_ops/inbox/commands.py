@@ -14,7 +14,6 @@ from typing import TYPE_CHECKING, Annotated, Literal, cast
 import typer
 
 from claim_check.aws import wiring
-from claim_check.consume.inbox import message_of
 from claim_check.consume.inbox.kept_messages import why_not_kept
 from claim_check.consume.inbox.rows import is_stuck
 from claim_check.errors import InvalidSetting
@@ -24,6 +23,7 @@ from claim_check_ops.deployments import consumer_settings, for_consumer
 from claim_check_ops.dlq import commands, views
 from claim_check_ops.dlq.pace import Limit
 from claim_check_ops.dlq.redrive import RedriveOptions
+from claim_check_ops.inbox.copies import copy_notice, export_command, has_message, kept_until, rerun_command
 from claim_check_ops.inbox.loads import committed_items, what_stays
 from claim_check_ops.inbox.lookup import MAX_ROWS, find
 from claim_check_ops.inbox.rerun import CompletedEvents, KeptMessages, Rerun, RerunPlanner
@@ -44,7 +44,7 @@ from claim_check_ops.options import (
 )
 from claim_check_ops.selection import Selection
 from claim_check_ops.signals import exit_on_sigterm
-from claim_check_ops.terminal import AsJson, counted, format_duration
+from claim_check_ops.terminal import AsJson, counted, format_duration, iso, wrapped_command
 
 if TYPE_CHECKING:
     from claim_check.consume.inbox import InboxRow
@@ -158,6 +158,11 @@ def list_rows(
     terminal.echo(
         _listed(len(rows), len(matching), filtered=is_filtered, cut_at=None if complete else max_rows), err=True
     )
+    if blocking := [row for row in rows if settings.dlq_url is None and row.last_code and has_message(row)]:
+        terminal.echo("To save the first failed message and run your handler on it:", err=True)
+        terminal.echo(f"  {export_command(blocking[0], settings)}", err=True)
+        terminal.echo("To see what skipping it would do:", err=True)
+        terminal.echo(f"  {for_consumer(f'inbox skip {shlex.quote(blocking[0].key)}', settings)}", err=True)
     if tenant or not rows:
         terminal.echo("This command lists only unfinished events. To include completed ones:", err=True)
         find_all = for_consumer(f"find {_options(tenant=tenant, since='24h')}", settings)
@@ -178,6 +183,10 @@ def skip(
     """Skip a failed event that blocks its message group. Without --go, print its group, error and next attempt.
 
     The inbox records the event as completed. At its next attempt the message is deleted, and the group continues.
+
+    The inbox row keeps a copy of the message for `dlq export` and `inbox rerun --id`. The command says until when, or
+    warns you if there is no copy, so run it without --go first.
+
     Items that tx.load has committed stay, and sending the file again as a new event would load them twice. To correct
     the file of a dead-lettered event, use `dlq replace`.
 
@@ -185,25 +194,40 @@ def skip(
     """
     with terminal.exit_codes():
         settings = consumer_settings(current_inventory(), os.environ, function=function, consumer=consumer)
-        row = skip_event(settings, identity, tenant=tenant, note=note, dry_run=dry_run)
-    now = time.time()
-    text = "Nothing was skipped. To skip it, add --go." if dry_run else "Skipped: its group continues at that attempt."
-    document = {"dryRun": dry_run, "row": row_document(row, now=now)}
-    table = row_table(row, now=now)
-    terminal.show(document, table, f"{what_stays([row])} {text}".strip(), as_json=as_json)
+        now = time.time()
+        row = skip_event(settings, identity, tenant=tenant, note=note, dry_run=True)
+        if not has_message(row):  # before anything is lost, and with --json too
+            terminal.echo(copy_notice(row, settings, now=now), err=True)
+        if not dry_run:
+            row = skip_event(settings, row.key, note=note)
+    until = kept_until(row, settings, now=now)
+    lines = [] if until is None else [copy_notice(row, settings, now=now)]
+    if warning := what_stays([row]):
+        lines.append(warning)
+    if dry_run:
+        lines.append("Nothing was skipped. To skip it, add --go.")
+    else:
+        lines.append("Skipped. At its next attempt, the message is deleted and its group continues.")
+    if until is not None:
+        lines += ["To save it and run your handler on it:", *wrapped_command(export_command(row, settings), indent=4)]
+        if not dry_run:
+            lines += ["To process it after all:", *wrapped_command(rerun_command(row, settings), indent=4)]
+    document = {"dryRun": dry_run, "row": row_document(row, now=now), "copyKeptUntil": until and iso(until)}
+    terminal.show(document, row_table(row, now=now), *lines, as_json=as_json)
 
 
 @app.command()
 def rerun(
     *,
     before: Annotated[
-        float,
+        float | None,
         typer.Option(
             parser=moment,
             metavar="TIME",
-            help="Only events completed before this time: when the corrected handler was deployed. 2026-07-06T10:00Z.",
+            help="Only events completed before this time: when the corrected handler was deployed. 2026-07-06T10:00Z. "
+            "Not needed for skipped events.",
         ),
-    ],
+    ] = None,
     after: Annotated[
         float, typer.Option(parser=moment, metavar="TIME", help="Only events completed since this time.")
     ] = cast("float", "1970-01-01"),  # `moment` parses the default, too
@@ -225,7 +249,9 @@ def rerun(
     queue of the consumer again, first a single one. The effect token stays the same. On a FIFO queue, the messages come
     after all others of their groups.
 
-    Without both --id and --tenant, the whole table of the inbox is read. Skipped events are selected only by --id.
+    Without both --id and --tenant, the whole table of the inbox is read. Skipped events are selected only by --id;
+    without --before, no others are.
+
     Events whose messages the inbox has not kept are listed with the reason: the message has more than 2 KiB, its
     payload was not verified, or the pipeline has keep_messages=False.
 
@@ -237,13 +263,15 @@ def rerun(
     Exits with 0 if all selected events are done, with 1 if some are not or an AWS service refuses or does not answer,
     with 2 if the command is used wrongly, with 130 if it was interrupted.
     """
+    if before is None and not identity:
+        raise typer.BadParameter("pass --before, or name a skipped event with --id")
     with terminal.exit_codes(), exit_on_sigterm():
         settings = consumer_settings(current_inventory(), os.environ, function=function, consumer=consumer)
         selection = Selection(
             consumers=[settings.consumer], tenants=tenant or (), types=event_type or (), ids=identity or ()
         )
         events = KeptMessages.of(settings, url=settings.dlq_url or settings.queue_url)
-        if before > events.runtime.now():
+        if before is not None and before > events.runtime.now():
             raise InvalidSetting(
                 "--before: is in the future, so the next call would select the same events again. "
                 "Fix: pass the time when the corrected handler was deployed; without an offset it is in UTC"
@@ -251,18 +279,20 @@ def rerun(
         rows, unknown = CompletedEvents(selection=selection, after=after, before=before).find(events.inbox)
         for name in unknown:
             terminal.echo(f"--id {name}: no such event is selected. Fix: check its id, tenant and type", err=True)
-        events = replace(events, rows=[row for row in rows if message_of(row)])
+        if before is None and not rows and not unknown:
+            terminal.echo("No skipped event has this ID. To process a completed event again, add --before.", err=True)
+        events = replace(events, rows=[row for row in rows if has_message(row)])
         lost = [
             {"messageId": row.message_id, "tenantId": row.tenant_id, "reason": why_not_kept(row)}
             for row in rows
-            if not message_of(row)
+            if not has_message(row)
         ]
         if lost:
             text = "cannot be processed again, because the inbox has not kept the message. Fix: publish a new event"
             terminal.echo(f"{counted(len(lost), 'event')} {text}", err=True)
             for entry in lost:
                 terminal.echo(f"{entry['messageId']} of tenant {entry['tenantId']}: {entry['reason']}", err=True)
-            if warning := what_stays(row for row in rows if not message_of(row)):
+            if warning := what_stays(row for row in rows if not has_message(row)):
                 terminal.echo(warning, err=True)
         planner = RerunPlanner(events)
         limit = Limit(rate=rate, bytes_per_second=max_bytes_per_second)
@@ -278,7 +308,7 @@ def rerun(
                 report = Rerun(events, planner, options, run=secrets.token_hex(6), on_progress=on_progress).run()
             commands.show_report(report, as_json=as_json, notKept=lost)
             failed = False
-        if lost or unknown or failed:
+        if lost or unknown or failed or (before is None and not rows):
             raise typer.Exit(terminal.FAILED)
 
 

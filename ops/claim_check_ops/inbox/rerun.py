@@ -12,18 +12,20 @@ from dataclasses import dataclass, replace
 from itertools import islice
 from typing import TYPE_CHECKING, Final
 
-from claim_check.consume.inbox import ERASED, SKIPPED, InboxRow, can_be_rerun, message_of
+from claim_check.consume.inbox import ERASED, RERUN, SKIPPED, InboxRow, can_be_rerun
+from claim_check.consume.inbox.message_copies import copy_in
 from claim_check.errors import LostLease
-from claim_check.messages.delivery import Delivery, MessageAttribute, is_fifo, queue_name
-from claim_check.wire_format import ATTRIBUTE_EVENT_TYPE, ATTRIBUTE_TENANT_ID
+from claim_check.messages.delivery import Delivery, is_fifo
 from claim_check_ops.aws import get_queue
 from claim_check_ops.dlq.planner import Planned, RedrivePlanner
 from claim_check_ops.dlq.queue import DeadLetterQueue
 from claim_check_ops.dlq.redrive import Redrive
+from claim_check_ops.inbox.copies import kept_delivery
 from claim_check_ops.selection import Selection
 
 if TYPE_CHECKING:
     from claim_check.consume.inbox import InboxReader
+    from claim_check.settings import ConsumerSettings
     from claim_check_ops.dlq.messages import DeadLetteredMessage, PayloadCheck
     from claim_check_ops.dlq.queue import Source
     from claim_check_ops.dlq.report import Moved
@@ -37,11 +39,14 @@ _END_OF_TIME: Final = 2.0**33
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class CompletedEvents:
-    """Selected events that were completed between two times, epoch seconds. A skipped one needs its id."""
+    """Selected events that were completed between two times, epoch seconds. A skipped one needs its ID.
+
+    Without ``before``, only skipped events are selected, so that a repeated call cannot process an event twice.
+    """
 
     selection: Selection
     after: float
-    before: float
+    before: float | None
 
     def find(self, inbox: InboxReader) -> tuple[list[InboxRow], list[str]]:
         """Their rows in the order in which they were first received, and the ids that mean no row at all.
@@ -67,7 +72,7 @@ class CompletedEvents:
                 yield from inbox.completed_rows(consumer, after=0, before=_END_OF_TIME)
                 yield from inbox.open_rows(consumer)
             else:
-                yield from inbox.completed_rows(consumer, after=self.after, before=self.before)
+                yield from inbox.completed_rows(consumer, after=self.after, before=self.before or 0)
                 yield from inbox.open_rows(consumer, state="FAILED")
 
     def _unknown_ids(self, rows: Sequence[InboxRow]) -> list[str]:
@@ -77,6 +82,8 @@ class CompletedEvents:
     def _is_due(self, row: InboxRow) -> bool:
         if not can_be_rerun(row) or row.last_code == ERASED or (row.last_code == SKIPPED and not self.selection.ids):
             return False
+        if self.before is None:
+            return row.last_code in {SKIPPED, RERUN}
         return row.state != "COMPLETED" or self.after <= row.updated_at < self.before
 
 
@@ -85,10 +92,10 @@ class InboxSource:
 
     name = "inbox"
 
-    def __init__(self, rows: Sequence[InboxRow], queue: str) -> None:
+    def __init__(self, rows: Sequence[InboxRow], settings: ConsumerSettings) -> None:
         """Rows in the order in which their messages are sent."""
-        self.ordered = is_fifo(queue)
-        self._left = (_delivery(row, queue) for row in rows)
+        self.ordered = is_fifo(settings.queue_url)
+        self._left = (kept_delivery(row, settings) for row in rows)
 
     def take(self, count: int) -> Sequence[Delivery]:
         """The next messages."""
@@ -119,7 +126,7 @@ class KeptMessages(DeadLetterQueue):
     @contextmanager
     def sources(self, hidden: set[str]) -> Iterator[Sequence[Source]]:  # noqa: ARG002 - none is hidden
         """The rows."""
-        yield [InboxSource(self.rows, queue_name(self.settings.queue_url))]
+        yield [InboxSource(self.rows, self.settings)]
 
 
 class RerunPlanner(RedrivePlanner):
@@ -140,7 +147,9 @@ class RerunPlanner(RedrivePlanner):
 class Rerun(Redrive):
     """A redrive that reopens the rows of events before it sends their messages."""
 
-    _reruns = True
+    def _is_rerun(self, message: DeadLetteredMessage) -> bool:
+        """The copy of a skipped message is redriven as it was received: no handler has completed it."""
+        return message.row is None or copy_in(message.row) is None
 
     def _send(self, steps: Sequence[Planned]) -> list[Moved]:
         reopened = [step for step in steps if self._reopen(step.message)]
@@ -153,16 +162,3 @@ class Rerun(Redrive):
                 return True
         self._stay(message, *_IN_PROGRESS)
         return False
-
-
-def _delivery(row: InboxRow, queue: str) -> Delivery:
-    texts = {ATTRIBUTE_EVENT_TYPE: row.event_type, ATTRIBUTE_TENANT_ID: row.tenant_id}
-    return Delivery(
-        sqs_message_id=row.sqs_message_id,
-        receipt_handle="",
-        body=message_of(row),
-        attributes={name: MessageAttribute(data_type="String", value=text or "") for name, text in texts.items()},
-        queue=queue,
-        sent_at=row.first_seen_at,
-        group_id=row.group_id,
-    )

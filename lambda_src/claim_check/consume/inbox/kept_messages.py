@@ -8,6 +8,7 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Any, Final
 
 from claim_check.consume.attributes import KEPT_FIELDS, attributes_of, kept_fields
+from claim_check.consume.inbox.message_copies import COPY_BYTES, TOO_LARGE
 from claim_check.consume.inbox.rows import SKIPPED, InboxRow
 from claim_check.consume.replacement import REPLACEMENT, replacement_note
 from claim_check.errors import ConsumeError
@@ -74,6 +75,8 @@ def message_of(row: InboxRow) -> str:
 def why_not_kept(row: InboxRow) -> str:
     """Why `message_of` is empty for a row, as far as the row shows it."""
     limit = f"{KEPT_MESSAGE_BYTES // KIB} KiB"
+    if row.message == TOO_LARGE:
+        return f"its message is larger than {COPY_BYTES // KIB} KiB even when compressed"
     if row.message is not None:
         return "this version cannot read its message; use the version of the consumer"
     if row.fingerprint.startswith("unverified-"):

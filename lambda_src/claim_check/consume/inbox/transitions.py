@@ -10,7 +10,7 @@ import dataclasses
 import hashlib
 import threading
 from collections.abc import Callable
-from contextlib import AbstractContextManager
+from contextlib import AbstractContextManager, suppress
 from dataclasses import dataclass
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final
@@ -18,8 +18,10 @@ from typing import TYPE_CHECKING, Any, Final
 from claim_check import tables
 from claim_check.consume.inbox.gate import UNLIMITED_ATTEMPTS, Verdict, judge
 from claim_check.consume.inbox.kept_messages import kept_message
+from claim_check.consume.inbox.message_copies import encode_copy
 from claim_check.consume.inbox.rows import (
     ERASED,
+    PAUSED,
     REPLACING,
     RERUN,
     SKIPPED,
@@ -63,11 +65,13 @@ class Lease:
         possibly_crashing: An earlier attempt has no recorded end, and committed no part of a load: the message may
             have crashed its process.
         interrupted: The attempt before this one has no recorded end.
+        copy: Returns the copy of the message that a failed row keeps, if a failure blocks the message's group.
     """
 
     row: InboxRow
     possibly_crashing: bool
     interrupted: bool = False
+    copy: Callable[[], str] | None = dataclasses.field(default=None, compare=False, repr=False)
 
 
 class HeldLease:
@@ -174,13 +178,15 @@ class Inbox:
         if isinstance(reply, Taken):
             had_advanced = reply.row.attempts == 1 and reply.row.position.loops > 0
             crashed = (reply.interrupted and not had_advanced) or reply.row.last_code == ErrorCode.HANDLER_CRASHED
-            return Lease(reply.row, possibly_crashing=crashed, interrupted=reply.interrupted)
+            lease = Lease(reply.row, possibly_crashing=crashed, interrupted=reply.interrupted)
+            return self._with_copy(lease, envelope, delivery)
         if reply.row is None:
             raise Unavailable("the inbox row vanished while the gate looked at it")
         if error := unknown_state_of(reply.row):
             raise error
         if _is(reply.row, wanted.owner, "IN_PROGRESS"):  # the answer to our own gate was lost: the lease is ours
-            return Lease(reply.row, possibly_crashing=reply.row.attempts > 1)  # what was there before is unknown
+            lease = Lease(reply.row, possibly_crashing=reply.row.attempts > 1)  # what was there before is unknown
+            return self._with_copy(lease, envelope, delivery)
         verdict = judge(reply.row, wanted, now=now, max_attempts=max_attempts)
         if verdict is Verdict.CONFLICT and self._was_replaced(reply.row, wanted.fingerprint):
             return NotTaken(Verdict.DUPLICATE, reply.row)
@@ -188,6 +194,21 @@ class Inbox:
         if verdict is Verdict.DUPLICATE and (lacks_message or self._expiry(delivery.sent_at) > reply.row.ttl):
             self._remember_longer(reply.row, wanted, envelope, delivery)
         return NotTaken(verdict, reply.row)
+
+    def _with_copy(self, lease: Lease, envelope: Envelope, delivery: Delivery) -> Lease:
+        """Let the row of a message that can block its group keep a copy, at no cost to a first attempt that succeeds.
+
+        A retry saves the copy before it starts: it may crash, and the gate does not preserve an earlier copy.
+        """
+        if self.max_attempts != UNLIMITED_ATTEMPTS or not self._keep_messages:
+            return lease
+        row = lease.row
+        copy = partial(encode_copy, envelope, delivery)
+        if row.attempts > 1 or lease.possibly_crashing:
+            row = dataclasses.replace(row, message=copy())
+            with suppress(Unavailable):  # the attempt does not depend on it, and its next write detects a lost lease
+                self._table.replace(row, guard=_guard(row, "IN_PROGRESS"))
+        return dataclasses.replace(lease, row=row, copy=copy)
 
     def _was_replaced(self, row: InboxRow, fingerprint: str) -> bool:
         """Whether a message can be dropped, because one with another payload has taken its place.
@@ -216,7 +237,10 @@ class Inbox:
         """Keep a completed row as long as its newest message can come again, and point it at that one's payload."""
         fields = ("ttl", "payload_bucket", "payload_key", "payload_version", "group_id", "correlation_id")
         changed = dataclasses.replace(row, **{name: getattr(newest, name) for name in fields})
-        changed = dataclasses.replace(changed, message=self.kept_message(envelope, changed, delivery))
+        message = self.kept_message(envelope, changed, delivery)
+        if message is None and self._keep_messages and row.last_code == SKIPPED:  # it was never processed
+            message = encode_copy(envelope, delivery)
+        changed = dataclasses.replace(changed, message=message)
         if self._table.replace(changed, guard=_guard(row, "COMPLETED")) is not None:
             raise Unavailable("the inbox row changed while the gate looked at it")
 
@@ -275,11 +299,12 @@ class Inbox:
             fingerprint=lease.row.fingerprint_at(position),
             attempts=0,
             attempts_spent=receive_count,
+            message=None,
             last_code=None,
             last_message=None,
         )
         answer = self._commit(lease, row, writes, token=self._runtime.new_id())
-        return answer if isinstance(answer, int) else Lease(answer, possibly_crashing=False)
+        return answer if isinstance(answer, int) else Lease(answer, possibly_crashing=False, copy=lease.copy)
 
     def _commit(self, lease: Lease, row: InboxRow, writes: Any, *, token: str) -> InboxRow | int:  # noqa: ANN401 - see `HandlerTransaction`
         """The row as it is stored, also if an earlier call has stored it, or the number of a refused write."""
@@ -304,6 +329,8 @@ class Inbox:
         row = self._changed(
             lease.row, state="FAILED", lease_until=0.0, attempts=attempts, last_code=code, last_message=message
         )
+        if lease.copy is not None and row.message is None and code != PAUSED:
+            row = dataclasses.replace(row, message=lease.copy())
         if failing_since is not None:
             row = dataclasses.replace(row, first_seen_at=failing_since)
         reply = self._table.replace(row, guard=_guard(row, "IN_PROGRESS"))
@@ -312,7 +339,8 @@ class Inbox:
         present = reply.row
         if present is not None and _attempt_of(present) == _attempt_of(row):
             if present.state == "IN_PROGRESS":  # a part of a load was committed, but the answer was lost
-                return self.fail(Lease(present, possibly_crashing=False), code=code, message=message, refund=refund)
+                advanced = Lease(present, possibly_crashing=False, copy=lease.copy)
+                return self.fail(advanced, code=code, message=message, refund=refund)
             return present.state == "COMPLETED"
         raise LostLease("another worker has taken this message over; the failure was not recorded")
 
@@ -417,7 +445,8 @@ class Inbox:
     def skip(self, row: InboxRow, *, note: str) -> None:
         """Complete a failed row without its handler, so that its message is deleted as a duplicate.
 
-        It keeps the position of a load: without it, a rerun would apply the committed items again.
+        It keeps the copy of its message, and the position of a load: without the position, a rerun would apply the
+        committed items again.
         """
         skipped = self._changed(
             row,

@@ -1,0 +1,88 @@
+"""The copy of a whole message in the row of an event that blocks its FIFO group, or that was skipped.
+
+An operator cannot receive such a message without using up its receives and racing the consumer for the group. A copy
+takes the place of the short form in `kept_messages`; version 0.3 treats it as a message that it cannot read.
+"""
+
+from __future__ import annotations
+
+import binascii
+import json
+import zlib
+from contextlib import suppress
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Any, Final
+
+from claim_check.errors import ConsumeError
+from claim_check.limits import KIB
+from claim_check.messages.delivery import Delivery, MessageAttribute
+from claim_check.messages.envelope import decode, to_document
+
+if TYPE_CHECKING:
+    from claim_check.consume.inbox.rows import InboxRow
+    from claim_check.messages.envelope import Envelope
+
+COPY_BYTES: Final = 256 * KIB
+"""Largest copy, after compression. As base64, it leaves 58 KiB of a DynamoDB item for the rest of the row."""
+
+_MARK: Final = "c1"
+
+TOO_LARGE: Final = _MARK
+"""Stored instead of a copy that exceeds `COPY_BYTES`."""
+
+_FIELDS: Final = ("sqs_message_id", "body", "queue", "sent_at", "group_id", "trace_header", "sequence_number")
+
+
+@dataclass(frozen=True, slots=True)
+class MessageCopy:
+    """A message as its consumer received it.
+
+    Attributes:
+        decoded: Its envelope, if the body has another format. An operator does not have the consumer's decoder.
+    """
+
+    delivery: Delivery
+    decoded: dict[str, Any] | None
+
+
+def encode_copy(envelope: Envelope, delivery: Delivery) -> str:
+    """The value of `InboxRow.message` that `copy_in` reads, or `TOO_LARGE`."""
+    document = {name: getattr(delivery, name) for name in _FIELDS}
+    document["attributes"] = {name: _attribute(attribute) for name, attribute in delivery.attributes.items()}
+    if envelope.payload.verified and not _is_body_of(envelope, delivery):
+        document["decoded"] = to_document(envelope)
+    compressed = zlib.compress(json.dumps(document, ensure_ascii=False).encode(errors="surrogatepass"))
+    return TOO_LARGE if len(compressed) > COPY_BYTES else _MARK + _base64(compressed)
+
+
+def copy_in(row: InboxRow) -> MessageCopy | None:
+    """The copy in a row; None if it has none that this version can read."""
+    if not row.message or not row.message.startswith(_MARK):
+        return None
+    try:
+        document = json.loads(zlib.decompress(binascii.a2b_base64(row.message.removeprefix(_MARK))))
+        attributes = {
+            name: MessageAttribute(data_type=data_type, value=binascii.a2b_base64(value) if is_binary else value)
+            for name, (data_type, value, is_binary) in document["attributes"].items()
+        }
+        delivery = Delivery(receipt_handle="", attributes=attributes, **{name: document[name] for name in _FIELDS})
+    except (KeyError, TypeError, ValueError, zlib.error):
+        return None
+    return MessageCopy(delivery, document.get("decoded"))
+
+
+def _is_body_of(envelope: Envelope, delivery: Delivery) -> bool:
+    with suppress(ConsumeError):
+        return decode(delivery.body) == envelope
+    return False
+
+
+def _attribute(attribute: MessageAttribute) -> tuple[str, str, bool]:
+    """Data type, value, and whether the value is binary."""
+    if isinstance(attribute.value, bytes):
+        return attribute.data_type, _base64(attribute.value), True
+    return attribute.data_type, attribute.value, False
+
+
+def _base64(content: bytes) -> str:
+    return binascii.b2a_base64(content, newline=False).decode()
