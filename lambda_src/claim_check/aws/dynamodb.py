@@ -251,7 +251,7 @@ def _read(call: Callable[[], Any], table: str) -> Any:  # noqa: ANN401 - the res
         if _is_temporary(code_of(error), error):
             raise Unavailable(f"DynamoDB: {code_of(error)}") from None
         raise ReadRefused(
-            f"DynamoDB rejected the request to describe the table: {code_of(error)}{_denied(error, table)}"
+            f"DynamoDB rejected the request to read the table: {code_of(error)}{_denied(error, table)}"
         ) from None
 
 
@@ -390,7 +390,7 @@ def _refusal(
     if isinstance(error, ParamValidationError):
         raise (invalid or refused)(f"the SDK rejected the request: {code_of(error)}") from None
     if not isinstance(error, ClientError):
-        raise Unavailable(f"DynamoDB: no answer, {code_of(error)}") from None
+        raise Unavailable(f"DynamoDB: no response, {code_of(error)}") from None
     response: Any = error.response
     if code_of(error) == f"{_CONDITION}Exception":
         return ConditionFailed(0, _item_of(response))

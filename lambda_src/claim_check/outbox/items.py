@@ -123,8 +123,8 @@ class OutboxItems(ABC):
         if not isinstance(tx, Transaction):
             raise refused_type(
                 tx,
-                limit="the tx of a handler whose inbox is in DynamoDB, or that of outbox.transaction()",
-                fix="pass one of them; to stage in a transaction of PostgreSQL, pass store= to the construct Outbox",
+                limit="the tx of a handler whose inbox is in DynamoDB, or the one from outbox.transaction()",
+                fix="pass one of them; to stage in a PostgreSQL transaction, pass store= to the Outbox construct",
             )
         if tx.has_ended:
             raise ended_transaction()
@@ -157,7 +157,7 @@ class OutboxItems(ABC):
             refused = self._commit(tx, runtime)
         except Unavailable as error:
             raise Unavailable(
-                f"the transaction may or may not have been committed: {error}; repeat the whole of it"
+                f"the transaction may or may not have been committed: {error}; repeat the whole transaction"
             ) from None
         if refused is not None:
             self._explain(tx.writes[refused])

@@ -28,39 +28,39 @@ WRITE_RETRY: Final = Retry(attempts=6, base=0.05, cap=1.0, budget=10.0)
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class OutboxRow:
-    """A message that was committed with a domain write, and how far it has come.
+    """An outbox message, committed with your own writes, and the state of its delivery.
 
-    Times are epoch seconds. Body and attributes are gone once the row is sent or discarded.
+    Times are in epoch seconds. The body and attributes are removed once the row is sent or discarded.
 
     Attributes:
-        key: Its key (`outbox_key`).
-        state: How far it has come.
-        destination: Name of the queue's pipeline in the outbox.
-        tenant_id: Tenant.
-        event_type: Kind of event.
-        message_id: The event's identity.
-        fingerprint: What the identity is bound to: content, event type and version.
-        staged_at: When it was staged: what its age is counted from.
-        correlation_id: Ties messages of one business transaction together.
-        body: The message's body, exactly as it is sent.
-        attributes: The message's attributes.
-        group_id: Message group.
-        deduplication_id: FIFO only.
-        trace_header: Of the caller that staged it.
-        payload_bucket: Bucket of its payload; None for one that travels inline.
-        payload_key: Key of its payload.
-        payload_version: Version of its payload.
-        payload_bytes: Bytes of its payload.
-        updated_at: Last change.
-        due_at: Not sent before: the backoff after a failure.
-        owner: Token of the relay that works on it.
-        lease_until: When that relay's right ends.
-        attempts: Sends that failed.
-        possibly_sent: Whether a send got no answer: SQS may have accepted the message.
-        last_code: Error code of the last failed send, or the reason why the row failed.
-        last_message: Text of that error, which may be logged.
-        sqs_message_id: SQS's id, once it was sent.
-        ttl: When it may be deleted, epoch seconds; 0 for never.
+        key: The row's primary key, from `outbox_key`.
+        state: The delivery state, such as ``PENDING`` or ``FAILED``.
+        destination: The name of the destination that the message is sent to.
+        tenant_id: The tenant that the event belongs to.
+        event_type: The kind of event, such as ``OrderPlaced``.
+        message_id: The event's ID.
+        fingerprint: The content, event type, and version, used to tell a duplicate from a conflict.
+        staged_at: When the event was staged. The row's age is measured from this.
+        correlation_id: An ID shared by all events of one business transaction.
+        body: The message body, exactly as it will be sent.
+        attributes: The message attributes to send.
+        group_id: The SQS message group ID.
+        deduplication_id: The SQS deduplication ID, for FIFO queues only.
+        trace_header: The trace header of the caller that staged the event.
+        payload_bucket: The bucket that holds the payload, or None if the payload is inline.
+        payload_key: The payload's object key.
+        payload_version: The payload's S3 version ID.
+        payload_bytes: The payload's size in bytes.
+        updated_at: When the row last changed.
+        due_at: The earliest time for the next send, after backing off from a failure.
+        owner: The token of the relay that holds the lease.
+        lease_until: When that lease expires.
+        attempts: The number of failed sends.
+        possibly_sent: Whether a send got no response, in which case SQS may have accepted the message.
+        last_code: The error code of the last failed send, or the reason that the row failed.
+        last_message: That error's message, which is safe to log.
+        sqs_message_id: The ID that SQS assigned to the message, once it's sent.
+        ttl: When the row can be deleted, or 0 for never.
     """
 
     key: str
@@ -94,24 +94,24 @@ class OutboxRow:
 
     @property
     def ordered(self) -> bool:
-        """Whether it is bound for a FIFO queue: only those have deduplication ids."""
+        """Whether the destination is a FIFO queue, the only kind whose rows have deduplication IDs."""
         return self.deduplication_id is not None
 
     @property
     def group_key(self) -> str | None:
-        """Key of the item that keeps its group's order; None on a standard queue."""
+        """The key of the item that records the group's order, or None for a standard queue."""
         if not self.ordered or self.group_id is None:
             return None
         return tables.outbox_group_key(destination=self.destination, group_id=self.group_id)
 
     @property
     def place(self) -> str:
-        """Its name in its group's item."""
+        """The name under which the group's item lists this row."""
         return self.key.partition("#")[2]
 
     @property
     def log_fields(self) -> dict[str, str | float | None]:
-        """The fields that every log line about it has."""
+        """Return the fields that are added to every log line about this row."""
         return {
             "messageId": self.message_id,
             "tenantId": self.tenant_id,
@@ -124,7 +124,7 @@ class OutboxRow:
 
     @property
     def message(self) -> OutgoingMessage:
-        """The message: the same at every attempt."""
+        """The message to send, which is identical on every attempt."""
         return OutgoingMessage(
             body=self.body or "",
             attributes=self.attributes,
@@ -149,10 +149,11 @@ def staged_before(row: OutboxRow, fingerprint: str) -> AlreadyStaged | Conflict:
     """The error for an event whose identity has this row already."""
     if row.fingerprint == fingerprint:
         return AlreadyStaged(
-            f"message {row.message_id}: is in the outbox already, {row.state}, as is what it was committed with. Fix: "
-            "catch AlreadyStaged, which means that this work is done; in a handler, you can also stage with its tx"
+            f"message {row.message_id}: is already in the outbox, {row.state}, and the writes that went with it "
+            "are committed. Fix: catch AlreadyStaged, which means that this work is done; in a handler, you can "
+            "also stage with its tx"
         )
-    return Conflict(f"message {row.message_id}: is in the outbox with other content, event type or event version")
+    return Conflict(f"message {row.message_id}: is in the outbox with different content, event type, or event version")
 
 
 def refused_type(tx: object, *, limit: str, fix: str) -> InvalidEvent:

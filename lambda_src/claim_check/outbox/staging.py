@@ -36,13 +36,14 @@ from claim_check.settings import OutboxSettings
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Staged:
-    """An event whose payload is in place, and whose row is part of a transaction.
+    """The result of staging an event. The event is published once its transaction commits.
 
     Attributes:
-        message_id: The event's identity.
-        idempotency_key: What makes two messages the same work.
-        destination: Where it will be sent.
-        payload: Where the content went: into the message, or to S3. A domain row can keep the claim.
+        message_id: The event's ID: the one you set, or the one the outbox generated.
+        idempotency_key: The key that consumers use to detect duplicates. It equals ``message_id`` unless you set one.
+        destination: The name of the destination that the event will be sent to.
+        payload: Where the payload went: an `Inline` (in the message) or a `Claim` (in S3), which you can save in your
+            own table.
     """
 
     message_id: str
@@ -52,21 +53,24 @@ class Staged:
 
     @property
     def claim(self) -> Claim | None:
-        """The payload's claim; None if the payload is in the message."""
+        """The payload's claim, or None if the payload travels in the message."""
         return self.payload if isinstance(self.payload, Claim) else None
 
 
 @former(arguments=True)
 class Outbox:
-    """Stages events. Safe to share between threads."""
+    """Stages events in your database transaction, so that they're published only if it commits.
+
+    Create one with `from_environment`. It's safe to share between threads.
+    """
 
     def __init__(self, producers: Mapping[str, Producer], store: StagingStore, *, runtime: Runtime = Runtime()) -> None:
-        """Make an outbox.
+        """Assemble an outbox from its parts. Most code uses `from_environment` instead.
 
         Args:
-            producers: By the name of the destination: how its messages are made; they send nothing here.
-            store: Keeps the rows.
-            runtime: Time, randomness, ids and telemetry.
+            producers: A producer for each destination name. They build the messages but don't send them.
+            store: Stores the outbox rows.
+            runtime: Provides the clock, randomness, generated IDs, logs, and metrics.
         """
         self._producers = dict(producers)
         self._store = store
@@ -76,7 +80,7 @@ class Outbox:
 
     @staticmethod
     def from_environment() -> Outbox:
-        """An outbox with the settings of this process: the variables of ``outbox.stage_environment()``.
+        """Create an outbox from the environment variables that ``outbox.stage_environment()`` provides.
 
         Raises:
             InvalidSetting: A variable is missing or malformed.
@@ -93,24 +97,29 @@ class Outbox:
         destination: str | None = None,
         trace_header: str | None = None,
     ) -> Staged:
-        """Put an event's payload into S3, and add its row to a transaction: it is published if that commits.
+        """Store an event's payload and add the event to a transaction. It's published if the transaction commits.
 
         Args:
-            event: What is to be published. Without an id or an idempotency key, staging it again is new work.
-            tx: What it commits with: a handler's transaction, or one of `transaction`. In PostgreSQL also a connection
-                of psycopg, ``django.db.connection``, or a ``Session`` or ``Connection`` of SQLAlchemy.
-            destination: Where to; may be left out if the outbox has only one.
-            trace_header: Value of ``_X_AMZN_TRACE_ID``, if the caller is traced.
+            event: The event to publish. Give it a ``message_id`` or ``idempotency_key``; otherwise, staging it again
+                creates a second event.
+            tx: The transaction to join: a handler's ``tx``, or one from `transaction`. With PostgreSQL, you can also
+                pass a psycopg connection, ``django.db.connection``, or a SQLAlchemy ``Session`` or ``Connection``.
+            destination: The name of the destination. Optional if the outbox has only one.
+            trace_header: The X-Ray trace header to pass on, usually the value of ``_X_AMZN_TRACE_ID``.
+
+        Returns:
+            The event's IDs and the location of its payload.
 
         Raises:
-            AlreadyStaged: The same event was committed before, and with it the writes it belonged to: all is done.
-                A handler that stages with its ``tx`` need not catch it: the handler is then called again, the event is
-                not sent twice, and its other writes are committed. It is not raised in `claim-check inbox rerun`.
-            Conflict: The same identity was committed with other content.
-            InvalidEvent: Refused before anything was written; also if ``tx`` has no open transaction.
-            PublishError: The payload was not written, or unknown; staging it again is safe.
-            TransactionLimit: The row does not fit into the transaction.
-            Unavailable: The table did not answer.
+            AlreadyStaged: This event and the writes that went with it were already committed, so there's nothing left
+                to do. A handler that stages with its own ``tx`` doesn't need to catch this: it's called again, and its
+                other writes are committed without sending the event twice. It's never raised during
+                ``claim-check inbox rerun``.
+            Conflict: An event with the same ID but different content was already committed.
+            InvalidEvent: The event is invalid, or ``tx`` has no open transaction. Nothing was written.
+            PublishError: The upload failed, or its outcome is unknown. It's safe to retry.
+            TransactionLimit: The outbox row doesn't fit in the transaction.
+            Unavailable: The outbox table didn't respond.
         """
         name = self._destination(destination)
         joined = tx if self._join is None else self._join(tx)
@@ -136,15 +145,18 @@ class Outbox:
     async def stage_async(
         self, event: Event, tx: object, *, destination: str | None = None, trace_header: str | None = None
     ) -> Staged:
-        """Stage an event in an asynchronous transaction of PostgreSQL. The payload is uploaded in a thread.
+        """Stage an event in an asynchronous PostgreSQL transaction. The payload is uploaded in a thread.
 
-        It raises what `stage` raises. If the task is canceled, roll the transaction back.
+        This raises the same errors as `stage`. If the task is canceled, roll back the transaction.
 
         Args:
-            event: What is to be published.
-            tx: An ``AsyncConnection`` of psycopg, or an ``AsyncSession`` or ``AsyncConnection`` of SQLAlchemy.
-            destination: Where to; may be left out if the outbox has only one.
-            trace_header: Value of ``_X_AMZN_TRACE_ID``, if the caller is traced.
+            event: The event to publish.
+            tx: A psycopg ``AsyncConnection``, or a SQLAlchemy ``AsyncSession`` or ``AsyncConnection``.
+            destination: The name of the destination. Optional if the outbox has only one.
+            trace_header: The X-Ray trace header to pass on, usually the value of ``_X_AMZN_TRACE_ID``.
+
+        Returns:
+            The event's IDs and the location of its payload.
         """
         name = self._destination(destination)
         producer = self._producers[name]
@@ -152,7 +164,7 @@ class Outbox:
         if not isinstance(store, AsyncStagingStore):
             raise InvalidEvent(
                 "tx",
-                "the store of this outbox has no asynchronous transactions",
+                "this outbox's store does not support asynchronous transactions",
                 limit="an outbox in PostgreSQL",
                 fix="call outbox.stage() within outbox.transaction(), in a thread",
             )
@@ -171,14 +183,18 @@ class Outbox:
 
     @contextmanager
     def transaction(self) -> Iterator[Any]:
-        """A transaction of one's own: committed when the block ends, and only if nothing was raised in it.
+        """Open a transaction outside a handler. It commits when the ``with`` block exits without an exception.
+
+        Yields:
+            The transaction to use for your own writes and to pass to `stage`.
 
         Raises:
-            AlreadyStaged: The same event was committed before: nothing was written, all is done.
-            Conflict: The same identity was committed with other content; nothing was written.
-            Unavailable: Conflicts, throttles or no answer until the retries were used up: it is unknown whether it was
-                committed. Repeat the whole block: `AlreadyStaged` means that it was.
-            ConsumeError: What a write declared for its own condition; nothing was written.
+            AlreadyStaged: The same event was already committed. Nothing was written, and there's nothing left to do.
+            Conflict: An event with the same ID but different content was already committed. Nothing was written.
+            Unavailable: Retries ran out because of conflicts, throttling, or timeouts, so the outcome is unknown. Run
+                the whole block again; `AlreadyStaged` then means that the first commit succeeded.
+            ConsumeError: The condition on one of your writes failed, and this is the error you declared for it. Nothing
+                was written.
         """
         with self._store.transaction(self._runtime) as tx:
             note_standalone(tx)

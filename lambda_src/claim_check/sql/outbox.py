@@ -216,7 +216,7 @@ class PostgresOutbox:
                 yield tx
                 tx.commit()
         except CommitUnavailable as error:
-            text = "the transaction may or may not have been committed; repeat the whole of it"
+            text = "the transaction may or may not have been committed; repeat the whole transaction"
             raise Unavailable(f"{error}: {text}") from error
 
     def replace_failed(self, row: OutboxRow, runtime: Runtime) -> bool:

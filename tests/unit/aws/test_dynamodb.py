@@ -206,7 +206,7 @@ def test_no_answer_is_an_outage(
         raise error
 
     monkeypatch.setattr(inbox._client, call, unanswered)
-    with pytest.raises(Unavailable, match=f"no answer, {type(error).__name__}"):
+    with pytest.raises(Unavailable, match=f"no response, {type(error).__name__}"):
         CALLS[call](inbox)
 
 
