@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import base64
+import hashlib
 import itertools
 import uuid
 from collections.abc import Callable, Sequence
@@ -19,6 +21,7 @@ from claim_check.aws.dynamodb import from_dynamodb, to_dynamodb
 from claim_check.aws.inbox_table import DynamoDbInbox, inbox_item, inbox_row
 from claim_check.aws.session import Clients
 from claim_check.consume.inbox import Guard, InboxRow, InboxTable, Refused, Taken, WriteRefused, may_take, taken
+from claim_check.consume.inbox.message_copies import COPY_BYTES
 from claim_check.consume.inbox.rows import Position
 from claim_check.dynamodb.transaction import Condition, Table, TableWrite, Transaction
 from claim_check.runtime import Deadline
@@ -144,6 +147,13 @@ def test_the_gate_takes_an_absent_row(case: Case) -> None:
     after = replace(wanted, attempts=1)
     assert case.table.take(wanted, now=NOW, max_attempts=5) == Taken(after, interrupted=False)
     assert case.read(wanted.key) == after
+
+
+def test_a_row_holds_the_largest_copy_of_a_message(case: Case) -> None:
+    copy = "c1" + base64.b64encode(hashlib.shake_128().digest(COPY_BYTES)).decode()
+    row = case.seed(state="FAILED", attempts=1, last_message="x" * 1024, message=copy)
+    assert case.read(row.key) == row
+    assert isinstance(case.table.take(row_of(key=row.key), now=NOW, max_attempts=5), Taken)
 
 
 @pytest.mark.parametrize("state", STATES)

@@ -197,7 +197,7 @@ def test_an_incident_is_solved_in_the_browser(shop: Shop, operator: Operator) ->
         command = operator.redrive("0.01", "1 of 23 messages sent")
         assert "running: redrive" in str(shop.status()["findings"])
         operator.choose("Stop", "Stopped: requested by")
-        assert "22 messages with" in run_command(shop.aws, *shlex.split(command), "--dry-run").stdout
+        assert "22 messages (" in run_command(shop.aws, *shlex.split(command), "--dry-run").stdout
 
         operator.choose("Status", "Account")
         assert "Blocks its group" in operator.choose("shop/payments", "has no dead-letter queue")

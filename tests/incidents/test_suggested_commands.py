@@ -214,6 +214,6 @@ def test_a_notification_is_exported_and_sent_back(broken_shop):
     bucket = IngestSettings.from_environment(broken_shop.variables("files1Ingester")).bucket
     broken_shop.aws.s3.delete_object(Bucket=bucket, Key="in/a b.csv")
     assert "replaced or removed" in run(broken_shop, f"{export} later", codes=(1,))
-    assert "1 moved" in run(broken_shop, "claim-check dlq redrive --ingest Shop/files1 --go")
+    assert "sent 1 message " in run(broken_shop, "claim-check dlq redrive --ingest Shop/files1 --go")
     broken_shop.settle("files1Ingester")
-    assert "0 messages were read" in run(broken_shop, "claim-check dlq list --ingest Shop/files1")
+    assert "No messages were found" in run(broken_shop, "claim-check dlq list --ingest Shop/files1")

@@ -171,7 +171,7 @@ def test_a_list_groups_and_tells_the_retention_left(dlq: Dlq) -> None:
     table = dlq.run("list", "--messages")
     assert "HandlerFailed" in table
     assert TENANT in table
-    assert "3 messages were read." in table
+    assert "Read 3 messages." in table
     (group,) = dlq.run("list", "--json")["groups"]
     days = dlq.documents.consumer.inbox_ttl_seconds / 86_400
     assert group["retentionLeftDays"] == pytest.approx(days, abs=0.01)
@@ -186,7 +186,7 @@ def test_one_is_shown_with_a_hash_of_its_key(dlq: Dlq) -> None:
         assert dead.claim.key not in json.dumps(shown)
     text = dlq.run("show", dead.message_id, "--reveal")
     assert dead.claim.key[-60:] in text.replace("\n", "").replace(" ", "")
-    assert "is not among the 2 messages" in dlq.run("show", "nobody", code=1)
+    assert "is not among the dead-lettered messages (2 searched)" in dlq.run("show", "nobody", code=1)
     assert len(dlq.everything(dlq.dlq_url)) == 2
 
 
@@ -238,10 +238,10 @@ def test_a_canary_that_nobody_works_on_stops_it_and_the_same_call_goes_on(dlq: D
     arguments = ("redrive", "--go", "--canary-timeout", "1s", "--settle", "0s")
     stopped = dlq.run(*arguments, code=1)
     assert "not completed within 1 s" in stopped
-    assert "1 moved" in stopped
+    assert "sent 1 message " in stopped
     assert "run the same command again" in stopped
     again = dlq.run("redrive", "--go", "--no-canary", "--settle", "0s")
-    assert "2 moved" in again
+    assert "sent 2 messages" in again
     assert len(dlq.everything(dlq.source_url)) == 3
 
 
@@ -288,7 +288,7 @@ def test_the_script_of_the_page_replays_one_reason(dlq: Dlq) -> None:
         capture_output=True, text=True, env=environment, check=False,
     )  # fmt: skip
     assert done.returncode == 0, done.stdout + done.stderr
-    assert "3 moved" in done.stdout
+    assert "sent 3 messages" in done.stdout
     wait_until(lambda: all(dlq.document(one) for one in dead), what="the documents")
 
 

@@ -12,7 +12,7 @@ from botocore.exceptions import BotoCoreError, ClientError
 
 from claim_check.aws.failures import code_of
 from claim_check_ops.dlq.redrive import Stopped
-from claim_check_ops.terminal import echo, operator
+from claim_check_ops.terminal import counted, echo, operator
 
 if TYPE_CHECKING:
     from mypy_boto3_sqs import SQSClient
@@ -41,7 +41,7 @@ class Running:
 
     def __str__(self) -> str:
         """The redrive as `status` and `dlq stop` print it."""
-        return f"redrive {self.run} of {self.operator}; messages sent, counted every {_WRITE_SECONDS} s: {self.sent}"
+        return f"redrive {self.run} by {self.operator}, which has sent at least {counted(self.sent, 'message')}"
 
 
 def running(sqs: SQSClient, url: str, *, now: float) -> list[Running]:

@@ -1,4 +1,4 @@
-"""``claim-check dlq``: inspect the messages of a dead-letter queue, and send them back to their queues."""
+"""``claim-check dlq``: inspect the messages of a dead-letter queue, and redrive them."""
 
 from __future__ import annotations
 
@@ -18,14 +18,14 @@ from rich.filesize import decimal
 from rich.progress import BarColumn, MofNCompleteColumn, Progress, TextColumn, TimeRemainingColumn
 from rich.table import Table
 
-from claim_check.errors import InvalidSetting
+from claim_check.errors import ErrorCode, InvalidSetting
 from claim_check_ops import terminal
 from claim_check_ops.deployments import for_consumer
 from claim_check_ops.dlq import views
 from claim_check_ops.dlq.announcement import Announcement, stop_all
 from claim_check_ops.dlq.deletion import Deletion
 from claim_check_ops.dlq.export import check_new, export_message
-from claim_check_ops.dlq.messages import DeadLetteredMessage
+from claim_check_ops.dlq.messages import DeadLetteredMessage, Unreadable
 from claim_check_ops.dlq.options import (
     Archive,
     ArchiveBucket,
@@ -45,7 +45,7 @@ from claim_check_ops.dlq.pace import Limit
 from claim_check_ops.dlq.planner import Planned, RedrivePlanner
 from claim_check_ops.dlq.queue import DeadLetterQueue, Sample, find_dlq, selected_messages
 from claim_check_ops.dlq.redrive import OnProgress, Redrive, RedriveOptions
-from claim_check_ops.dlq.replacement import Replacement, may_need_another_file
+from claim_check_ops.dlq.replacement import Replacement
 from claim_check_ops.dlq.replacement_views import show_plan, show_result
 from claim_check_ops.dlq.report import Report
 from claim_check_ops.dlq.role import ConsumerRole
@@ -64,17 +64,17 @@ from claim_check_ops.options import (
 )
 from claim_check_ops.selection import Selection
 from claim_check_ops.signals import exit_on_sigterm
-from claim_check_ops.terminal import AsJson, wrapped_command
+from claim_check_ops.terminal import AsJson, counted, wrapped_command
 
 DEFAULT_SAMPLE: Final = 1000
 DEFAULT_RATE: Final = 10.0
 
-Identity = Annotated[str, typer.Argument(help="Event id or SQS message id.", metavar="ID")]
+Identity = Annotated[str, typer.Argument(help="Event ID or SQS message ID.", metavar="ID")]
 
 app = typer.Typer(
-    help="Inspect dead-lettered messages, and send them back to their queues. Use `list` to see why they failed, fix "
-    "the cause, then use `redrive` to see what would be sent, and `redrive --go` to send it.",
-    short_help="Inspect dead-lettered messages, and send them back to their queues.",
+    help="Inspect and redrive dead-lettered messages. Run `list` to see why they failed, and fix the cause. Then "
+    "preview the redrive with `redrive`, and start it with `redrive --go`.",
+    short_help="Inspect and redrive dead-lettered messages.",
     no_args_is_help=True,
 )
 
@@ -103,18 +103,18 @@ def list_(
     archive_bucket: ArchiveBucket = None,
     as_json: AsJson = False,
 ) -> None:
-    """List dead-lettered messages by error and place in the code of the handler, with the next command for each group.
+    """List dead-lettered messages, grouped by error, with the next command to run for each group.
 
-    Messages are received and made visible again immediately, also after Ctrl-C. Their receive count increases, which
-    has no effect in a dead-letter queue. From a FIFO queue, SQS returns at most ten messages of a group.
+    Listing changes nothing. Messages are received and made visible again right away, even after Ctrl-C. From a FIFO
+    queue, SQS returns at most ten messages per message group.
 
-    The options that select messages are those of `redrive`. They apply to the messages that were read: see --all.
+    The filters are the same as for `redrive`, and apply only to the messages that were read (see --all).
 
-    Whether messages can be sent back is decided by the first ten of a group; `redrive` without --go checks all. Data is
-    kept until the payload is deleted and the inbox row expires, according to the retention plan. The reason of a
-    message that SQS moved comes from its inbox row; it is `Untraced` if there is none.
+    Whether a group can be redriven is judged from its first ten messages; `redrive` without --go checks every message.
+    When retention ends, the payload is deleted and the inbox row expires. If SQS itself moved a message, its reason
+    comes from the inbox, and is `Untraced` if the inbox has no record of it.
 
-    Exits with 0, with 1 if an AWS service refuses or does not answer, with 2 if the command is used wrongly.
+    Exits with 0 on success, 1 if an AWS request fails, and 2 on a usage error.
     """
     selection = Selection(
         reasons=reason or (),
@@ -127,7 +127,7 @@ def list_(
         newer_than=newer_than,
     )
     with _dlq(function, consumer, ingest, dlq_url, archive_bucket, archive=archive, source_queue=source_queue) as dlq:
-        counted = views.Groups(dlq)
+        by_cause = views.Groups(dlq)
         rows = []
         seen_ids: set[str] = set()
 
@@ -135,7 +135,7 @@ def list_(
             if not selection.matches(message, now=dlq.runtime.now()):
                 return
             seen_ids.update(message.ids.intersection(selection.ids))
-            counted.add(message)
+            by_cause.add(message)
             if messages or as_json:
                 rows.append(
                     views.message_document(
@@ -144,7 +144,7 @@ def list_(
                 )
 
         sample = _sample(dlq, None if everything else limit, keep=count)
-        groups = list(counted.documents(partial(_command, context), _filters(selection)))
+        groups = list(by_cause.documents(partial(_command, context), _filters(selection)))
         selected = sum(group["messages"] for group in groups)
         document = {
             "seen": sample.seen,
@@ -158,10 +158,10 @@ def list_(
             "messages": rows,
         }
         lines = [line for group in groups for line in views.group_lines(group)]
-        tables = [views.messages_table(rows)] if messages else []
+        tables = [views.messages_table(rows)] if messages and rows else []
         summary = views.summary(sample)
         if selection != Selection():
-            summary = f"{selected} messages are selected. {summary}"
+            summary = f"{counted(selected, 'message matches', 'messages match')}. {summary}"
         terminal.show(document, *lines, *tables, summary, as_json=as_json)
         _report_unmatched(selection, seen_ids)
         _exit(sample)
@@ -187,9 +187,9 @@ def show(
 ) -> None:
     """Show why a message was dead-lettered, and what to run next.
 
-    Its payload and object key are only printed with --reveal. --json has all fields.
+    The payload and the object key are printed only with --reveal. For all other fields, use --details or --json.
 
-    Exits with 0, with 1 if it was not found, with 2 if the command is used wrongly.
+    Exits with 0 on success, 1 if the message was not found, and 2 on a usage error.
     """
     with _dlq(function, consumer, ingest, dlq_url, archive_bucket, archive=archive, source_queue=source_queue) as dlq:
         sample = _sample(dlq, None, visit=lambda _, messages: any(identity in message.ids for message in messages))
@@ -198,14 +198,18 @@ def show(
         retention = dlq.settings.inbox_ttl_seconds
         rows = [views.details(message, now=now, retention_seconds=retention, reveal=reveal) for message in named]
         parts: list[Table | str] = []
-        for message, row in zip(named, rows, strict=True):
-            parts += [views.headline(message), views.summary_table(message, now=now, retention_seconds=retention)]
+        for step, row in zip([] if as_json else RedrivePlanner(dlq).plan(named), rows, strict=False):
+            is_missing = step.code == ErrorCode.MISSING_PAYLOAD
+            facts = views.summary_table(step.message, now=now, retention_seconds=retention, is_missing=is_missing)
+            parts += [views.headline(step.message), facts]
             if details:
                 parts += ["", views.details_table(row)]
             elif reveal:
                 parts += ["", terminal.fields({"body": row["body"]})]
-            parts += ["", *_next_commands(context, message), ""]
-        terminal.show({"messages": rows}, *parts, views.summary(sample), as_json=as_json)
+            parts += ["", *_next_commands(context, step), ""]
+        if sample.hidden:
+            parts.append(views.summary(sample))
+        terminal.show({"messages": rows}, *parts, as_json=as_json)
         _exit(sample)
 
 
@@ -229,11 +233,11 @@ def export(
     The message can be dead-lettered, blocking its FIFO group, or skipped with `inbox skip`. The last two are read from
     the inbox, so the order of the group and the message's receive count are not affected.
 
-    The message stays where it is. The payload is read with your credentials, only from where the consumer may read, and
-    is kept only if it matches its claim. Pass the folder to `claim_check.testing.run_exported`.
+    The message stays where it is. The payload is read with your credentials, from locations that the consumer trusts,
+    and is saved only if it matches its claim. Pass the folder to `claim_check.testing.run_exported`.
 
-    Exits with 0, with 1 if the message was not found, was written without its payload, or an AWS service refuses or
-    does not answer, with 2 if the command is used wrongly, with 130 if it was interrupted.
+    Exits with 0 on success, 1 if the message was not found, its payload could not be saved, or an AWS request fails,
+    2 on a usage error, and 130 if interrupted.
     """
     with terminal.exit_codes():
         check_new(folder)
@@ -266,12 +270,12 @@ def redrive(
     dry_run: Go = True,
     rate: Rate = DEFAULT_RATE,
     max_bytes_per_second: BytesPerSecond = None,
-    limit: Annotated[int | None, typer.Option(min=1, help="Maximum number of messages to send.")] = None,
+    limit: Annotated[int | None, typer.Option(min=1, help="Maximum number of messages to redrive.")] = None,
     to: Annotated[
         str | None, typer.Option(help="Name of the queue to send to. Default: the queue that each message came from.")
     ] = None,
     canary: Annotated[
-        bool, typer.Option("--canary/--no-canary", help="Send one message first, and wait until it is completed.")
+        bool, typer.Option("--canary/--no-canary", help="Redrive one message first, and wait until it completes.")
     ] = True,
     canary_timeout: Annotated[
         float, typer.Option(parser=parse_duration, metavar="AGE", help="How long the first message may take.")
@@ -293,21 +297,20 @@ def redrive(
     archive_bucket: ArchiveBucket = None,
     as_json: AsJson = False,
 ) -> None:
-    """Send dead-lettered messages back to the queues that they came from. Without --go, print what would be done.
+    """Redrive dead-lettered messages to the queues they came from. Without --go, print what would be done.
 
-    Messages stay in the dead-letter queue if the consumer would dead-letter them again whatever its handler does; if
-    the payload is missing, denied, changed, or deleted before its queue and the dead-letter queue would delete the
-    message; or if they were dead-lettered after the redrive began. Messages whose work is completed are deleted.
+    A message stays in the dead-letter queue if the consumer would reject it before calling the handler, if its payload
+    is missing, inaccessible, changed, or about to expire, or if it was dead-lettered after the redrive began. Messages
+    whose events are already completed are deleted.
 
-    A copy has the same body, attributes, trace header and message group; the attribute `redrive` replaces
-    `deadLettered`. A message is deleted when SQS has confirmed its copy. To continue an interrupted redrive, run the
-    same command again.
+    Each message is sent as a copy with the same body, attributes, trace header, and message group, except that the
+    `redrive` attribute replaces `deadLettered`. The original is deleted once SQS has accepted the copy. To continue an
+    interrupted redrive, run the same command again.
 
-    The redrive of an ingest sends no message ahead, and does not wait for outcomes.
+    With --ingest, there is no canary, and the command does not wait for outcomes.
 
-    Exits with 0 if all selected messages are done, with 1 if some stay, failed or could not be received, an --id
-    matches nothing, or the redrive stopped, with 2 if the command is used wrongly and nothing was done, with 130 if it
-    was interrupted.
+    Exits with 0 if all selected messages were handled; 1 if some were left, failed, or could not be received, an --id
+    matches nothing, or the redrive stopped; 2 on a usage error, before anything is changed; and 130 if interrupted.
     """
     selection = Selection(
         reasons=reason or (),
@@ -387,14 +390,14 @@ def replace_(
     If the command is interrupted, run it again. It needs the permissions of `redrive`, those of a publisher, and write
     access to the inbox.
 
-    Exits with 0 if the event is completed or its load is advancing, with 1 if it was not found, failed again, has no
-    outcome yet, or an AWS service refuses or does not answer, with 2 if the file cannot be replaced and nothing was
-    changed, with 130 if it was interrupted.
+    Exits with 0 if the event is completed or its load is advancing; 1 if it was not found, failed again, has no outcome
+    yet, or an AWS request fails; 2 if the file cannot be replaced and nothing was changed; and 130 if interrupted.
     """
     with _dlq(function, consumer, None, dlq_url, archive_bucket, archive=archive, source_queue=source_queue) as dlq:
         sample = _sample(dlq, None, keep=lambda message: identity in message.ids)
         if not sample.messages:
-            terminal.echo("If you have already replaced its file, `claim-check inbox show` has the outcome.", err=True)
+            outcome = for_consumer(f"find --id {shlex.quote(identity)}", dlq.settings)
+            terminal.echo(f"If you have already replaced its file, `{outcome}` shows the outcome.", err=True)
         named = _named(context, sample, identity)
         with Replacement.of(dlq, named, file, content_type=content_type) as replacement:
             if dry_run:
@@ -415,11 +418,11 @@ def stop(
     dlq_url: DlqUrl = None,
     as_json: AsJson = False,
 ) -> None:
-    """Stop the redrives of a dead-letter queue, also those of other operators. `claim-check status` lists them.
+    """Stop all redrives from a dead-letter queue, including other operators'. `claim-check status` lists them.
 
     They stop within seconds, release the messages that they hold, and print their reports.
 
-    Exits with 0, with 1 if an AWS service refuses or does not answer, with 2 if the command is used wrongly.
+    Exits with 0 on success, 1 if an AWS request fails, and 2 on a usage error.
     """
     with _dlq(function, consumer, ingest, dlq_url, None, archive=False) as dlq:
         redrives = stop_all(dlq)
@@ -449,16 +452,16 @@ def delete(
     archive_bucket: ArchiveBucket = None,
     as_json: AsJson = False,
 ) -> None:
-    """Delete dead-lettered messages, also from the archive. Without --go, print what would be deleted.
+    """Delete dead-lettered messages, including archived ones. Without --go, print what would be deleted.
 
-    A copy of each is first written to a new file in the current folder: a line of JSON with its body and attributes.
-    Payloads in S3 stay until they expire. If you may write to the inbox, the row of each shows your note, and expires
-    after a day. Items that tx.load has committed stay, and sending the file again as a new event would load them twice:
-    use `replace` to correct it instead.
+    Each message is first backed up to a new JSON Lines file in the current folder. Payloads stay in S3 until they
+    expire. If you have write access to the inbox, each message's row records your note and expires after a day.
 
-    Exits with 0, with 1 if some were not deleted or could not be received, an --id matches nothing, or an AWS service
-    refuses or does not answer, with 2 if the command is used wrongly and nothing was deleted, with 130 if it was
-    interrupted.
+    Items that tx.load has committed stay, and sending the file again as a new event would load them twice. Use
+    `replace` to correct the file instead.
+
+    Exits with 0 on success; 1 if some messages could not be received or deleted, an --id matches nothing, or an AWS
+    request fails; 2 on a usage error, before anything is deleted; and 130 if interrupted.
     """
     selection = Selection(
         reasons=reason or (),
@@ -471,7 +474,7 @@ def delete(
         newer_than=newer_than,
     )
     if selection == Selection():
-        raise typer.BadParameter("select messages, such as with --reason or --id")
+        raise typer.BadParameter("select the messages to delete, for example with --reason or --id")
     with _dlq(function, consumer, ingest, dlq_url, archive_bucket, archive=archive, source_queue=source_queue) as dlq:
         exact = selection if dry_run else _unambiguous(dlq, selection)
         deletion = Deletion(dlq, exact, note)
@@ -495,12 +498,13 @@ def delete(
             "unseen": sample.unseen,
         }
         where = str(copies) if copies.exists() else None
-        done = f"{views.summary(sample)} {len(selected) - len(refused)} of {len(selected)} messages were deleted."
+        done = f"Deleted {len(selected) - len(refused):,} of {counted(len(selected), 'selected message')}."
         if where:
-            done += f" Their copies are in {where}."
-        todo = f"{views.summary(sample)} Nothing was deleted. To delete {len(selected)} messages, add --go."
-        text = f"{what_stays(message.row for message in selected)} {todo if dry_run else done}".strip()
-        terminal.show({**document, "copies": where}, table, text, as_json=as_json)
+            done += f" A backup is in {where}."
+        todo = f"Nothing was deleted. To delete {counted(len(selected), 'message')}, add --go."
+        lines = [what_stays(message.row for message in selected), views.summary(sample)]
+        parts = [table, *filter(None, lines), todo if dry_run else done] if selected else lines[1:]
+        terminal.show({**document, "copies": where}, *parts, as_json=as_json)
         found_all = identity and set(identity) <= {message.id for message in selected}
         _exit(sample, failed=bool(refused or unmatched or (sample.unseen and not found_all)))
 
@@ -527,7 +531,7 @@ def _report_unmatched(selection: Selection, seen_ids: Collection[str]) -> list[s
     unmatched = selection.ids_not_among(seen_ids)
     for identity in unmatched:
         terminal.echo(
-            f"--id {identity}: no such message is selected. Fix: check its id and the other options", err=True
+            f"--id {identity}: no selected message has this ID. Fix: check the ID and the other options", err=True
         )
     return unmatched
 
@@ -552,11 +556,10 @@ def _named(context: typer.Context, sample: Sample, identity: str) -> list[DeadLe
     named = [message for message in sample.messages if identity in message.ids]
     if named:
         return named
-    unseen = f" About {sample.unseen} more could not be received: {views.WHY_UNSEEN}." if sample.unseen else ""
+    unseen = f" About {sample.unseen:,} more could not be received: {views.WHY_UNSEEN}." if sample.unseen else ""
+    fix = f" Fix: take an ID from `{_command(context, 'list', '--messages')}`" if sample.seen else ""
     terminal.echo(
-        f"{identity} is not among the {sample.seen} messages that were received.{unseen} "
-        f"Fix: take an id from `{_command(context, 'list', '--messages')}`",
-        err=True,
+        f"{identity} is not among the dead-lettered messages ({sample.seen:,} searched).{unseen}{fix}", err=True
     )
     raise typer.Exit(terminal.FAILED)
 
@@ -593,19 +596,27 @@ def _only_one(named: Sequence[DeadLetteredMessage], identity: str) -> DeadLetter
     candidates = [message for message in named if message.id == identity] or named
     if len({(message.inbox_key, message.delivery.body) for message in candidates}) > 1:
         choices = ", ".join(f"{message.id} (tenant {message.tenant_id}, {message.reason})" for message in candidates)
-        raise InvalidSetting(f"{identity}: {len(candidates)} messages have this id. Fix: name one of these: {choices}")
+        raise InvalidSetting(f"{identity}: {len(candidates)} messages have this ID. Fix: name one of these: {choices}")
     return max(candidates, key=lambda message: message.dead_lettered_at)
 
 
-def _next_commands(context: typer.Context, message: DeadLetteredMessage) -> Iterator[str]:
-    """What can be done with a message; none of the commands changes anything."""
-    yield "To run your handler on it:" if message.refusal is None else "To save it:"
-    yield from wrapped_command(_command(context, "export", message.id, "FOLDER"), indent=4)
-    if message.refusal is None:
-        yield "To see whether it can be sent back:"
+def _next_commands(context: typer.Context, step: Planned) -> Iterator[str]:
+    """The commands that can work for a message; none of them changes anything."""
+    message = step.message
+    if step.action == "stay":
+        yield f"It cannot be redriven: {step.text}."
+    if not isinstance(message.refusal, Unreadable):
+        has_payload = message.refusal is None and step.code not in {
+            ErrorCode.MISSING_PAYLOAD,
+            ErrorCode.CHECKSUM_MISMATCH,
+        }
+        yield "To run your handler on it:" if has_payload else "To save the message:"
+        yield from wrapped_command(_command(context, "export", message.id, "FOLDER"), indent=4)
+    if step.action != "stay":
+        yield "To preview a redrive:" if step.action == "send" else f"It is obsolete: {step.text}. To remove it:"
         yield from wrapped_command(_command(context, "redrive", "--id", message.id), indent=4)
-    if may_need_another_file(message):
-        yield "To see whether it can continue with a corrected or restored file:"
+    if views.suggests_replace(step):
+        yield "To continue with a corrected or restored file:"
         yield from wrapped_command(_command(context, "replace", message.id, "FILE"), indent=4)
 
 
@@ -618,7 +629,8 @@ def _plan(dlq: DeadLetterQueue, planner: RedrivePlanner, options: RedriveOptions
     lines = views.summary(sample), *role, views.dry_run(document)
     unmatched = _report_unmatched(options.selection, _ids_of(selected))
     result = {"dryRun": True, **document, "unmatchedIds": unmatched}
-    terminal.show(result, views.plan_table(document), *lines, as_json=as_json)
+    tables = [views.plan_table(document)] if planned else []
+    terminal.show(result, *tables, *lines, as_json=as_json)
     _exit(sample, failed=bool(unmatched) or any(step.action == "stay" for step in planned))
 
 
@@ -679,12 +691,12 @@ def _dlq(
         try:
             yield replace(dlq, source_queue=source_queue)
         except KeyboardInterrupt:
-            terminal.echo("Interrupted; messages that were received and not deleted are visible again.", err=True)
+            terminal.echo("Interrupted. The messages that this command was holding are visible again.", err=True)
             raise typer.Exit(terminal.INTERRUPTED) from None
 
 
 def _command(context: typer.Context, name: str, *arguments: str) -> str:
-    """A command for the same queue as the present one."""
+    """A command for the same queue as the current one."""
     options = []
     for parameter in ("consumer", "ingest", "function", "dlq_url", "source_queue", "archive_bucket"):
         if value := context.params.get(parameter):

@@ -73,7 +73,7 @@ class Export:
 def check_new(folder: Path) -> None:
     """Raise `InvalidSetting` if something has this path."""
     if os.path.lexists(folder):
-        raise InvalidSetting(f"{folder}: exists, and nothing is overwritten. Fix: name a folder that does not exist")
+        raise InvalidSetting(f"{folder} already exists. Fix: name a new folder")
 
 
 def export_message(dlq: DeadLetterQueue, message: DeadLetteredMessage, folder: Path) -> Export:
@@ -85,7 +85,7 @@ def export_message(dlq: DeadLetterQueue, message: DeadLetteredMessage, folder: P
         AccessDenied, Unavailable: S3 did not return the payload.
     """
     if isinstance(message.delivery, UnreadableDelivery):
-        raise NotExported(f"{message.refusal}. Fix: download {message.id} from the bucket of the archive")
+        raise NotExported(f"{message.refusal}. Fix: download {message.id} from the archive bucket")
     with _new_folder(folder):
         with _private_file(folder / MESSAGE_FILE) as file:
             file.write(encode_archived(ArchivedMessage.of(message.delivery, now=dlq.runtime.now())))
@@ -169,7 +169,7 @@ def _save_object(
     if message.refusal is not None:
         raise message.refusal
     if len(message.events) != 1:
-        raise _NotOneChange(f"the message has {len(message.events)} events of objects, and one is needed")
+        raise _NotOneChange(f"the notification is about {len(message.events)} objects, and an export needs exactly one")
     changes = []
 
     def apply_put(change: ObjectChange, stream: VerifiedStream | None, _transaction: object) -> None:
@@ -186,7 +186,7 @@ def _save_object(
     )
     applier.apply(message.events[0], _permit(dlq, settings))
     if not changes:
-        raise _NotOneChange("the object was replaced or removed since, so the ingest would skip this message")
+        raise _NotOneChange("the object has since been replaced or removed, so the ingest would skip this message")
     return changes[0]
 
 
@@ -211,7 +211,7 @@ def _new_folder(folder: Path) -> Iterator[None]:
             shutil.rmtree(folder, ignore_errors=True)
             raise
     except OSError as error:
-        raise NotExported(f"{folder}: {error.strerror}. Fix: name a new folder on a disk that you can write") from error
+        raise NotExported(f"{folder}: {error.strerror}. Fix: name a new folder in a writable location") from error
 
 
 def _private_file(path: Path) -> BinaryIO:

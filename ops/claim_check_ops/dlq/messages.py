@@ -142,8 +142,8 @@ class DeadLetteredMessage:
         """Text of the error; empty if it is not known."""
         if self.row is not None and self.dead_lettered is None and is_paused(self.row):
             return (
-                "the queue's receives were used up before the load was finished; "
-                f"a redrive continues behind item {self.row.position.items}"
+                "the message reached its maximum receive count before the load finished; "
+                f"a redrive resumes after item {self.row.position.items}"
             )
         if self.row is not None and self.row.last_code == self.reason:
             return redacted(self.row) or ""

@@ -30,8 +30,8 @@ _PAYLOAD_PROBLEMS: Final[dict[PayloadState, tuple[str, str]]] = {
     ),
     "size differs": ("SizeDiffers", f"the size of its payload has changed; {_RESTORE}"),
     "hash differs": (ErrorCode.CHECKSUM_MISMATCH, f"its payload is not what was published; {_RESTORE}"),
-    "unknown": (ErrorCode.UNAVAILABLE, "S3 did not answer; try again"),
-    "untrusted": (ErrorCode.UNTRUSTED_REFERENCE, "its consumer does not read from there"),
+    "unknown": (ErrorCode.UNAVAILABLE, "S3 did not respond; try again"),
+    "untrusted": (ErrorCode.UNTRUSTED_REFERENCE, "its payload is in a location that the consumer does not trust"),
 }
 _FILE_PROBLEMS: Final[dict[PayloadState, tuple[str, str]]] = {
     **_PAYLOAD_PROBLEMS,
@@ -113,7 +113,7 @@ class RedrivePlanner:
             return Planned(message, "send", destination, _DECODED_AGAIN, text)
         problem = self._problem(message, payload, destination)
         if problem is None and payload.state == "not checked":
-            text = "S3 denies you access to its payload, so it can be missing, changed, or denied to everyone"
+            text = "S3 denies you access to its payload, so it could not be checked"
             return Planned(message, "send", destination, "NotChecked", text)
         if problem is None:
             return Planned(message, "send", destination)
@@ -124,12 +124,12 @@ class RedrivePlanner:
     ) -> tuple[str, str] | None:
         """Why a message cannot be sent, as a code and in words."""
         if message.is_conflict:
-            text = "the inbox knows another event with this identity; its consumer would dead-letter it again"
+            text = "a different event has the same idempotency key, so the consumer would dead-letter it again"
             if message.row is not None and message.row.state != "COMPLETED":
                 text += ". To correct the file of that event, use `claim-check dlq replace`"
             return ErrorCode.CONFLICT, text
         if message.refusal is not None:
-            return message.refusal.code, f"its consumer cannot process it: {message.refusal}"
+            return message.refusal.code, f"the consumer rejects it ({message.refusal})"
         problems = _FILE_PROBLEMS if message.of_files else _PAYLOAD_PROBLEMS
         if payload.state in problems:
             return problems[payload.state]
@@ -142,8 +142,8 @@ class RedrivePlanner:
         if left >= needed:
             return None
         text = (
-            f"its payload is deleted in {left / DAY_SECONDS:.1f} days, but a copy may be in its queue and the "
-            f"dead-letter queue for {needed / DAY_SECONDS:.1f}; save it with `claim-check dlq export`, and {_RESTORE}"
+            f"its payload expires in {left / DAY_SECONDS:.1f} days, but a redriven message can stay queued for "
+            f"{needed / DAY_SECONDS:.1f} days; save it with `claim-check dlq export`, and {_RESTORE}"
         )
         return "ShortLived", text
 
@@ -184,12 +184,12 @@ def _settled_by_inbox(message: DeadLetteredMessage, destination: Queue | None) -
     if row is None or message.origin != "own":
         return None
     if message.replaced and awaits_replacement(row):
-        text = "its replacement was not received yet; if `claim-check dlq replace` was interrupted, repeat it"
+        text = "its replacement has not been received yet; if `claim-check dlq replace` was interrupted, repeat it"
         return Planned(message, "stay", destination, "BeingReplaced", text)
     if message.replaced:
-        return Planned(message, "done", destination, "Replaced", "its event has another payload now")
+        return Planned(message, "done", destination, "Replaced", "its event's file has been replaced")
     if row.state == "COMPLETED" and not message.is_conflict:
-        return Planned(message, "done", destination, "AlreadyCompleted", "the inbox has it as completed")
+        return Planned(message, "done", destination, "AlreadyCompleted", "its event is already completed")
     return None
 
 

@@ -1,4 +1,4 @@
-"""Sends dead-lettered messages back to their queues: one as a test, then the others at a limited rate.
+"""Redrives dead-lettered messages: one as a test, then the others at a limited rate.
 
 A message is deleted after SQS has confirmed its copy. Wherever the process dies, a message is in the dead-letter queue,
 or its copy is in the queue, or both; the next redrive may send it again, and the inbox ignores the second copy.
@@ -24,6 +24,7 @@ from claim_check_ops.dlq.messages import DeadLetteredMessage
 from claim_check_ops.dlq.pace import Limit, Pace, calls
 from claim_check_ops.dlq.report import Moved, Report, Stayed
 from claim_check_ops.selection import Selection
+from claim_check_ops.terminal import counted
 
 if TYPE_CHECKING:
     from claim_check.messages.delivery import OutgoingMessage
@@ -208,7 +209,7 @@ class Redrive:
         plain = step.message.event_id == step.message.delivery.first_message_id  # it has no other identity
         if plain and ATTRIBUTE_REDRIVE not in self._copy_of(step).attributes:
             text = (
-                "its SQS message id is its identity, and it is too large for the attribute that keeps this id; "
+                "it is identified by its SQS message ID, and is too large for the attribute that keeps that ID; "
                 "move it with SQS's own redrive (StartMessageMoveTask)"
             )
             self._stay(step.message, "SendRefused", text, blocks_group=True)
@@ -218,7 +219,7 @@ class Redrive:
     def _must_wait(self, message: DeadLetteredMessage) -> bool:
         if not self._source.ordered or message.delivery.group_id not in self._waiting_groups:
             return False
-        self._stay(message, "GroupWaits", "an earlier message of its group was not sent")
+        self._stay(message, "GroupWaits", "an earlier message in its group was not sent")
         return True
 
     def _stay(self, message: DeadLetteredMessage, code: str, text: str, *, blocks_group: bool = False) -> None:
@@ -250,7 +251,7 @@ class Redrive:
                     return
                 raise Stopped(
                     f"{name} was not completed within {self._options.canary_seconds:.15g} s. "
-                    "Fix: check that the consumer runs, or increase --canary-timeout"
+                    "Fix: check that the consumer is running, or increase --canary-timeout"
                 )
             self._wait(1.0)
             self._report.update(self._dlq.inbox)
@@ -291,7 +292,7 @@ class Redrive:
         copies = [self._copy_of(step) for step in steps]
         results = send_all(self._dlq.queue, _queue(steps[0]).url, copies, retry=_RETRY, runtime=self._runtime)
         if not any(result.sqs_message_id or result.sender_fault for result in results):
-            raise Stopped(f"SQS does not accept messages: {results[0].error_code}")
+            raise Stopped(f"SQS is not accepting messages: {results[0].error_code}")
         moved = []
         deletable = []
         for step, result in zip(steps, results, strict=True):
@@ -351,14 +352,14 @@ class Redrive:
         failed = self._report.failed
         most = self._options.max_failures
         if self._refused > most:
-            raise Stopped(f"{self._refused} copies were not accepted by their queues")
+            raise Stopped(f"SQS rejected {counted(self._refused, 'message')}")
         if max(len(failed), self._report.came_back) > most:
             codes = ", ".join(sorted({copy.code or "" for copy in failed}))
-            raise Stopped(f"errors return: {len(failed)} copies failed ({codes}). Fix the cause first")
+            raise Stopped(f"{counted(len(failed), 'message')} failed again ({codes}). Fix the cause first")
 
     def _settle(self) -> None:
         """Wait for the outcome of the last copies."""
-        self._on_progress("waiting for the last copies", 0, 0)
+        self._on_progress("waiting for outcomes", 0, 0)
         deadline = self._runtime.monotonic() + self._options.settle_seconds
         self._check_copies(now=True)
         while any(copy.outcome == "open" for copy in self._report.moved) and self._runtime.monotonic() < deadline:

@@ -186,7 +186,9 @@ class Replacement:
             outcome, row = self._outcome(row, sqs_message_id)
             if outcome not in {"waiting", "loading"} or self._dlq.runtime.monotonic() >= deadline:
                 return Result(outcome=outcome, row=row, not_deleted=not_deleted)
-            on_step(f"Loading: {row.position.items:,} items" if outcome == "loading" else "Waiting for the consumer")
+            on_step(
+                f"Loading: {row.position.items:,} committed" if outcome == "loading" else "Waiting for the consumer"
+            )
             self._dlq.runtime.sleep(_POLL_SECONDS)
 
     # --- The new payload --------------------------------------------------------------------------------------------

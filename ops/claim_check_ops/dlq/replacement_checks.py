@@ -108,8 +108,8 @@ def check_row(row: InboxRow, message: DeadLetteredMessage, new: Envelope, *, now
     is_same_type = message.envelope is not None and message.envelope.payload.content_type == new.payload.content_type
     if position.loops and not position.digest and not (is_same_type and new.fingerprint == row.event_fingerprint):
         raise cannot(
-            f"its {position.items} committed items were loaded with tx.resumable(), which can only continue with the "
-            "same content type and the SHA-256 that was published",
+            f"its committed items ({position.items:,}) were loaded with tx.resumable(), which can only continue with "
+            "the same content type and the SHA-256 that was published",
             f"fix the handler and redrive, or send only the items after the first {position.items} as a new event; the "
             "whole file would load these twice",
         )

@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from claim_check.messages.envelope import Payload
     from claim_check_ops.dlq.replacement import Outcome, Replacement, Result
 
-_FOLLOW: Final = "`claim-check inbox show` has its progress."
+_FOLLOW: Final = "To follow it, use `claim-check inbox list`."
 _OUTCOMES: Final[dict[Outcome, str]] = {
     "completed": "The file was replaced, and the event is completed.",
     "loading": f"The file was replaced, and its load continues. {_FOLLOW}",
@@ -84,9 +84,7 @@ def _table(replacement: Replacement) -> Table:
 
 def _items(replacement: Replacement) -> str | None:
     count = committed_items(replacement.row)
-    if count is None:
-        return None
-    return "1 item" if count == 1 else f"{count:,} items"
+    return None if count is None else terminal.counted(count, "item")
 
 
 def _in_words(payload: Payload) -> str:
@@ -111,4 +109,4 @@ def _consequences(replacement: Replacement) -> Iterator[str]:
     else:
         yield "The old object stays in S3 until it expires. message.payload names the new one."
     if replacement.message.delivery.sequence_number is not None:
-        yield "The event is processed after the messages that its group has now."
+        yield "The event is processed after the messages already queued in its group."

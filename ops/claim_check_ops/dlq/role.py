@@ -67,4 +67,4 @@ class ConsumerRole:
             reason = "its policies have conditions"
         if reason is None:
             return f"Payloads were checked with the policies of the consumer's role, {self._arn}."
-        return f"Payloads were checked with your permissions. The consumer's role can have others: {reason}."
+        return f"Payloads were checked with your permissions. The consumer's role may have different ones: {reason}."

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+import re
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
@@ -22,7 +23,7 @@ from claim_check_ops.dlq.planner import RedrivePlanner
 from claim_check_ops.dlq.replacement import may_need_another_file
 from claim_check_ops.inbox.loads import LOADED_TWICE, committed_items
 from claim_check_ops.inbox.views import row_document
-from claim_check_ops.terminal import format_duration, iso, wrapped, wrapped_command
+from claim_check_ops.terminal import counted, format_duration, iso, wrapped, wrapped_command
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -39,8 +40,8 @@ if TYPE_CHECKING:
 Document = dict[str, Any]
 
 WHY_UNSEEN: Final = (
-    "held by another process, such as a redrive that `claim-check status` lists (for up to 5 minutes if it died), "
-    "behind others of their FIFO groups, or deleted within the last minute"
+    "another process, such as a redrive, may be holding them (for up to 5 minutes if it died), or they are waiting "
+    "behind other messages in their FIFO groups, or they were deleted within the last minute"
 )
 
 _NAMES: Final = 3
@@ -48,7 +49,11 @@ _EXAMPLES: Final = 10
 
 _DEPEND_ON_SETTINGS: Final = frozenset({ErrorCode.INVALID_ENVELOPE, ErrorCode.UNTRUSTED_REFERENCE})
 
-_ACTIONS: Final = {"send": "send", "stay": "leave", "done": "delete"}
+_ACTIONS: Final = {"send": "redrive", "stay": "leave", "done": "delete"}
+
+_FLAGS_IN_STATE: Final = frozenset({"stateIsKnown", "overdue", "paused"})
+_FIELD_WORDS: Final = {"id": "ID", "sqs": "SQS", "v": "version", "ref": "reference", "refusal": "rejection"}
+_USERS_FIELDS: Final = frozenset({"attributes", "domainRef"})
 
 
 @dataclass
@@ -105,7 +110,7 @@ class Groups:
             selected = [word for name, value in selection.items() for word in (f"--{name}", value)]
             selected += filters
             positions = list(group.committed_items.values())
-            replaceable = next(filter(may_need_another_file, group.examples), None)
+            replaceable = next((step.message for step in planned if suggests_replace(step)), None)
             yield {
                 "reason": first.reason,
                 "error": first.error or None,
@@ -129,6 +134,13 @@ class Groups:
             }
 
 
+def suggests_replace(step: Planned) -> bool:
+    """Whether ``dlq replace`` may help: the file is suspect, or has gone missing since the message failed."""
+    message = step.message
+    is_lost = step.code == ErrorCode.MISSING_PAYLOAD and message.claim is not None and message.origin == "own"
+    return is_lost or may_need_another_file(message)
+
+
 def _can_be_sent_back(planned: Sequence[Planned]) -> str:
     staying = sum(step.action == "stay" for step in planned)
     if staying == len(planned):
@@ -138,54 +150,61 @@ def _can_be_sent_back(planned: Sequence[Planned]) -> str:
 
 def group_lines(document: Document) -> Iterator[str]:
     """A group in words."""
-    yield from wrapped(": ".join(filter(None, (f"{document['messages']} {document['reason']}", document["error"]))))
+    yield from wrapped(": ".join(filter(None, (f"{document['messages']:,} {document['reason']}", document["error"]))))
     for line in group_facts(document):
         yield from wrapped(line, indent=4)
     yield from wrapped_command(document["next"], indent=6)
     if document["replace"]:
-        yield from wrapped("if the file is at fault, give its event a corrected or restored one", indent=4)
+        yield from wrapped("If the file is at fault, replace it with a corrected or restored one:", indent=4)
         yield from wrapped_command(document["replace"], indent=6)
 
 
 def group_facts(document: Document) -> Iterator[str]:
-    """When and for whom the messages of a group failed, and whether they can be sent back."""
+    """When and for whom the messages of a group failed, and whether they can be redriven."""
     names = ", ".join(document["tenantIds"]) + (", …" if document["tenants"] > _NAMES else "")
     times = " to ".join(dict.fromkeys((document["firstAt"], document["lastAt"])))
-    yield f"{times}, tenants: {document['tenants']} ({names})"
+    yield times if names == terminal.NOTHING else f"{times}, {counted(document['tenants'], 'tenant')} ({names})"
     if document["committedItems"]:
-        yield f"partly loaded, committed items: {document['committedItems']}. {LOADED_TWICE}"
+        yield f"Partly loaded: {counted(document['committedItems'], 'item is', 'items are')} committed. {LOADED_TWICE}"
     elif document["partlyLoaded"]:
         yield (
-            f"{document['partlyLoaded']} events are partly loaded; --messages lists the committed items of each. "
-            f"{LOADED_TWICE}"
+            f"{counted(document['partlyLoaded'], 'event is', 'events are')} partly loaded; --messages lists the "
+            f"committed items of each. {LOADED_TWICE}"
         )
-    back = {"yes": "can be sent back", "some": "some can be sent back", "no": "cannot be sent back"}
+    verdict = {"yes": "Can be redriven", "some": "Some can be redriven", "no": "Cannot be redriven"}
     why = f" ({', '.join(document['why'])})" if document["why"] else ""
-    if _DEPEND_ON_SETTINGS.intersection(document["why"]):
+    depends_on_settings = _DEPEND_ON_SETTINGS.intersection(document["why"])
+    if depends_on_settings:
         why = f" with the consumer's current settings{why}"
     days = document["retentionLeftDays"]
-    kept = "" if days is None else f", data is kept for {days:.1f} d"
-    yield f"{back[document['canBeSentBack']]}{why}{kept}"
-    if _DEPEND_ON_SETTINGS.intersection(document["why"]):
-        yield "if another producer sent them, change the consumer's ForeignMessages to accept them, deploy, and redrive"
+    expiry = ""
+    if days is not None and days > 0 and ErrorCode.MISSING_PAYLOAD not in document["why"]:
+        expiry = f" Retention ends in {format_duration(days * DAY_SECONDS)}."
+    yield f"{verdict[document['canBeSentBack']]}{why}.{expiry}"
+    if depends_on_settings:
+        yield "To accept another producer's messages, change the consumer's ForeignMessages, deploy, and redrive."
 
 
 def summary(sample: Sample) -> str:
     """How many messages were read, and how many were not."""
-    text = f"{sample.seen} messages were read."
+    sentences = [f"Read {counted(sample.seen, 'message')}." if sample.seen else "No messages were found."]
     if sample.hidden:
-        text += f" {len(sample.hidden)} stay hidden for up to 5 minutes: SQS refused sqs:ChangeMessageVisibility."
+        hidden = counted(len(sample.hidden), "message stays", "messages stay")
+        sentences.append(f"{hidden} hidden for up to 5 minutes, because SQS denied sqs:ChangeMessageVisibility.")
     if sample.unseen:
-        why = f"could not be received: {WHY_UNSEEN}" if sample.complete else "were not read; use --all"
-        text += f" {'About' if sample.counted_all else 'At least'} {sample.unseen} more {why}."
-    return " ".join([text, *_other_queues(sample.other_queues)])
+        about = "About" if sample.counted_all else "At least"
+        if sample.complete:
+            sentences.append(f"{about} {sample.unseen:,} more could not be received: {WHY_UNSEEN}.")
+        else:
+            sentences.append(f"{about} {counted(sample.unseen, 'more was', 'more were')} not read; use --all.")
+    return " ".join([*sentences, *_other_queues(sample.other_queues)])
 
 
 def _other_queues(counts: Counter[str]) -> list[str]:
     if not counts:
         return []
-    names = ", ".join(f"{name} ({count})" for name, count in counts.most_common())
-    return [f"Messages of other queues are left out, unless you name one with --source-queue: {names}."]
+    names = ", ".join(f"{name} ({count:,})" for name, count in counts.most_common())
+    return [f"Messages from other queues were left out: {names}. To see them, name a queue with --source-queue."]
 
 
 def message_document(message: DeadLetteredMessage, *, now: float, retention_seconds: float) -> Document:
@@ -210,7 +229,7 @@ def message_document(message: DeadLetteredMessage, *, now: float, retention_seco
 def messages_table(documents: Sequence[Document]) -> Table:
     """A line for each message."""
     columns = {
-        "!id": "sqsMessageId",
+        "!ID": "sqsMessageId",
         "event": "messageId",
         "reason": "reason",
         "tenant": "tenantId",
@@ -222,9 +241,9 @@ def messages_table(documents: Sequence[Document]) -> Table:
     }
     if any(document["committedItems"] for document in documents):
         columns[">committed items"] = "committedItems"
-    return terminal.table(
-        None, columns, ([_cell(key, document[key]) for key in columns.values()] for document in documents)
-    )
+    missing = {"retentionLeftDays": None}
+    shown = (one | missing if one["reason"] == ErrorCode.MISSING_PAYLOAD else one for one in documents)
+    return terminal.table(None, columns, ([_cell(key, one[key]) for key in columns.values()] for one in shown))
 
 
 def _cell(key: str, value: Any) -> object:  # noqa: ANN401 - JSON
@@ -266,49 +285,73 @@ def headline(message: DeadLetteredMessage) -> str:
     return ": ".join(filter(None, (message.reason, message.error)))
 
 
-def summary_table(message: DeadLetteredMessage, *, now: float, retention_seconds: float) -> Table:
-    """What an operator needs first; without the payload and its object key."""
+def summary_table(
+    message: DeadLetteredMessage, *, now: float, retention_seconds: float, is_missing: bool = False
+) -> Table:
+    """What an operator needs first; without the payload and its object key. ``is_missing`` is about the payload."""
     envelope = message.envelope
     when = f"{iso(message.dead_lettered_at)}, {format_duration(now - message.dead_lettered_at)} ago"
     if message.dead_lettered is None:
-        when = f"by SQS or a sender; sent {when}"
-    expires_at = message.expires_at(retention_seconds)
+        when = f"not by the consumer; the message was sent at {when}"
+    left = 0.0 if is_missing else (message.expires_at(retention_seconds) or now) - now
     facts: dict[str, object] = {
         "event": message.event_id,
         "type": message.known_type,
         "tenant": message.known_tenant,
-        "correlation id": envelope.correlation_id if envelope else None,
-        "payload": _payload_in_words(message),
+        "correlation ID": envelope.correlation_id if envelope else None,
+        "payload": _payload_in_words(message, is_missing=is_missing),
         "dead-lettered": when,
         "attempts": message.attempts or None,
         "committed items": committed_items(message.row),
         "redrives": message.delivery.redrive_round or None,
-        "data is kept for": None if expires_at is None else format_duration(expires_at - now),
+        "retention ends in": format_duration(left) if left > 0 else None,
         "SQS message": f"{message.id} (in the {message.source})",
     }
     if message.refusal is not None and str(message.refusal) != message.error:
-        facts["now refused"] = f"{message.refusal.code}: {message.refusal}"
+        facts["would be rejected"] = f"{message.refusal.code}: {message.refusal}"
     return terminal.fields(facts)
 
 
-def _payload_in_words(message: DeadLetteredMessage) -> str | None:
+def _payload_in_words(message: DeadLetteredMessage, *, is_missing: bool) -> str | None:
     if message.envelope is None:
         return decimal(message.payload_bytes) if message.payload_bytes else None
     where = "in S3" if message.claim else "in the message"
+    if is_missing:
+        where = "missing from S3"
     return f"{decimal(message.payload_bytes)}, {message.envelope.payload.content_type}, {where}"
 
 
 def details_table(document: Document) -> Table:
-    """A line for each value."""
-    return terminal.fields(dict(_flat(document)))
+    """A line for each value, named in words."""
+    return terminal.fields(dict(_labeled(document)))
 
 
-def _flat(document: Mapping[str, Any], prefix: str = "") -> Iterator[tuple[str, object]]:
+def _labeled(document: Mapping[str, Any], prefix: str = "") -> Iterator[tuple[str, object]]:
     for name, value in document.items():
-        if isinstance(value, Mapping):
-            yield from _flat(value, f"{prefix}{name}.")
+        if name in _FLAGS_IN_STATE:
+            continue
+        words = re.sub(r"(Bytes|Seconds|Days)$", lambda unit: "Size" if unit[0] == "Bytes" else "", name)
+        label = prefix + " ".join(
+            _FIELD_WORDS.get(word, word) for word in re.sub("([A-Z])", r" \1", words).lower().split()
+        )
+        if name in _USERS_FIELDS and isinstance(value, Mapping):
+            yield from ((f"{label}: {key}", str(item)) for key, item in value.items())
+        elif isinstance(value, Mapping):
+            yield from _labeled(value, f"{label}: ")
+        elif name == "state":
+            yield label, _state_in_words(document)
+        elif isinstance(value, bool):
+            yield label, "yes" if value else "no"
         else:
-            yield f"{prefix}{name}", value
+            yield label, _cell(name, value)
+
+
+def _state_in_words(row: Mapping[str, Any]) -> str:
+    if not row["stateIsKnown"]:
+        return f"{row['state']} (unknown to this version)"
+    if row["overdue"]:
+        return f"{row['state']} (overdue)"
+    return "PAUSED" if row["paused"] else str(row["state"])
 
 
 def _envelope(message: DeadLetteredMessage) -> Document | None:
@@ -331,7 +374,7 @@ def export_lines(written: Export, folder: Path) -> Iterator[str]:
     files = ", ".join(filter(None, (MESSAGE_FILE, ENVELOPE_FILE, written.payload_file)))
     yield f"Wrote {files} to {folder}. The message stays where it is."
     if written.problem is not None:
-        yield f"No payload was written, so no handler can run on it: {written.problem}."
+        yield f"The payload could not be saved, so you can't run a handler on this export. {written.problem}."
         return
     if written.payload_file == UNVERIFIED_PAYLOAD_FILE:
         yield "The payload is not verified: its producer recorded no SHA-256."
@@ -380,19 +423,23 @@ def plan_table(document: Document) -> Table:
 
 def dry_run(document: Document) -> str:
     """What would be sent, and how to send it."""
-    if not document["messages"]:
-        return "There is nothing to send."
-    return f"Nothing was sent. {estimate(document)} To send them, add --go."
+    completed = sum(step["action"] == "done" for step in document["plan"])
+    if document["messages"]:
+        return f"Nothing was sent. {estimate(document)} To start, add --go."
+    if completed:
+        return f"There is nothing to send. To delete {counted(completed, 'obsolete message')}, add --go."
+    return "There is nothing to send."
 
 
 def estimate(document: Document) -> str:
     """How much a redrive would send, and how long it takes at least."""
-    limits = f"{document['rate']:.15g} messages/s"
+    limits = f"{document['rate']:.15g} per second"
     if document["maxBytesPerSecond"] is not None:
         limits += f" and {decimal(int(document['maxBytesPerSecond']))}/s"
-    size = decimal(document["payloadBytes"])
-    duration = format_duration(document["seconds"])
-    return f"{document['messages']} messages with {size} of payload; at {limits} at least {duration}."
+    messages = f"{counted(document['messages'], 'message')} ({decimal(document['payloadBytes'])} of payload)"
+    if document["seconds"] < 1:
+        return f"{messages} would be redriven."
+    return f"{messages} would be redriven. At {limits}, that takes at least {format_duration(document['seconds'])}."
 
 
 def stayed_table(stayed: Sequence[Stayed]) -> Table:
@@ -404,23 +451,27 @@ def stayed_table(stayed: Sequence[Stayed]) -> Table:
         (code, len(entries), entries[0].text, ", ".join(entry.message.id for entry in entries[:3]))
         for code, entries in sorted(by_code.items(), key=lambda item: -len(item[1]))
     )
-    return terminal.table("Messages that stay", ("why", ">messages", "text", "first ids"), rows)
+    return terminal.table("Not redriven", ("why", ">messages", "explanation", "first IDs"), rows)
 
 
 def report_lines(report: Report) -> list[str]:
     """What a redrive did, in sentences."""
-    took = f" in {format_duration(report.seconds)}" if report.seconds else ""
-    lines = [f"Redrive {report.run}: {len(report.moved)} moved with {decimal(report.payload_bytes)} of payload{took}."]
+    took = f" in {format_duration(report.seconds)}" if report.seconds >= 1 else ""
+    sent = f"{counted(len(report.moved), 'message')} ({decimal(report.payload_bytes)} of payload){took}"
+    lines = [f"Redrive {report.run} sent {sent if report.moved else 'no messages'}."]
     if outcomes := report.outcomes():
-        lines.append("Copies: " + ", ".join(f"{number} {name}" for name, number in outcomes.items()) + ".")
+        names = {"open": "not known yet"}
+        counts = ", ".join(f"{number:,} {names.get(name, name)}" for name, number in outcomes.items())
+        lines.append(f"Outcome: {counts}.")
     facts = {
-        "deleted, because their work is completed": len(report.completed),
-        "sent, but not deleted; the same command deletes them once they are completed": len(report.not_deleted),
+        "deleted because the work is already completed": len(report.completed),
+        "sent but not deleted; run the command again to finish": len(report.not_deleted),
         "not selected": report.not_selected.total(),
-        "hidden until their visibility timeout is over": len(report.hidden),
-        f"or so could not be received: {WHY_UNSEEN}; run the command again": report.unseen,
+        "left hidden until the visibility timeout ends": len(report.hidden),
     }
-    lines += [f"{number} {text}." for text, number in facts.items() if number]
+    lines += [f"{counted(number, 'message was', 'messages were')} {text}." for text, number in facts.items() if number]
+    if report.unseen:
+        lines.append(f"About {report.unseen:,} more could not be received: {WHY_UNSEEN}. Run the command again.")
     lines += _other_queues(report.other_queues)
     if report.stopped is not None:
         lines.append(f"Stopped: {report.stopped}.")

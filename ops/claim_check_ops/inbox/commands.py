@@ -278,7 +278,7 @@ def rerun(
             )
         rows, unknown = CompletedEvents(selection=selection, after=after, before=before).find(events.inbox)
         for name in unknown:
-            terminal.echo(f"--id {name}: no such event is selected. Fix: check its id, tenant and type", err=True)
+            terminal.echo(f"--id {name}: no such event is selected. Fix: check its ID, tenant, and type", err=True)
         if before is None and not rows and not unknown:
             terminal.echo("No skipped event has this ID. To process a completed event again, add --before.", err=True)
         events = replace(events, rows=[row for row in rows if has_message(row)])

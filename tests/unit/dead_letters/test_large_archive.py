@@ -20,7 +20,7 @@ def test_a_list_makes_the_same_requests() -> None:
     _, few = sampled(3000, 100)
     sample, many = sampled(30_000, 100)
     assert sorted(many) == sorted(few)
-    assert views.summary(sample) == "100 messages were read. At least 1000 more were not read; use --all."
+    assert views.summary(sample) == "Read 100 messages. At least 1,000 more were not read; use --all."
 
 
 def test_a_search_that_ends_early_does_not_list_the_whole_archive() -> None:
@@ -31,7 +31,7 @@ def test_a_search_that_ends_early_does_not_list_the_whole_archive() -> None:
 
 def test_a_small_archive_is_counted_exactly() -> None:
     sample, _ = sampled(900, 100)
-    assert views.summary(sample) == "100 messages were read. About 800 more were not read; use --all."
+    assert views.summary(sample) == "Read 100 messages. About 800 more were not read; use --all."
 
 
 def test_an_archive_that_was_read_to_its_end_has_its_exact_total() -> None:

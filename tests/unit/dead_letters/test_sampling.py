@@ -275,7 +275,7 @@ def test_two_errors_of_many_tenants_are_two_groups_and_each_can_be_selected(worl
     assert groups[1]["error"].startswith("builtins.KeyError at test_sampling.py:")
     lines = list(views.group_lines(groups[0]))
     assert len(lines) == 4
-    assert "tenants: 8 (t-0, t-1, t-2, …)" in lines[1]
+    assert "8 tenants (t-0, t-1, t-2, …)" in lines[1]
     option = groups[1]["next"].split()[-1]
     assert world.redrive_with(selection=Selection(causes=[option])).not_selected.total() == 8
 
@@ -295,7 +295,7 @@ def test_details_show_a_hash_of_the_key_and_never_the_payload(world: DlqWorld) -
     shown = views.details(message, now=0.0, retention_seconds=1.0, reveal=True)
     assert claim.key in shown["body"]
     assert shown["inbox"]["lastCode"] == ErrorCode.HANDLER_FAILED
-    assert "inbox.state" in printed(views.details_table(shown))
+    assert "inbox: state" in printed(views.details_table(shown))
 
 
 def test_an_inline_payload_is_shown_on_request_only(world: DlqWorld) -> None:
@@ -376,9 +376,9 @@ def test_a_plan_says_what_goes_where_and_how_long_it_takes(world: DlqWorld) -> N
     planned = RedrivePlanner(dlq).plan(dlq.sample().messages)
     document = views.plan(planned, Limit(rate=2.0))
     table = printed(views.plan_table(document))
-    assert "send" in table
+    assert "redrive" in table
     assert "MissingPayload" in table
-    assert views.estimate(document).endswith("at 2 messages/s at least 10 s.")
+    assert views.estimate(document).endswith("At 2 per second, that takes at least 10 s.")
     limited = views.plan(planned, Limit(rate=2.0, bytes_per_second=10.0))
     assert limited["messages"] == 20
     assert limited["seconds"] == limited["payloadBytes"] / 10

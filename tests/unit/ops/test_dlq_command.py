@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import shlex
 import signal
 from pathlib import Path
@@ -35,7 +36,7 @@ def test_a_list_is_a_table_or_a_document(command: Command) -> None:
     command.world.dead(3)
     table = command.run("list", "--messages")
     assert "HandlerFailed" in table
-    assert "3 messages were read" in table
+    assert "Read 3 messages." in table
     document = command.run("list", "--json")
     assert (document["seen"], document["about"], document["complete"]) == (3, {"queue": 3}, True)
     assert document["groups"][0]["next"] in " ".join(table.split())
@@ -55,7 +56,7 @@ def test_what_could_not_be_given_back_is_1(command: Command, monkeypatch: pytest
     command.world.dead()
     monkeypatch.setattr(command.world.queue, "change_visibility", lambda _, changes: list(changes))
     monkeypatch.setattr(command.world, "all_visible", lambda: True)
-    assert "1 stay hidden" in command.run("list", code=1)
+    assert "1 message stays hidden" in command.run("list", code=1)
 
 
 @pytest.mark.parametrize("error", [Unavailable("no"), ReceiveRefused("no")], ids=["no answer", "refused"])
@@ -147,7 +148,7 @@ def test_a_redrive_with_go_moves_and_reports(command: Command) -> None:
     sent = command.world.dead(12)
     command.world.work_with(documents)
     printed = command.run("redrive", "--go", *FAST)
-    assert "12 moved" in printed
+    assert "sent 12 messages" in printed
     assert "12 completed" in printed
     assert [command.world.effects(one) for one in sent] == [1] * 12
     assert command.run("redrive", "--go", "--json", *FAST)["moved"] == []
@@ -165,7 +166,7 @@ def test_a_redrive_that_stops_is_1_and_goes_on(command: Command) -> None:
 def test_an_interrupted_redrive_is_130_and_reports(command: Command) -> None:
     command.world.dead(30)
     command.world.faults.fail("send_batch", KeyboardInterrupt(), skip=1)
-    assert "10 moved" in command.run("redrive", "--go", "--no-canary", *FAST, code=130)
+    assert "sent 10 messages" in command.run("redrive", "--go", "--no-canary", *FAST, code=130)
 
 
 def test_what_stays_is_told_with_its_reason(command: Command) -> None:
@@ -174,7 +175,7 @@ def test_what_stays_is_told_with_its_reason(command: Command) -> None:
     command.world.work_with(documents)
     printed = command.run("redrive", "--go", *FAST, code=1)
     assert ErrorCode.MISSING_PAYLOAD in printed
-    assert "1 moved" in printed
+    assert "sent 1 message " in printed
 
 
 @pytest.mark.parametrize(
@@ -325,7 +326,7 @@ def test_a_list_takes_the_filters_of_a_redrive_and_passes_them_on(command: Comma
         (group,) = listed["groups"]
         assert (listed["seen"], listed["selected"], len(listed["messages"])) == (4, expected, expected)
         assert command.run(*shlex.split(group["next"])[2:], "--json")["messages"] == expected
-    assert "0 messages are selected. 4 messages were read" in command.run("list", "--tenant", "nobody")
+    assert "0 messages match. Read 4 messages." in command.run("list", "--tenant", "nobody")
 
 
 def test_a_message_is_shown_in_short_unless_details_are_wanted(command: Command) -> None:
@@ -333,7 +334,7 @@ def test_a_message_is_shown_in_short_unless_details_are_wanted(command: Command)
     lines = command.run("show", sent.sqs_message_id).splitlines()
     assert lines[0].startswith("HandlerFailed: builtins.RuntimeError at dlq_world.py:")
     assert len(lines) < 20
-    assert "inbox.state" in command.run("show", sent.sqs_message_id, "--details")
+    assert "inbox: state" in command.run("show", sent.sqs_message_id, "--details")
     assert "payloadRef" not in "".join(lines)
     assert "payloadRef" in command.run("show", sent.sqs_message_id, "--reveal")
 
@@ -345,7 +346,7 @@ def test_an_id_that_matches_nothing_is_named(command: Command, monkeypatch, word
     (sent,) = command.world.dead()
     command.world.work_with()
     output = command.run(*words, *tenant, "--id", sent.envelope.message_id, "--id", "typo", code=1)
-    assert output.count("no such message is selected") == 1
+    assert output.count("no selected message has this ID") == 1
     assert "--id typo: " in output
     assert len(command.world.dead_ids()) == (0 if "--go" in words else 1)
 
@@ -354,3 +355,19 @@ def test_an_id_behind_the_limit_is_not_called_missing(command: Command) -> None:
     ids = [word for sent in command.world.dead(2) for word in ("--id", sent.sqs_message_id)]
     command.world.work_with()
     assert command.run("redrive", "--go", "--limit", "1", *FAST, *ids, "--json")["unmatchedIds"] == []
+
+
+def test_a_missing_payload_is_not_said_to_be_kept_and_no_redrive_is_suggested(command):
+    (sent,) = command.world.dead()
+    commands = [("list",), ("show", sent.sqs_message_id, "--details")]
+    for words in commands:
+        printed = command.run(*words)
+        assert "retention ends" in printed.lower()
+        assert "dlq redrive" in printed
+        assert "stateIsKnown" not in printed
+    command.world.lose_payload(sent)
+    for words in commands:
+        printed = command.run(*words)
+        assert "retention ends" not in printed.lower()
+        assert "dlq redrive" not in printed
+        assert re.search(r"^ +claim-check dlq replace \S+ FILE$", printed, re.MULTILINE)

@@ -208,9 +208,7 @@ def test_after_a_failure_the_same_command_can_run_again(command, call, error, co
 @pytest.mark.parametrize("create", [Path.mkdir, Path.touch, lambda path: path.symlink_to("nowhere")])
 def test_nothing_is_overwritten(command, create):
     create(Path("case"))
-    assert "Fix: name a folder that does not exist" in command.run(
-        "export", dead(command.world).sqs_message_id, "case", code=2
-    )
+    assert "already exists" in command.run("export", dead(command.world).sqs_message_id, "case", code=2)
     assert files(".") == ["case"]
 
 

@@ -9,7 +9,7 @@ from claim_check.consume.inbox.rows import Position
 from tests.support.dlq_command import Command
 from tests.support.dlq_world import DlqWorld, broken
 
-EXPLANATION = "the queue's receives were used up before the load was finished; a redrive continues behind item 420"
+EXPLANATION = "the message reached its maximum receive count before the load finished; a redrive resumes after item 420"
 
 
 @pytest.fixture
@@ -35,7 +35,7 @@ def run(tmp_path, monkeypatch):
 def test_list_and_show_explain_it(run):
     listed = run("list")
     assert EXPLANATION in listed
-    assert "committed items: 420" in listed
+    assert "420 items are committed" in listed
     [message] = run("list", "--messages", "--json")["messages"]
     assert message["committedItems"] == 420
     shown = run("show", message["sqsMessageId"])

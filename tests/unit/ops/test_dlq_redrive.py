@@ -429,7 +429,7 @@ def test_it_stops_when_errors_return(world: DlqWorld) -> None:
         broken, max_attempts=1, canary_seconds=None, limit=Limit(rate=5.0), max_failures=3, settle_seconds=5.0
     )
     assert report.stopped is not None
-    assert "errors return" in report.stopped
+    assert "failed again" in report.stopped
     assert 3 < len(report.moved) < 50
 
 
@@ -598,7 +598,7 @@ def test_a_queue_that_refuses_messages_ends_it(world: DlqWorld) -> None:
     world.faults.fail("send_batch", PublishError("SQS refused the messages: AccessDenied"), times=999)
     report = world.redriver(canary_seconds=None, limit=Limit(rate=2.0)).run()
     assert report.stopped is not None
-    assert "not accepted" in report.stopped
+    assert "SQS rejected" in report.stopped
     assert (report.moved, len(world.dead_ids())) == ([], 60)
 
 

@@ -78,7 +78,7 @@ def test_the_operator_sees_a_rejection_and_tries_again(world, run):
     assert "does not begin with the 5 items" in output
     assert run("replace", "file", world.file(CORRECTED), "--go", "--json")["outcome"] == "completed"
     world.assert_loaded()
-    assert "inbox show" in run("replace", "file", world.file(CORRECTED), "--go", code=1)
+    assert "find --id file" in run("replace", "file", world.file(CORRECTED), "--go", code=1)
 
 
 def test_a_stopped_consumer_is_not_reported_as_success(world, run):
@@ -190,7 +190,7 @@ def test_a_position_without_a_digest_takes_only_the_same_file(world):
 
     world.handler = loop
     world.fail()
-    with pytest.raises(InvalidSetting, match=r"5 committed items were loaded with tx.resumable"):
+    with pytest.raises(InvalidSetting, match=r"committed items \(5\) were loaded with tx.resumable"):
         world.replace(CORRECTED)
     with pytest.raises(InvalidSetting, match="same content type"):
         world.replace(BROKEN, content_type="text/csv; charset=utf-16")
