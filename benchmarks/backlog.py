@@ -61,9 +61,8 @@ def worker_variables(queue_url: str = QUEUE_URL) -> dict[str, str]:
 
 def latencies(slowdown: int) -> str:
     """The latencies of `work_off`, for the method of a figure."""
-    return (
-        f"SQS answers in {SQS_SECONDS * slowdown * 1000:g} ms and DynamoDB in {DYNAMODB_SECONDS * slowdown * 1000:g} ms"
-    )
+    scale = slowdown * 1000
+    return f"SQS responds in {SQS_SECONDS * scale:g} ms and DynamoDB in {DYNAMODB_SECONDS * scale:g} ms"
 
 
 def work_off(stand: Stand, command: Sequence[str], messages: int, *, slowdown: int, queue_url: str = QUEUE_URL) -> Run:

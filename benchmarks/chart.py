@@ -1,54 +1,74 @@
-"""Draws the ratios among some figures as bars from 1, on a logarithmic scale: half is as long as double."""
+"""Draws each comparison as a bar on a logarithmic scale: to the right if this library is better, else to the left."""
 
 from __future__ import annotations
 
 import math
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from html import escape
 from typing import Final
 
-from benchmarks.figure import Figure
+from benchmarks.page_rows import Row, Topic, Verdict
 
-_WIDTH: Final = 760
-_ROW: Final = 44
-_TOP: Final = 30
-_DOUBLINGS: Final = 4
-"""How far the scale reaches on each side of 1. A bar ends there; its label has the value."""
+_WIDTH: Final = 830
+_TOP: Final = 44
+_HEADING: Final = 28
+_ROW: Final = 20
+_AXIS: Final = 520
+_DOUBLING_WIDTH: Final = 48
+_DOUBLINGS: Final = range(-2, 5)
+"""The scale. A bar stops at its end, and the label still has the value."""
 
-_DOUBLING_WIDTH: Final = 88
-_BLUE: Final = "#1f77b4"
-_ORANGE: Final = "#d95f02"
+_COLORS: Final = {Verdict.BETTER: "#1f77b4", Verdict.EQUAL: "#8c8c8c", Verdict.WORSE: "#d95f02"}
+_TIMES: Final = "\N{MULTIPLICATION SIGN}"
 
 
-def as_svg(figures: Sequence[Figure]) -> str:
-    """The chart; figures that are no ratios are left out."""
-    ratios = [figure for figure in figures if figure.unit == "x"]
-    height = _TOP + _ROW * len(ratios) + 10
+def as_svg(topics: Mapping[Topic, Sequence[Row]]) -> str:
+    """The chart. Topics without a baseline are left out."""
+    body: list[str] = []
+    y = _TOP
+    for topic, rows in topics.items():
+        if not topic.theirs:
+            continue
+        y += _HEADING
+        body.append(_text(12, y - 7, topic.heading, 'font-weight="bold"'))
+        for row in rows:
+            body += _bar(row, y)
+            y += _ROW
+    height = y + 10
     size = f'viewBox="0 0 {_WIDTH} {height}"'
     lines = [
-        f'<svg xmlns="http://www.w3.org/2000/svg" {size} font-family="sans-serif" font-size="13" text-anchor="middle">',
+        f'<svg xmlns="http://www.w3.org/2000/svg" {size} font-family="sans-serif" font-size="13">',
         '<rect width="100%" height="100%" fill="#fff"/>',
+        *_scale(height),
+        *body,
     ]
-    for doublings in range(-_DOUBLINGS, _DOUBLINGS + 1):
-        label = f"1/{2**-doublings}" if doublings < 0 else f"{2**doublings}"
-        x = _x(2**doublings)
-        lines.append(f'<text x="{x}" y="16">{label}</text><path d="M{x} 22V{height}" stroke="#e5e5e5"/>')
-    for row, figure in enumerate(ratios):
-        lines += _bar(figure, _TOP + _ROW * row)
     return "\n".join([*lines, "</svg>\n"])
 
 
-def _bar(figure: Figure, top: int) -> Iterator[str]:
-    label = f"{figure.name.replace('`', '')} = {figure.shown_value}"
-    color = _BLUE
-    if not figure.passed:
-        label += ", goal missed"
-        color = _ORANGE
-    left, right = sorted((_x(1), _x(float(figure.value or 0))))
-    yield f'<text x="{_x(1)}" y="{top + 16}">{escape(label)}</text>'
-    yield f'<rect x="{left}" y="{top + 22}" width="{max(2, right - left)}" height="14" fill="{color}"/>'
+def _scale(height: int) -> Iterator[str]:
+    yield _text(_AXIS - 12, 18, "← worse", f'text-anchor="end" font-weight="bold" fill="{_COLORS[Verdict.WORSE]}"')
+    yield _text(_AXIS + 12, 18, "this library is better →", f'font-weight="bold" fill="{_COLORS[Verdict.BETTER]}"')
+    for doublings in _DOUBLINGS:
+        x = _x(2**doublings)
+        label = f"{2 ** abs(doublings)}{_TIMES}" if doublings else "equal"
+        yield _text(x, 38, label, 'text-anchor="middle"')
+        yield f'<path d="M{x} {_TOP}V{height}" stroke="{"#ececec" if doublings else "#555"}"/>'
 
 
-def _x(ratio: float) -> int:
-    doublings = min(_DOUBLINGS, math.log2(max(ratio, 2**-_DOUBLINGS)))
-    return round(_WIDTH / 2 + doublings * _DOUBLING_WIDTH)
+def _bar(row: Row, top: int) -> Iterator[str]:
+    left, right = sorted((_AXIS, _x(row.advantage)))
+    label = str(row.verdict)
+    if row.verdict is not Verdict.EQUAL:
+        label = f"{max(row.advantage, 1 / row.advantage):.1f}{_TIMES} {label}"
+    yield _text(24, top + 13, row.label)
+    yield f'<rect x="{left}" y="{top + 2}" width="{max(2, right - left)}" height="14" fill="{_COLORS[row.verdict]}"/>'
+    yield _text(right + 6, top + 13, label)
+
+
+def _text(x: int, y: int, text: str, attributes: str = "") -> str:
+    return f'<text x="{x}" y="{y}" {attributes}>{escape(text.replace("`", ""))}</text>'
+
+
+def _x(advantage: float) -> int:
+    doublings = min(max(math.log2(advantage), _DOUBLINGS[0]), _DOUBLINGS[-1])
+    return round(_AXIS + doublings * _DOUBLING_WIDTH)

@@ -4,23 +4,15 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from dataclasses import dataclass, replace
-from enum import StrEnum
 from typing import Self, TypeAlias
+
+from benchmarks.page_rows import Row, Topic
 
 Value: TypeAlias = float | str
 
 
 class BenchmarkError(Exception):
     """Something cannot be measured here; the text says why, and how to fix it."""
-
-
-class Section(StrEnum):
-    """The headings of docs/benchmarks.md, in their order."""
-
-    CONSUMING = "Consuming"
-    PUBLISHING = "Publishing"
-    LARGE_PAYLOADS = "Large payloads"
-    COST = "Cost"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -35,7 +27,8 @@ class Figure:
         passed: Whether the limit holds.
         how: How it was measured, or why it could not be.
         bound: The words before the limit, such as ``at most``.
-        section: Its heading on the page; None if it is not on the page.
+        topic: Its subheading on the page; None if it is not on the page.
+        rows: What the page shows for it.
         is_goal: Whether a missed limit is only reported.
     """
 
@@ -46,7 +39,8 @@ class Figure:
     passed: bool
     how: str
     bound: str = ""
-    section: Section | None = None
+    topic: Topic | None = None
+    rows: tuple[Row, ...] = ()
     is_goal: bool = False
 
     @classmethod
@@ -78,9 +72,9 @@ class Figure:
         """The same figure with its limit as a goal, which is shown as missed and fails no run."""
         return replace(self, is_goal=True)
 
-    def on_page(self, section: Section) -> Self:
-        """The same figure as a row of the page. Its limit is then a goal."""
-        return replace(self.as_goal(), section=section)
+    def on_page(self, topic: Topic, *rows: Row) -> Self:
+        """The same figure, shown on the page as these rows with `how` below their table. Its limit is then a goal."""
+        return replace(self.as_goal(), topic=topic, rows=rows)
 
     @property
     def fails_the_run(self) -> bool:

@@ -4,47 +4,50 @@ from __future__ import annotations
 
 import os
 import platform
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from datetime import UTC, datetime
 from importlib.metadata import version
 from pathlib import Path
 from typing import Final
 
 from benchmarks import chart
-from benchmarks.figure import BenchmarkError, Figure, Section
+from benchmarks.figure import BenchmarkError, Figure
+from benchmarks.page_rows import Row, Section, Topic
 
 DOCS: Final = Path(__file__).parents[1] / "docs"
 
 _INTRODUCTION: Final = """\
 # Benchmarks
 
-These figures compare the library with what you could use instead. They were measured on one machine, not in an AWS \
-account. For the price and the limits of your own workload, use [`claim-check plan`](deploy/cost-and-scale.md).
+This page compares the library's speed, memory use, and cost with the alternatives. Everything was \
+[measured on one machine](#how-it-was-measured), mostly against local stand-ins for AWS, so rely on the ratios rather \
+than the absolute times. To estimate the cost of your own workload, use [`claim-check plan`](deploy/cost-and-scale.md).
 
-A figure named *A : B* is A divided by B, both measured in the same run. For time, memory, and cost, a ratio below 1 \
-favors A. For a rate, a ratio above 1 does. Ratios of times vary between runs, so read 0.9 to 1.1 as equal. A goal \
-is what the project aims for. {goals}
+![A bar for each comparison on this page. Bars to the right favor this library.](images/benchmarks.svg)
 
-![The ratios of the tables below, as bars that start at 1.](images/benchmarks.svg)
+In the tables, the ratio is this library's result divided by the other side's, from the same run. Timings vary between \
+runs, so a ratio from 0.9 to 1.1 counts as about equal.
 """
 
 _METHOD: Final = """\
 ## How it was measured
 
-One run of `make bench` wrote this page on {date:%Y-%m-%d}: {machine}, {packages}.
+A single run of `make bench` generated this page on {date:%Y-%m-%d}. That command also runs regression checks that \
+aren't shown here. The code is in `benchmarks/figures`.
 
-Consumers and producers have the settings that the constructs deploy. Times and rates are measured against \
-stand-ins: local servers that answer after a fixed delay, to any number of requests at once. SQS takes 20 ms and \
-DynamoDB 5 ms, unless a method says otherwise. Where the processors would limit a rate, the delays are longer for both \
-sides.
+- **Machine:** {machine}
+- **Packages:** {packages}
 
-The stand-ins show how many calls each side makes, which of them overlap, and how much CPU time and memory it needs. \
-They do not show throttling, slow outliers, or the smaller share of a processor that a small Lambda function has. \
-Behind a proxy, or if a library traces boto3, \
-[all calls go through boto3](internals/decisions.md#frequent-calls-bypass-the-clients-of-boto3), and the library \
-needs more CPU time than shown here: for a message, more than Powertools.
+Consumers and producers use the settings that the constructs deploy. Times and rates are measured against stand-ins: \
+local servers that respond after a fixed delay and accept any number of concurrent requests. Unless noted otherwise, \
+SQS responds in 20 ms and DynamoDB in 5 ms. Where the machine's CPU would limit a rate, both sides get longer delays.
 
-`make bench` also runs regression checks, which are not on this page. Their code is in `benchmarks/figures`."""
+The stand-ins show how many calls each side makes, which calls overlap, and how much CPU time and memory each side \
+needs. They don't reproduce throttling, latency spikes, or the fraction of a core that a small Lambda function gets.
+
+Behind a proxy, or when another library traces boto3, \
+[every call goes through boto3](internals/decisions.md#frequent-calls-bypass-the-boto3-clients). The library then \
+uses more CPU time than shown here, except in the row that measures this case."""
 
 
 def write(figures: Sequence[Figure], folder: Path = DOCS) -> None:
@@ -56,35 +59,47 @@ def write(figures: Sequence[Figure], folder: Path = DOCS) -> None:
     failed = [figure.name for figure in figures if figure.fails_the_run]
     if failed:
         raise BenchmarkError(f"The page was not written, because these are broken or unmeasured: {'; '.join(failed)}.")
-    rows = [figure for section in Section for figure in figures if figure.section is section]
-    if not rows:
+    topics: dict[Topic, list[Figure]] = {}
+    for figure in figures:
+        if figure.topic:
+            topics.setdefault(figure.topic, []).append(figure)
+    if not topics:
         raise BenchmarkError("The page was not written, because no figure is marked with on_page().")
-    text = "\n".join(_page(rows)) + "\n"
-    image = chart.as_svg(rows)
+    topics = {topic: topics[topic] for section in Section for topic in topics if topic.section is section}
+    text = "\n".join(_page(topics)) + "\n"
+    image = chart.as_svg({topic: _rows(members) for topic, members in topics.items()})
     (folder / "benchmarks.md").write_text(text, encoding="utf-8")
     (folder / "images" / "benchmarks.svg").write_text(image, encoding="utf-8")
 
 
-def _page(rows: Sequence[Figure]) -> Iterator[str]:
-    yield _INTRODUCTION.format(goals=_goals(rows))
-    for section in dict.fromkeys(figure.section for figure in rows):
+def _page(topics: Mapping[Topic, Sequence[Figure]]) -> Iterator[str]:
+    yield _INTRODUCTION
+    for section in dict.fromkeys(topic.section for topic in topics):
         yield f"## {section}\n"
-        yield "| figure | value | goal | method |\n|---|---|---|---|"
-        yield from (_row(figure) for figure in rows if figure.section is section)
-        yield ""
+        for topic, figures in topics.items():
+            if topic.section is section:
+                yield from _topic(topic, figures)
     packages = (f"{package} {version(package)}" for package in ("claim-check-sqs", "boto3", "aws-lambda-powertools"))
     machine = f"{platform.system()}, {os.cpu_count()} cores ({platform.machine()}), Python {platform.python_version()}"
     yield _METHOD.format(date=datetime.now(UTC), machine=machine, packages=", ".join(packages))
 
 
-def _goals(rows: Sequence[Figure]) -> str:
-    goals = [figure for figure in rows if figure.limit is not None]
-    met = sum(figure.passed for figure in goals)
-    text = f"This run met {met} of {len(goals)} goals"
-    return f"{text}." if met == len(goals) else f"{text}; the others are marked **missed**."
+def _topic(topic: Topic, figures: Sequence[Figure]) -> Iterator[str]:
+    yield f"### {topic.heading}\n"
+    headers = [topic.ours, topic.theirs, "Ratio"] if topic.theirs else [topic.ours]
+    yield _line("Measurement", *headers)
+    yield "|---" * (len(headers) + 1) + "|"
+    for row in _rows(figures):
+        ratio = [f"{row.ratio:.2f}\N{MULTIPLICATION SIGN} ({row.verdict})"] if topic.theirs else []
+        yield _line(row.label, *row.results, *ratio)
+    yield ""
+    for method in dict.fromkeys(figure.how for figure in figures):
+        yield f"{method}\n"
 
 
-def _row(figure: Figure) -> str:
-    goal = figure.shown_limit if figure.passed else f"{figure.shown_limit}, **missed**"
-    cells = (figure.name, figure.shown_value, goal, figure.how)
-    return "| " + " | ".join(" ".join(cell.split()).replace("|", r"\|") for cell in cells) + " |"
+def _rows(figures: Sequence[Figure]) -> list[Row]:
+    return [row for figure in figures for row in figure.rows]
+
+
+def _line(*cells: str) -> str:
+    return "| " + " | ".join(cell.replace("|", r"\|") for cell in cells) + " |"

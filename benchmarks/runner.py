@@ -172,11 +172,12 @@ def as_table(figures: Sequence[Figure]) -> Table:
     """All that was found, for people; the last column names the note that says how."""
     notes = how_notes(figures)
     table = Table(title="Figures and their limits", title_justify="left")
-    for header in ("Figure", "Value", "Limit", "", "Page", "Note"):
+    for header in ("Figure", "Value", "Limit", "", "On the page", "Note"):
         table.add_column(header, overflow="fold")
     for figure in figures:
         limit = figure.shown_limit or "-"
-        table.add_row(figure.name, figure.shown_value, limit, _verdict(figure), figure.section, str(notes[figure.how]))
+        sides = "\n".join(" : ".join(row.results) for row in figure.rows)
+        table.add_row(figure.name, figure.shown_value, limit, _verdict(figure), sides, str(notes[figure.how]))
     return table
 
 

@@ -15,7 +15,8 @@ from typing import TYPE_CHECKING, Any, Final
 
 import botocore
 
-from benchmarks.figure import Figure, Section
+from benchmarks.figure import Figure
+from benchmarks.page_rows import Row, Section, Topic, Unit
 from claim_check.payloads import PayloadStore
 from claim_check.testing import InMemoryObjects
 
@@ -28,6 +29,7 @@ PAYLOAD_BYTES: Final = 2_000_000
 ROUNDS: Final = 7
 
 _BUCKET: Final = "bench"
+_TOPIC: Final = Topic(Section.COST, "Compressed vs. uncompressed JSON", "Uncompressed", ours="With gzip")
 _CITIES: Final = ("Berlin", "Lyon", "Porto", "Leeds", "Turin", "Gdansk", "Utrecht", "Malmo", "Graz", "Bilbao")
 _WORDS: Final = ("steel", "oak", "cable", "lamp", "shelf", "filter", "blue", "compact", "outdoor", "set", "mount")
 
@@ -37,13 +39,13 @@ def measure(stand: Stand) -> Iterator[Figure]:
     stand.say("compressing payloads")
     orders = _orders()
     for name, content, what in (
-        ("2 MB of JSON orders", orders, "generated orders with random UUIDs, times, addresses and amounts"),
+        ("2 MB of JSON orders", orders, "generated orders with random UUIDs, times, addresses, and amounts"),
         ("2 MB of JSON documents", _documents(), "operations and shapes from the description of EC2's API in botocore"),
     ):
-        how = f"Size of the object that PayloadStore writes with gzip. The payload has {what}, without white space."
-        ratio = round(_stored_bytes(content) / len(content), 3)
-        figure = Figure.at_most(f"bytes in S3 with gzip : {name}", ratio, LIMIT, unit="x", how=how)
-        yield figure.on_page(Section.COST) if content is orders else figure
+        how = f"This is the size of the object that `PayloadStore` writes. The payload is compact JSON: {what}."
+        row = Row("Size in S3", Unit.MEGABYTES, _stored_bytes(content) / 1e6, len(content) / 1e6)
+        figure = Figure.at_most(f"bytes in S3 with gzip : {name}", round(row.ratio, 3), LIMIT, unit="x", how=how)
+        yield figure.on_page(_TOPIC, row) if content is orders else figure
     how = f"CPU with gzip less CPU without, on a store in memory; the least of {ROUNDS} rounds."
     put, read = _added_milliseconds(orders)
     yield Figure.noted("CPU that compression adds to publishing 2 MB of JSON", put, unit="ms", how=how)

@@ -5,14 +5,16 @@ from __future__ import annotations
 import time
 import uuid
 from collections.abc import Iterator
+from dataclasses import replace
 from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any, Final
 
 from aws_lambda_powertools.utilities import idempotency
 
 from benchmarks import child
-from benchmarks.figure import Figure, Section
+from benchmarks.figure import Figure
 from benchmarks.orders import order_event
+from benchmarks.page_rows import Row, Section, Topic, Unit
 from benchmarks.pipeline import Pipeline, handle
 from benchmarks.write_units import WriteUnits
 from claim_check.aws import wiring
@@ -29,6 +31,13 @@ if TYPE_CHECKING:
 
 MESSAGES: Final = 30
 _WORKLOAD: Final = f"{MESSAGES} JSON orders with random values, and a handler that writes nothing"
+_TOPIC: Final = Topic(Section.COST, "The DynamoDB inbox vs. Powertools", "Powertools")
+_PRICE_METHOD: Final = (
+    f"The prices cover DynamoDB only: writes, plus {RETENTION_DAYS} days of storage with backups. They're calculated "
+    f"from the items that each side writes under steady load for {MESSAGES} inline JSON orders of 1 kB with random "
+    "values, with a handler that writes nothing. By default, the inbox keeps each message so that you can rerun it; "
+    "`keep_messages=False` turns that off."
+)
 
 
 def measure(stand: Stand) -> Iterator[Figure]:
@@ -40,13 +49,12 @@ def measure(stand: Stand) -> Iterator[Figure]:
         how = f"{_WORKLOAD}, under steady load: {units[case]:g} : {units['Powertools']:g} write units for each"
         ratio = round(units[case] / units["Powertools"], 2)
         yield Figure.at_most(f"inbox write units, {name} : Powertools", ratio, 1.3, unit="x", how=how)
-        how = f"{_WORKLOAD}, under steady load. Writes and {RETENTION_DAYS} days of storage with backups: "
-        how += f"{usd[case]:.2f} : {usd['Powertools']:.2f} USD for a million messages, DynamoDB only."
-        if case == "1 kB":
-            how += f" With `keep_messages=False`, which keeps no message for a rerun: {usd['not kept']:.2f} USD."
-        ratio = round(usd[case] / usd["Powertools"], 2)
-        figure = Figure.at_most(f"inbox cost with storage, {name} : Powertools", ratio, 1.3, unit="x", how=how)
-        yield figure.on_page(Section.COST) if case == "1 kB" else figure
+        label = "Cost per million messages" if case == "1 kB" else "Cost per million, with `keep_messages=False`"
+        row = Row(label, Unit.USD, usd[case], usd["Powertools"])
+        title = f"inbox cost with storage, {name} : Powertools"
+        figure = Figure.at_most(title, round(row.ratio, 2), 1.3, unit="x", how=_PRICE_METHOD)
+        # The page shows both, but the second remains a regression check.
+        yield replace(figure.on_page(_TOPIC, row), is_goal=case == "1 kB")
     yield Figure.noted(
         "inbox write units of a new or idle function : Powertools",
         round(units["new"] / units["Powertools"], 2),

@@ -10,7 +10,8 @@ from typing import TYPE_CHECKING, Final
 
 from benchmarks import child
 from benchmarks.backlog import WORKER, latencies, work_off
-from benchmarks.figure import Figure, Section
+from benchmarks.figure import Figure
+from benchmarks.page_rows import Row, Section, Topic, Unit
 
 if TYPE_CHECKING:
     from benchmarks.stand import Stand
@@ -33,18 +34,19 @@ def measure(stand: Stand) -> Iterator[Figure]:
     theirs = work_off(stand, consumer, MESSAGES, slowdown=SLOWDOWN)
     tuned = work_off(stand, [*consumer, str(POLLERS)], MESSAGES, slowdown=SLOWDOWN)
     how = (
-        f"A backlog of 1 KiB messages, ten at a time; {latencies(SLOWDOWN)}. fanferro {VERSION} has an inbox on "
-        "aiobotocore, so both make two conditional writes for each message."
+        f"Both sides drain a backlog of 1 KiB messages, ten at a time; {latencies(SLOWDOWN)}. fanferro {VERSION} is "
+        "given a DynamoDB inbox built on aiobotocore, so both make two conditional writes per message. This library "
+        "uses its default settings in every row."
     )
+    topic = Topic(Section.CONSUMING, "A worker vs. fanferro", "fanferro")
     peer = "fanferro with a DynamoDB inbox"
-    rate = round(ours.rate / theirs.rate, 2)
+    rate = Row("Messages per second, default settings", Unit.RATE, ours.rate, theirs.rate)
+    tuned_rate = Row(f"Messages per second, fanferro with {POLLERS} pollers", Unit.RATE, ours.rate, tuned.rate)
     name = f"messages/s of a worker : {peer}, both with defaults"
-    with_pollers = f"{how} If fanferro is given {POLLERS} pollers, the ratio is {ours.rate / tuned.rate:.2f}."
-    yield Figure.at_least(name, rate, 0.9, unit="x", how=with_pollers).on_page(Section.CONSUMING)
-    cpu = round(ours.cpu_seconds / theirs.cpu_seconds, 2)
-    yield Figure.at_most(f"CPU for a message in a worker : {peer}", cpu, 1, unit="x", how=how).on_page(
-        Section.CONSUMING
-    )
+    yield Figure.at_least(name, round(rate.ratio, 2), 0.9, unit="x", how=how).on_page(topic, rate, tuned_rate)
+    cpu = Row("CPU time per message", Unit.MILLISECONDS, ours.cpu_seconds * 1000, theirs.cpu_seconds * 1000)
+    name = f"CPU for a message in a worker : {peer}"
+    yield Figure.at_most(name, round(cpu.ratio, 2), 1, unit="x", how=how).on_page(topic, cpu)
 
 
 def install(stand: Stand) -> str:

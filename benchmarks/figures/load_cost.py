@@ -12,7 +12,8 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
 from benchmarks.far_services import DYNAMODB_SECONDS
-from benchmarks.figure import BenchmarkError, Figure, Section
+from benchmarks.figure import BenchmarkError, Figure
+from benchmarks.page_rows import Row, Section, Topic, Unit
 from claim_check import Event, Unavailable
 from claim_check.aws.inbox_table import inbox_item
 from claim_check.consume.batch import Consumer
@@ -86,13 +87,17 @@ def measure(stand: Stand) -> Iterator[Figure]:
     if not shared.canceled:
         raise BenchmarkError("the stand-in canceled no transaction, although all files share one total")
     how = (
-        f"{FILES} files of {ROWS:,} rows at once, on a stand-in that answers in {DYNAMODB_SECONDS * 1000:g} ms, "
-        "cancels overlapping transactions, and bills them. It includes the inbox row and its index. With one total "
-        f"for all files instead of one for each: {shared.units / (FILES * ROWS):.2f}."
+        f"The handler from the [guide to large loads](guides/large-loads.md) loads {FILES} files of {ROWS:,} rows at "
+        f"once. The stand-in for DynamoDB responds in {DYNAMODB_SECONDS * 1000:g} ms, cancels overlapping "
+        "transactions, and still bills them. The results include the inbox row and its index."
     )
     units = round(own.units / (FILES * ROWS), 2)
     figure = Figure.at_most("writes for each row of the guide's load", units, 2.2, unit="units", how=how)
-    yield figure.on_page(Section.COST)
+    yield figure.on_page(
+        Topic(Section.COST, "Loading rows into DynamoDB"),
+        Row("Write units per row, with a running total for each file", Unit.COUNT, units),
+        Row("Write units per row, with one total shared by all files", Unit.COUNT, shared.units / (FILES * ROWS)),
+    )
 
 
 def _load(handler: Handler) -> _BilledInbox:

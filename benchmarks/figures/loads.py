@@ -20,10 +20,11 @@ import psycopg
 from benchmarks import child, large_tables
 from benchmarks.far_database import FarDatabase
 from benchmarks.far_services import DYNAMODB_SECONDS, SQS_SECONDS, far_services
-from benchmarks.figure import BenchmarkError, Figure, Section
+from benchmarks.figure import BenchmarkError, Figure
 from benchmarks.figures.peak_memory import peak_bytes
 from benchmarks.figures.peers import SETTINGS
 from benchmarks.figures.postgres import DATABASE_SECONDS
+from benchmarks.page_rows import Row, Section, Topic, Unit
 from benchmarks.pipeline import VISIBILITY_SECONDS, claim_record, handle
 from claim_check.aws import wiring
 from claim_check.aws.postgres import database
@@ -51,26 +52,28 @@ FULL_TRANSACTION: Final = 100
 _BUCKET: Final = SETTINGS["CLAIM_CHECK_BUCKET"]
 _PRICES: Final = Table("prices", "sku")
 _COPY: Final = "COPY price (file, sku, name, cents) FROM STDIN"
+_TOPIC: Final = Topic(Section.LARGE_PAYLOADS, "`tx.load` vs. a plain loop", "Plain loop")
+_METHOD: Final = (
+    "Both sides read a CSV file from S3 with `csv.DictReader`, but only this library verifies the file and can resume. "
+    f"Each result is the best of {ROUNDS} alternating rounds. For DynamoDB, the file has {DYNAMODB_ROWS:,} rows, the "
+    f"boto3 loop sends {FULL_TRANSACTION} rows per `TransactWriteItems` call, and DynamoDB responds in "
+    f"{DYNAMODB_SECONDS * 1000:g} ms. For PostgreSQL, the file has {POSTGRES_ROWS:,} rows, and both sides use psycopg "
+    f"to `COPY` and commit {COPY_ROWS:,} rows at a time into a table with a primary key, on a real server "
+    f"{DATABASE_SECONDS * 1000:g} ms away."
+)
 
 
 def measure(stand: Stand) -> Iterator[Figure]:
     """Rates as ratios, then memory."""
     stand.say("loading into DynamoDB")
     seconds = _run(stand, "dynamodb_seconds", DYNAMODB_ROWS)
-    plain = (
-        f"The loop sends {FULL_TRANSACTION} rows in each call, and DynamoDB answers in {DYNAMODB_SECONDS * 1000:g} ms"
-    )
-    yield _rate("DynamoDB : a boto3 loop of `TransactWriteItems`", DYNAMODB_ROWS, seconds, plain, goal=0.85)
+    yield _rate("DynamoDB", DYNAMODB_ROWS, seconds, goal=0.85)
 
     stand.say("loading into PostgreSQL")
     large_tables.new_database(stand.postgres.url, "loads").close()
     with FarDatabase(large_tables.url_of(stand.postgres.url, "loads"), seconds=DATABASE_SECONDS) as far:
         seconds = _run(stand, "postgres_seconds", POSTGRES_ROWS, url=far.url)
-    plain = (
-        f"Both copy and commit {COPY_ROWS:,} rows at a time, into a table with a primary key on a real server "
-        f"{DATABASE_SECONDS * 1000:g} ms away"
-    )
-    yield _rate("PostgreSQL : a psycopg loop of `COPY`", POSTGRES_ROWS, seconds, plain, goal=0.8)
+    yield _rate("PostgreSQL", POSTGRES_ROWS, seconds, goal=0.8)
 
     stand.say("memory at ten times the rows")
     few, many = (_run(stand, "peak_of_a_load", rows, delay=0) for rows in MEMORY_ROWS)
@@ -93,15 +96,10 @@ def _run(stand: Stand, function: str, rows: int, *, delay: float = DYNAMODB_SECO
         return child.run(f"{__name__}:{function}", environment=environment, path=str(path), **arguments)
 
 
-def _rate(sides: str, rows: int, seconds: list[float], plain: str, *, goal: float) -> Figure:
-    ours, theirs = (rows / side for side in seconds)
-    how = (
-        f"A CSV file of {rows:,} rows from S3, read with `csv.DictReader`. {plain}. "
-        "Only this library verifies the file and can resume. "
-        f"Best of {ROUNDS} rounds in turn: {ours:,.0f}/s : {theirs:,.0f}/s."
-    )
-    figure = Figure.at_least(f"rows/s of `tx.load` into {sides}", round(ours / theirs, 2), goal, unit="x", how=how)
-    return figure.on_page(Section.LARGE_PAYLOADS)
+def _rate(store: str, rows: int, seconds: list[float], *, goal: float) -> Figure:
+    row = Row(f"Rows loaded per second into {store}", Unit.RATE, rows / seconds[0], rows / seconds[1])
+    name = f"rows/s of `tx.load` into {store} : a plain loop"
+    return Figure.at_least(name, round(row.ratio, 2), goal, unit="x", how=_METHOD).on_page(_TOPIC, row)
 
 
 def dynamodb_seconds(path: str) -> list[float]:

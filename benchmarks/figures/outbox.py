@@ -11,7 +11,8 @@ from typing import TYPE_CHECKING, Any, Final, cast
 from benchmarks import child, large_tables
 from benchmarks.far_database import FarDatabase
 from benchmarks.far_services import far_services
-from benchmarks.figure import BenchmarkError, Figure, Section
+from benchmarks.figure import BenchmarkError, Figure
+from benchmarks.page_rows import Row, Section, Topic, Unit
 from claim_check.aws import postgres, wiring
 from claim_check.aws.dynamodb import to_dynamodb
 from claim_check.aws.outbox_table import DynamoDbOutbox
@@ -55,10 +56,14 @@ def measure(stand: Stand) -> Iterator[Figure]:
         ratio = round(rates[kind] / rates["loop"], 1)
         name = f"events/s of the outbox relay with PostgreSQL, {kind} : one call at a time"
         yield Figure.at_least(name, ratio, 4, unit="x", how=how).as_goal()
-    how = f"A stream batch of {BATCH} events, beside the same requests one after the other. {latencies}"
-    ratio = round(rates["DynamoDB"] / rates["DynamoDB in turn"], 1)
+    how = (
+        f"The relay sends one DynamoDB stream batch of {BATCH} events. The baseline makes the same requests one after "
+        f"another. Both sides see {STRETCH} times the usual latencies."
+    )
+    topic = Topic(Section.PUBLISHING, "The outbox relay vs. sequential calls", "Sequential calls")
+    row = Row("Events per second", Unit.RATE, rates["DynamoDB"], rates["DynamoDB in turn"])
     name = "events/s of the outbox relay with DynamoDB : one call at a time"
-    yield Figure.at_least(name, ratio, 4, unit="x", how=how).on_page(Section.PUBLISHING)
+    yield Figure.at_least(name, round(row.ratio, 1), 4, unit="x", how=how).on_page(topic, row)
 
     with far_services(other_seconds=0) as endpoint:
         environment["AWS_ENDPOINT_URL"] = endpoint

@@ -16,7 +16,8 @@ from typing import TYPE_CHECKING, Any, Final
 import boto3
 
 from benchmarks import child
-from benchmarks.figure import BenchmarkError, Figure, Section
+from benchmarks.figure import BenchmarkError, Figure
+from benchmarks.page_rows import Row, Section, Topic, Unit
 from benchmarks.pipeline import VISIBILITY_SECONDS, Pipeline, event, handle
 from claim_check.aws.session import shared
 from claim_check.limits import DEFAULT_MAX_PAYLOAD_BYTES, MIB
@@ -52,15 +53,18 @@ def measure(stand: Stand) -> Iterator[Figure]:
     for verb, step, limit in (("publishing", "publish", PUBLISH_LIMIT_MIB), ("streaming", "consume", READ_LIMIT_MIB)):
         yield Figure.at_most(f"memory added by {verb} {_SIZE}", round(added[step], 1), limit, unit="MiB", how=how)
     how = (
-        "Both sides upload in parts, download in ranges, and compute the SHA-256 both times, over TLS to a real S3 "
-        f"server. Publishing: {cpu['publish']:.1f} s : {cpu['upload']:.1f} s of `upload_file`, with "
-        f"{added['publish']:.0f} : {added['upload']:.0f} MiB more memory than for 1 MiB. Reading: "
-        f"{cpu['consume']:.1f} s : {cpu['download']:.1f} s of `download_fileobj`, with "
-        f"{added['consume']:.0f} : {added['download']:.0f} MiB."
+        "Both sides upload the file in parts and download it in ranges, over TLS to a real S3 server, and compute its "
+        "SHA-256 in each direction. The boto3 side uses `upload_file` and `download_fileobj`. Publishing takes "
+        f"{cpu['publish']:.1f} s of CPU time (boto3: {cpu['upload']:.1f} s), and reading takes {cpu['consume']:.1f} s "
+        f"(boto3: {cpu['download']:.1f} s). Compared with a 1 MiB file, peak memory grows by {added['publish']:.0f} "
+        f"MiB when publishing (boto3: {added['upload']:.0f} MiB) and by {added['consume']:.0f} MiB when reading "
+        f"(boto3: {added['download']:.0f} MiB)."
     )
-    ratio = (cpu["publish"] + cpu["consume"]) / (cpu["upload"] + cpu["download"])
+    topic = Topic(Section.LARGE_PAYLOADS, f"Transferring a {_SIZE} file vs. boto3", "boto3")
+    ours = cpu["publish"] + cpu["consume"]
+    row = Row("CPU time to publish, read, and verify", Unit.SECONDS, ours, cpu["upload"] + cpu["download"])
     name = f"CPU time to publish and verify a file of {_SIZE} : boto3"
-    yield Figure.noted(name, round(ratio, 2), unit="x", how=how).on_page(Section.LARGE_PAYLOADS)
+    yield Figure.noted(name, round(row.ratio, 2), unit="x", how=how).on_page(topic, row)
 
 
 def publish(files: list[str]) -> list[float]:

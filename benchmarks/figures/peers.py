@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import itertools
+import os
 import statistics
 import sys
 import time
@@ -12,7 +13,8 @@ from typing import TYPE_CHECKING, Any, Final
 
 from benchmarks import child
 from benchmarks.far_services import DYNAMODB_SECONDS, SQS_SECONDS, far_services
-from benchmarks.figure import Figure, Section
+from benchmarks.figure import Figure
+from benchmarks.page_rows import Row, Section, Topic, Unit
 
 if TYPE_CHECKING:
     from benchmarks.stand import Stand
@@ -33,7 +35,7 @@ SETTINGS: Final = {
     "CLAIM_CHECK_INBOX_TTL_SECONDS": "86400",
 }
 _IN_LAMBDA: Final = {"AWS_LAMBDA_FUNCTION_NAME": "bench", "CLAIM_CHECK_VISIBILITY_SECONDS": str(VISIBILITY_SECONDS)}
-_BATCHES: Final = "Batches of ten messages with 1 KiB of JSON, each batch with its visibility change"
+_TOPIC: Final = Topic(Section.CONSUMING, "A Lambda consumer vs. Powertools", "Powertools")
 
 Entry = Callable[[Any, Any], Any]
 
@@ -48,34 +50,53 @@ def measure(stand: Stand) -> Iterator[Figure]:
         stand.say("CPU times")
         yield from _cpu_times(environment | {"AWS_ENDPOINT_URL": endpoint})
     stand.say("cold starts")
-    yield _cold_start(environment).on_page(Section.CONSUMING)
+    yield _cold_start(environment)
 
 
 def _times(environment: dict[str, str]) -> Iterator[Figure]:
-    delays = f"SQS answers in {SQS_SECONDS * 1000:g} ms and DynamoDB in {DYNAMODB_SECONDS * 1000:g} ms"
-    wall, _ = child.run(f"{__name__}:batches", environment=environment, size=1, receive_count=1)
-    how = _how(f"A new message with 1 KiB of JSON, which the handler parses; no visibility change. {delays}", wall)
-    figure = Figure.at_most("time of one message : Powertools", _ratio(wall), 1.1, unit="x", how=how)
-    yield figure.on_page(Section.CONSUMING)
-    wall, _ = child.run(f"{__name__}:batches", environment=environment, size=1, receive_count=2)
-    how = _how(f"A message whose visibility is shortened at once, as on FIFO queues and in retries. {delays}", wall)
-    yield Figure.noted("time of one FIFO or retried message : Powertools", _ratio(wall), unit="x", how=how)
-    wall, _ = child.run(f"{__name__}:batches", environment=environment, size=10, receive_count=2)
-    how = _how(f"{_BATCHES}. Powertools handles one record at a time. {delays}", wall)
-    yield Figure.noted("time of a batch of ten : Powertools", _ratio(wall), unit="x", how=how).on_page(
-        Section.CONSUMING
+    how = (
+        "The other side uses the batch and idempotency utilities of Powertools for AWS Lambda, which process one "
+        "record at a time. Each message holds 1 KiB of JSON, which the handler parses. SQS responds in "
+        f"{SQS_SECONDS * 1000:g} ms and DynamoDB in {DYNAMODB_SECONDS * 1000:g} ms. For a batch, this library also "
+        "makes one call to shorten the visibility timeout; a single new message doesn't need it. Each result is the "
+        f"median of {ROUNDS} invocations, alternating between the two sides."
     )
+    wall, _ = child.run(f"{__name__}:batches", environment=environment, size=1, receive_count=1)
+    figure = Figure.at_most("time of one message : Powertools", _ratio(wall), 1.1, unit="x", how=how)
+    yield figure.on_page(_TOPIC, _row("Time for one message", wall))
+    wall, _ = child.run(f"{__name__}:batches", environment=environment, size=10, receive_count=2)
+    figure = Figure.noted("time of a batch of ten : Powertools", _ratio(wall), unit="x", how=how)
+    yield figure.on_page(_TOPIC, _row("Time for a batch of ten", wall))
+    wall, _ = child.run(f"{__name__}:batches", environment=environment, size=1, receive_count=2)
+    how = (
+        "One message whose visibility timeout is shortened at once, as on FIFO queues and in retries: "
+        f"{wall[0] * 1000:.1f} ms : {wall[1] * 1000:.1f} ms."
+    )
+    yield Figure.noted("time of one FIFO or retried message : Powertools", _ratio(wall), unit="x", how=how)
 
 
 def _cpu_times(environment: dict[str, str]) -> Iterator[Figure]:
     _, cpu = child.run(f"{__name__}:batches", environment=environment, size=10, receive_count=2)
-    how = _how(f"{_BATCHES}. SQS and DynamoDB answer without delay", cpu)
-    yield Figure.at_most("CPU per record : Powertools", _ratio(cpu), 0.9, unit="x", how=how).on_page(Section.CONSUMING)
+    pinned = child.run(f"{__name__}:cpu_on_one_core", environment=environment)
     through_boto3 = environment | {"CLAIM_CHECK_DIRECT_CALLS": "false"}
-    _, cpu = child.run(f"{__name__}:batches", environment=through_boto3, size=10, receive_count=2)
-    how = _how("The same with all calls through boto3, as with a tracer or a proxy, whose own work is left out", cpu)
-    figure = Figure.noted("CPU per record with a tracer or proxy : Powertools", _ratio(cpu), unit="x", how=how)
-    yield figure.on_page(Section.CONSUMING)
+    _, traced = child.run(f"{__name__}:batches", environment=through_boto3, size=10, receive_count=2)
+    one_core = (
+        "The one-core row pins the process to a single core, where this library's threads spend less time passing "
+        "Python's interpreter lock back and forth."
+    )
+    if pinned is None:
+        one_core = "The result for one core is left out, because this platform can't pin a process to a core."
+    how = (
+        f"CPU time is measured on the same batches, with SQS and DynamoDB responding immediately. {one_core} "
+        "With a tracer or proxy, every call goes through boto3; the tracer's or proxy's own work isn't included."
+    )
+    figure = Figure.at_most("CPU per record : Powertools", _ratio(cpu), 0.9, unit="x", how=how)
+    yield figure.on_page(_TOPIC, _row("CPU time for a batch of ten", cpu))
+    if pinned is not None:
+        figure = Figure.noted("CPU per record on one core : Powertools", _ratio(pinned), unit="x", how=how)
+        yield figure.on_page(_TOPIC, _row("CPU time for a batch of ten, on one core", pinned))
+    figure = Figure.noted("CPU per record with a tracer or proxy : Powertools", _ratio(traced), unit="x", how=how)
+    yield figure.on_page(_TOPIC, _row("CPU time for a batch of ten, with a tracer or proxy", traced))
 
 
 def _cold_start(environment: dict[str, str]) -> Figure:
@@ -86,19 +107,20 @@ def _cold_start(environment: dict[str, str]) -> Figure:
     ]
     seconds = [min(side) for side in zip(*starts, strict=True)]
     how = (
-        "CPU time for imports and clients; ours includes the CA certificates, which boto3 reads in its first call. "
-        "Our handler does not import boto3 itself. "
-        f"Best of {STARTS} processes in turn: {seconds[0]:.2f} s : {seconds[1]:.2f} s"
+        "A cold start is the CPU time that a new process spends importing modules and creating clients, taking the "
+        f"best of {STARTS} processes for each side. This library's result includes loading the CA certificates, which "
+        "boto3 postpones until its first call, and its handler doesn't import boto3."
     )
-    return Figure.at_most("cold start : Powertools", _ratio(seconds), 1.0, unit="x", how=how)
+    figure = Figure.at_most("cold start : Powertools", _ratio(seconds), 1.0, unit="x", how=how)
+    return figure.on_page(_TOPIC, Row("CPU time for a cold start", Unit.SECONDS, *seconds))
 
 
 def _ratio(seconds: list[float]) -> float:
     return round(seconds[0] / seconds[1], 2)
 
 
-def _how(what: str, seconds: list[float]) -> str:
-    return f"{what}. Median of {ROUNDS} invocations in turn: {seconds[0] * 1000:.1f} ms : {seconds[1] * 1000:.1f} ms."
+def _row(label: str, seconds: list[float]) -> Row:
+    return Row(label, Unit.MILLISECONDS, seconds[0] * 1000, seconds[1] * 1000)
 
 
 def start(name: str) -> float:
@@ -133,6 +155,15 @@ def batches(*, size: int, receive_count: int) -> list[list[float]]:
     rounds = [[timed(entry) for entry in entries] for _ in range(ROUNDS)]
     sides = list(zip(*rounds, strict=True))
     return [[statistics.median(times[clock] for times in side) for side in sides] for clock in (0, 1)]
+
+
+def cpu_on_one_core() -> list[float] | None:
+    """The CPU seconds of `batches` of ten with this process pinned to one core; None if the platform can't do that."""
+    try:
+        os.sched_setaffinity(0, {min(os.sched_getaffinity(0))})
+    except (AttributeError, OSError):
+        return None
+    return batches(size=10, receive_count=2)[1]
 
 
 def ours() -> Entry:

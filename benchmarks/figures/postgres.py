@@ -15,7 +15,8 @@ import psycopg
 from benchmarks import child
 from benchmarks.far_database import FarDatabase
 from benchmarks.far_services import S3_SECONDS, SQS_SECONDS, far_services
-from benchmarks.figure import BenchmarkError, Figure, Section
+from benchmarks.figure import BenchmarkError, Figure
+from benchmarks.page_rows import Row, Section, Topic, Unit
 from benchmarks.pipeline import VISIBILITY_SECONDS, Pipeline, claim_record, handle, inline_record
 from claim_check.aws import wiring
 from claim_check.aws.postgres import database
@@ -63,14 +64,18 @@ def measure(stand: Stand) -> Iterator[Figure]:
             claims = child.run(f"{__name__}:milliseconds", environment=environment, url=far.url, kind="claims")
             inline = child.run(f"{__name__}:milliseconds", environment=environment, url=far.url, kind="inline")
     how = (
-        f"Both sides read ten payloads of 1 KiB side by side, and commit a row with the record of each message, on a "
-        f"real server {1000 * DATABASE_SECONDS:g} ms away; S3 answers in {1000 * S3_SECONDS:g} ms. Only this library "
-        f"counts attempts and shortens the visibility timeout. Median of {ROUNDS} rounds: {claims[STORE]:.0f} ms : "
-        f"{claims[PLAIN]:.0f} ms, and {claims[DYNAMODB]:.0f} ms with DynamoDB. Inline messages: "
-        f"{inline[STORE]:.0f} ms : {inline[PLAIN]:.0f} ms, and {inline[DYNAMODB]:.0f} ms with DynamoDB."
+        "Both sides process ten messages of 1 KiB concurrently, and commit one row together with each message's inbox "
+        f"record. PostgreSQL is a real server {1000 * DATABASE_SECONDS:g} ms away, and S3 responds in "
+        f"{1000 * S3_SECONDS:g} ms. Only this library counts attempts and shortens the visibility timeout. Each result "
+        f"is the median of {ROUNDS} rounds. With its inbox in DynamoDB instead, this library takes "
+        f"{claims[DYNAMODB]:.0f} ms for payloads in S3 and {inline[DYNAMODB]:.0f} ms for inline payloads."
     )
     name = "time for ten claims with the inbox in PostgreSQL : a minimal inbox written with psycopg"
-    yield Figure.noted(name, round(claims[STORE] / claims[PLAIN], 2), unit="x", how=how).on_page(Section.CONSUMING)
+    yield Figure.noted(name, round(claims[STORE] / claims[PLAIN], 2), unit="x", how=how).on_page(
+        Topic(Section.CONSUMING, "The PostgreSQL inbox vs. a minimal psycopg inbox", "Minimal inbox"),
+        Row("Time for ten messages, payloads in S3", Unit.MILLISECONDS, claims[STORE], claims[PLAIN]),
+        Row("Time for ten messages, inline payloads", Unit.MILLISECONDS, inline[STORE], inline[PLAIN]),
+    )
 
 
 def round_trips(url: str) -> dict[str, int]:

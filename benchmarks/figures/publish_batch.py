@@ -11,7 +11,8 @@ import boto3
 
 from benchmarks import child
 from benchmarks.far_services import S3_SECONDS, SQS_SECONDS, far_services
-from benchmarks.figure import BenchmarkError, Figure, Section
+from benchmarks.figure import BenchmarkError, Figure
+from benchmarks.page_rows import Row, Section, Topic, Unit
 from benchmarks.pipeline import event
 from claim_check import Producer, Published
 from claim_check.limits import DAY_SECONDS, KIB
@@ -42,12 +43,13 @@ def measure(stand: Stand) -> Iterator[Figure]:
         environment = stand.bare_environment() | PRODUCER_SETTINGS | {"AWS_ENDPOINT_URL": endpoint}
         ours, theirs = child.run(f"{__name__}:rates", environment=environment)
     how = (
-        f"{EVENTS} payloads of 256 KiB, with {THREADS} threads on both sides. S3 answers in {S3_SECONDS * 1000:g} ms "
-        f"and SQS in {SQS_SECONDS * 1000:g} ms; best of {ROUNDS} rounds in turn: {ours:.0f}/s : {theirs:.0f}/s"
+        f"Each side publishes {EVENTS} payloads of 256 KiB on {THREADS} threads. S3 responds in {S3_SECONDS * 1000:g} "
+        f"ms and SQS in {SQS_SECONDS * 1000:g} ms. Each result is the best of {ROUNDS} alternating rounds."
     )
-    yield Figure.noted(
-        "large payloads published per second : Extended Client", round(ours / theirs, 2), unit="x", how=how
-    ).on_page(Section.PUBLISHING)
+    topic = Topic(Section.PUBLISHING, "Large payloads vs. the Amazon SQS Extended Client", "Extended Client")
+    row = Row("Payloads published per second", Unit.RATE, ours, theirs)
+    name = "large payloads published per second : Extended Client"
+    yield Figure.noted(name, round(row.ratio, 2), unit="x", how=how).on_page(topic, row)
 
 
 def rates() -> list[float]:

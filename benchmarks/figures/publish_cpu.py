@@ -13,9 +13,10 @@ from typing import TYPE_CHECKING, Any, Final
 
 from benchmarks import child
 from benchmarks.far_services import SQS_SECONDS, far_services
-from benchmarks.figure import BenchmarkError, Figure, Section
+from benchmarks.figure import BenchmarkError, Figure
 from benchmarks.figures import fanferro
 from benchmarks.figures.publish_batch import PRODUCER_SETTINGS, QUEUE, publish_all
+from benchmarks.page_rows import Row, Section, Topic, Unit
 from benchmarks.pipeline import small_event
 from claim_check import Producer, handlers
 
@@ -90,11 +91,14 @@ def _beside_fanferro(stand: Stand, environment: dict[str, str]) -> Figure:
     theirs = float(output.split()[-1])
     ours = child.run(f"{__name__}:seconds_per_event", environment=environment)
     how = (
-        f"{EVENTS:,} JSON documents of {EVENT_BYTES} bytes, their encoding included; SQS answers in "
-        f"{SQS_SECONDS * 1000:g} ms. Median of {ROUNDS} rounds, for one: {ours * 1e6:.0f} µs : {theirs * 1e6:.0f} µs"
+        f"Each side encodes {EVENTS:,} JSON documents of {EVENT_BYTES} bytes and sends them in batches, this library "
+        f"with `publish_batch`. SQS responds in {SQS_SECONDS * 1000:g} ms. Each result is the median of {ROUNDS} "
+        "rounds."
     )
+    topic = Topic(Section.PUBLISHING, "Small events vs. fanferro", "fanferro")
+    row = Row("CPU time per event", Unit.MICROSECONDS, ours * 1e6, theirs * 1e6)
     name = "CPU for a small event in `publish_batch` : fanferro"
-    return Figure.at_most(name, round(ours / theirs, 2), 3, unit="x", how=how).on_page(Section.PUBLISHING)
+    return Figure.at_most(name, round(row.ratio, 2), 3, unit="x", how=how).on_page(topic, row)
 
 
 def seconds_per_event() -> float:

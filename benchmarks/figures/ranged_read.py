@@ -12,8 +12,9 @@ from typing import TYPE_CHECKING, Final
 from benchmarks import child
 from benchmarks.backlog import worker_variables
 from benchmarks.far_services import CONNECTION_BYTES_PER_SECOND, SQS_SECONDS, far_services
-from benchmarks.figure import Figure, Section
+from benchmarks.figure import Figure
 from benchmarks.figures.peak_memory import peak_bytes
+from benchmarks.page_rows import Row, Section, Topic, Unit
 from benchmarks.pipeline import claim_record
 from claim_check.aws import wiring
 from claim_check.aws.session import shared
@@ -38,12 +39,15 @@ def measure(stand: Stand) -> Iterator[Figure]:
         environment = stand.bare_environment() | worker_variables() | {"AWS_ENDPOINT_URL": endpoint}
         seconds, memory = child.run(f"{__name__}:read", environment=environment, bodies=bodies)
     how = (
-        f"A handler streams the payload to its verified end, with default settings; the best of {ROUNDS}. Each "
-        f"connection to S3 transfers {CONNECTION_BYTES_PER_SECOND / 1e6:g} MB/s after {FIRST_BYTE_SECONDS * 1000:g} ms."
+        "A handler in a worker with default settings streams and verifies the whole payload, which the library fetches "
+        f"over several connections. Each connection to S3 starts after {FIRST_BYTE_SECONDS * 1000:g} ms and transfers "
+        f"{CONNECTION_BYTES_PER_SECOND / 1e6:g} MB/s. The result is the best of {ROUNDS} reads; the time for one "
+        "connection is calculated from that speed."
     )
-    ratio = round(seconds * CONNECTION_BYTES_PER_SECOND / PAYLOAD_BYTES, 2)
+    topic = Topic(Section.LARGE_PAYLOADS, "Parallel downloads vs. one connection", "One connection")
+    row = Row("Time to read 200 MB", Unit.SECONDS, seconds, PAYLOAD_BYTES / CONNECTION_BYTES_PER_SECOND)
     name = "time for a worker to read 200 MB : one connection"
-    yield Figure.at_most(name, ratio, 0.35, unit="x", how=how).on_page(Section.LARGE_PAYLOADS)
+    yield Figure.at_most(name, round(row.ratio, 2), 0.35, unit="x", how=how).on_page(topic, row)
     name = "memory that reading 200 MB adds to a worker : its budget for reading ahead"
     yield Figure.at_most(name, round(memory, 2), 1.5, unit="x", how=how)
 

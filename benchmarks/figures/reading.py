@@ -13,8 +13,9 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
 from benchmarks import child
-from benchmarks.figure import BenchmarkError, Figure, Section
+from benchmarks.figure import BenchmarkError, Figure
 from benchmarks.figures.peak_memory import peak_bytes
+from benchmarks.page_rows import Row, Section, Topic, Unit
 from benchmarks.pipeline import Pipeline, event, handle
 from claim_check import Message, PayloadStore, Table, Transaction
 from claim_check.aws import wiring
@@ -44,7 +45,9 @@ def measure(stand: Stand) -> Iterator[Figure]:
         f"the best of {ROUNDS} rounds in turn"
     )
     yield Figure.at_most("lines of a payload : io.BufferedReader", round(ratio, 2), 1.5, unit="x", how=how).as_goal()
-    yield full_batch(stand, "read").on_page(Section.LARGE_PAYLOADS)
+    figure = full_batch(stand, "read")
+    row = Row(f"Peak memory for ten payloads of {MEGABYTES['read']} MB", Unit.MEBIBYTES, float(figure.value or 0))
+    yield figure.on_page(Topic(Section.LARGE_PAYLOADS, "Reading a whole batch into memory"), row)
     yield full_batch(stand, "parse")
 
 
@@ -59,8 +62,9 @@ def full_batch(stand: Stand, method: str) -> Figure:
     # The cap counts address space, of which each arena of glibc and each stack reserves much more than it uses.
     consume_batch(environment=environment | {"MALLOC_ARENA_MAX": "1"}, capped=True)
     how = (
-        f"Peak resident memory of a consumer with default settings whose handler calls `{method}()`; payloads that do "
-        f"not fit together take turns. The batch also succeeds in a process that is capped at {DEFAULT_MEMORY_MIB} MiB."
+        f"This is the peak resident memory of a consumer with default settings whose handler calls `{method}()`. When "
+        "the payloads don't all fit, some handlers wait for others to finish. The same batch also succeeds in a "
+        f"process limited to {DEFAULT_MEMORY_MIB} MiB."
     )
     name = f"memory for a batch of ten payloads of {megabytes} MB, with `{method}()`"
     return Figure.at_most(name, round(peak / MIB), DEFAULT_MEMORY_MIB, unit="MiB", how=how)

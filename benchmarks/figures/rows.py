@@ -10,8 +10,9 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
 from benchmarks import child
-from benchmarks.figure import BenchmarkError, Figure, Section
+from benchmarks.figure import BenchmarkError, Figure
 from benchmarks.figures.peak_memory import peak_bytes
+from benchmarks.page_rows import Row, Section, Topic, Unit
 from claim_check import VerifiedStream
 from claim_check.limits import MIB
 
@@ -28,12 +29,14 @@ def measure(stand: Stand) -> Iterator[Figure]:
     stand.say("checking and reading rows")
     ours, plain = _run(stand, "cpu_seconds", CPU_ROWS)
     how = (
-        f"CPU time for a CSV file of {CPU_ROWS:,} rows and five columns, without a model. `rows()` verifies the file, "
-        "copies it to a temporary file, checks it, and reads it; `csv.DictReader` reads it once from `open_text()`. "
-        f"Best of {ROUNDS} rounds in turn: {ours:.2f} s : {plain:.2f} s."
+        f"The file has {CPU_ROWS:,} rows and five columns, and is read without a model. `rows()` does more work: it "
+        "verifies the payload, copies it to a temporary file, and validates it before returning any rows, while "
+        f"`csv.DictReader` makes a single pass over `open_text()`. Each result is the best of {ROUNDS} alternating "
+        "rounds."
     )
     figure = Figure.at_most("CPU of `rows()` : `csv.DictReader`", round(ours / plain, 2), 3, unit="x", how=how)
-    yield figure.on_page(Section.LARGE_PAYLOADS)
+    topic = Topic(Section.LARGE_PAYLOADS, "`rows()` vs. `csv.DictReader`", "`csv.DictReader`")
+    yield figure.on_page(topic, Row("CPU time to read a CSV file", Unit.SECONDS, ours, plain))
 
     stand.say("memory at ten times the rows")
     few, many = (_run(stand, "peak_of_reading", rows) for rows in MEMORY_ROWS)

@@ -7,7 +7,8 @@ from typing import TYPE_CHECKING, Final
 
 from benchmarks.backlog import QUEUE_URL, WORKER, latencies, work_off
 from benchmarks.far_services import DYNAMODB_SECONDS, SQS_SECONDS
-from benchmarks.figure import Figure, Section
+from benchmarks.figure import Figure
+from benchmarks.page_rows import Row, Section, Topic, Unit
 from claim_check.limits import SQS_MAX_BATCH_ENTRIES
 
 if TYPE_CHECKING:
@@ -32,9 +33,11 @@ def measure(stand: Stand) -> Iterator[Figure]:
     run = work_off(stand, WORKER, 400, slowdown=1, queue_url=f"{QUEUE_URL}.fifo")
     batch_seconds = 2 * SQS_SECONDS + SQS_MAX_BATCH_ENTRIES * 2 * DYNAMODB_SECONDS
     how = (
-        f"A backlog in one message group; {latencies(1)}. The limit is one receive, two inbox writes for each of ten "
-        f"messages, and one delete, one after the other and without any CPU time. The worker handles {run.rate:.0f}/s."
+        f"The worker drains a backlog in a single message group; {latencies(1)}. The limit assumes no CPU time at all, "
+        "only the calls that must run in sequence: one receive, two inbox writes for each of ten messages, and one "
+        "delete."
     )
     name = "messages/s of a worker in one FIFO group : limit of sequential calls"
-    ratio = round(run.rate * batch_seconds / SQS_MAX_BATCH_ENTRIES, 2)
-    yield Figure.at_least(name, ratio, 0.7, unit="x", how=how).on_page(Section.CONSUMING)
+    row = Row("Messages per second", Unit.RATE, run.rate, SQS_MAX_BATCH_ENTRIES / batch_seconds)
+    topic = Topic(Section.CONSUMING, "One FIFO group vs. the theoretical limit", "Limit")
+    yield Figure.at_least(name, round(row.ratio, 2), 0.7, unit="x", how=how).on_page(topic, row)

@@ -1,5 +1,6 @@
 """The page of the benchmarks: which figures it shows, and which runs may write it."""
 
+import os
 from functools import partial
 from pathlib import Path
 from xml.etree import ElementTree as ET
@@ -7,12 +8,18 @@ from xml.etree import ElementTree as ET
 import pytest
 
 from benchmarks import chart, page, runner
-from benchmarks.figure import BenchmarkError, Figure, Section
+from benchmarks.figure import BenchmarkError, Figure
+from benchmarks.figures import peers
+from benchmarks.page_rows import Row, Section, Topic, Unit
 
 CHECK = Figure.exactly("round trips", 1, 1, how="Counted.")
-MET = Figure.at_most("CPU : peer", 0.5, 0.7, unit="x", how="In turn.").on_page(Section.CONSUMING)
-MISSED = Figure.at_least("rate : peer", 2, 4, unit="x", how="A | B,\nin turn.").on_page(Section.CONSUMING)
-NOTED = Figure.noted("price", 3, unit="USD", how="Added up.").on_page(Section.COST)
+PEER = Topic(Section.CONSUMING, "A worker vs. a peer", "Peer")
+PRICE = Topic(Section.COST, "Price")
+MET = Figure.at_most("CPU : peer", 0.5, 0.7, unit="x", how="In turn.").on_page(PEER, Row("CPU", Unit.SECONDS, 1, 2))
+MISSED = Figure.at_least("rate : peer", 0.5, 4, unit="x", how="In turn.").on_page(
+    PEER, Row("A | B", Unit.RATE, 1000, 2000), Row("Tuned", Unit.RATE, 11, 10)
+)
+NOTED = Figure.noted("price", 3, unit="USD", how="Added up.").on_page(PRICE, Row("A month", Unit.USD, 3))
 
 
 def raises(_):
@@ -34,19 +41,30 @@ def run(tmp_path, monkeypatch):
     return run
 
 
-def test_marked_figures_stand_under_their_headings_with_goal_and_method(run, tmp_path: Path) -> None:
+def test_the_page_shows_both_sides_and_each_method_once_and_only_the_console_shows_goals(run, tmp_path, capsys) -> None:
     assert run(lambda _: [NOTED, CHECK], lambda _: [MET, MISSED]) == 0
-    text = (tmp_path / "benchmarks.md").read_text()
-    assert [line for line in text.splitlines() if line.startswith(("## ", "| ")) and "| figure" not in line] == [
+    text = (tmp_path / "benchmarks.md").read_text(encoding="utf-8").replace("\N{MULTIPLICATION SIGN}", "x")
+    results = text[text.index("## Consuming") : text.index("## How it was measured")]
+    assert [line for line in results.splitlines() if line] == [
         "## Consuming",
-        "| CPU : peer | 0.5 x | at most 0.7 x | In turn. |",
-        r"| rate : peer | 2 x | at least 4 x, **missed** | A \| B, in turn. |",
+        "### A worker vs. a peer",
+        "| Measurement | This library | Peer | Ratio |",
+        "|---|---|---|---|",
+        "| CPU | 1.00 s | 2.00 s | 0.50x (better) |",
+        r"| A \| B | 1,000/s | 2,000/s | 0.50x (worse) |",
+        "| Tuned | 11/s | 10/s | 1.10x (about equal) |",
+        "In turn.",
         "## Cost",
-        "| price | 3 USD |  | Added up. |",
-        "## How it was measured",
+        "### Price",
+        "| Measurement | This library |",
+        "|---|---|",
+        "| A month | 3.00 USD |",
+        "Added up.",
     ]
-    assert "met 1 of 2 goals" in text
-    assert "rate : peer = 2 x, goal missed" in (tmp_path / "images" / "benchmarks.svg").read_text()
+    published = text + (tmp_path / "images" / "benchmarks.svg").read_text(encoding="utf-8")
+    assert "goal" not in published
+    assert "missed" not in published
+    assert "Missed goals: rate : peer." in capsys.readouterr().out
 
 
 @pytest.mark.parametrize(
@@ -72,8 +90,31 @@ def test_a_run_of_some_groups_cannot_write_the_page(run, tmp_path: Path, capsys)
     assert (tmp_path / "benchmarks.md").read_text() == "earlier"
 
 
-def test_half_and_double_are_equal_bars_on_either_side_and_extremes_stay_in_the_chart() -> None:
-    extremes = [Figure.noted("a < b", value, unit="x", how="") for value in (0, 1000)]
-    image = ET.fromstring(chart.as_svg([MET, MISSED, NOTED, *extremes]))  # noqa: S314 - our own
-    bars = [(int(bar.get("x")), int(bar.get("width"))) for bar in image.findall("{*}rect[@x]")]
-    assert bars == [(292, 88), (380, 88), (28, 352), (380, 352)]
+@pytest.mark.parametrize(
+    "unit, ours, bar, label",
+    [
+        (Unit.SECONDS, 0.5, (520, 48), "better"),
+        (Unit.RATE, 2, (520, 48), "better"),
+        (Unit.SECONDS, 2, (472, 48), "worse"),
+        (Unit.RATE, 0.5, (472, 48), "worse"),
+        (Unit.RATE, 1, (520, 2), "about equal"),
+        (Unit.RATE, 1000, (520, 192), "better"),
+        (Unit.SECONDS, 1000, (424, 96), "worse"),
+    ],
+)
+def test_better_is_to_the_right_for_times_and_rates_and_extremes_stay_in_the_chart(unit, ours, bar, label) -> None:
+    image = ET.fromstring(chart.as_svg({PEER: [Row("a < b", unit, ours, 1)], PRICE: NOTED.rows}))  # noqa: S314 - our own
+    assert [(int(found.get("x")), int(found.get("width"))) for found in image.findall("{*}rect[@x]")] == [bar]
+    assert image.findall("{*}text")[-1].text.endswith(label)
+
+
+def test_a_platform_that_cannot_pin_a_process_has_no_figure_for_one_core_and_says_so(monkeypatch) -> None:
+    monkeypatch.delattr(os, "sched_setaffinity", raising=False)
+
+    def run(task, **_):
+        return peers.cpu_on_one_core() if task.endswith(":cpu_on_one_core") else [[1, 1], [1, 1]]
+
+    monkeypatch.setattr(peers.child, "run", run)
+    figures = list(peers._cpu_times({}))
+    assert ["one core" in figure.name for figure in figures] == [False, False]
+    assert "one core is left out" in figures[0].how

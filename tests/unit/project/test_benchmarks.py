@@ -10,14 +10,16 @@ import pytest
 from rich.console import Console
 
 from benchmarks import runner
-from benchmarks.figure import BenchmarkError, Figure, Section
+from benchmarks.figure import BenchmarkError, Figure
 from benchmarks.figures.request_counts import as_text
+from benchmarks.page_rows import Row, Section, Topic, Unit
 from benchmarks.stand import Stand
 
 HOLDS = Figure.at_most("size", 4.0, 4.0, unit="MiB", how="by hand")
 BROKEN = Figure.at_most("size", 4.01, 4.0, unit="MiB", how="by hand")
 NOTED = Figure.noted("rate", 0.2, unit="x", how="by hand, too")
-MISSED = BROKEN.on_page(Section.COST)
+TOPIC = Topic(Section.COST, "Size")
+MISSED = BROKEN.on_page(TOPIC, Row("Size", Unit.MEBIBYTES, 4.01))
 
 
 def test_a_limit_is_part_of_what_is_allowed() -> None:
@@ -40,7 +42,7 @@ def test_an_exact_figure_allows_nothing_less_either() -> None:
         ([HOLDS, MISSED], 0),
         ([HOLDS, BROKEN.as_goal()], 0),
         ([Figure.unmeasured("memory", "no server").as_goal()], 1),
-        ([Figure.unmeasured("memory", "no server").on_page(Section.COST)], 1),
+        ([Figure.unmeasured("memory", "no server").on_page(TOPIC)], 1),
         ([HOLDS, Figure.unmeasured("memory", "no server")], 1),
     ],
 )
@@ -78,7 +80,8 @@ def test_only_what_is_asked_for_is_measured(
         "passed": True,
         "how": "by hand",
         "bound": "at most",
-        "section": None,
+        "topic": None,
+        "rows": [],
         "is_goal": False,
     }
     assert runner.main([]) == 1
@@ -93,7 +96,7 @@ def test_the_summary_names_missed_goals() -> None:
 
 def test_a_missed_goal_need_not_be_on_the_page() -> None:
     goal = BROKEN.as_goal()
-    assert goal.section is None
+    assert goal.topic is None
     assert runner.summary([goal]) == "No regression check is broken. Missed goals: size."
 
 
@@ -114,7 +117,7 @@ def test_the_table_shows_value_limit_and_verdict() -> None:
     assert cells == [
         ["size", "4 MiB", "at most 4 MiB", "holds", "", "1"],
         ["size", "4.01 MiB", "at most 4 MiB", "BROKEN", "", "1"],
-        ["size", "4.01 MiB", "at most 4 MiB", "missed", "Cost", "1"],
+        ["size", "4.01 MiB", "at most 4 MiB", "missed", "4 MiB", "1"],
         ["rate", "0.2 x", "-", "", "", "2"],
         ["memory", "not measured", "-", "BROKEN", "", "3"],
     ]
