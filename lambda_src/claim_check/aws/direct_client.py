@@ -118,7 +118,7 @@ class DirectClient:
     Credentials, endpoint and signature come from botocore. A call that is neither accepted nor rejected by its
     condition is repeated through the client, with its retries and errors; each of these calls is safe to repeat.
     Binary values in responses stay encoded.
-    See docs/internals/decisions.md#frequent-calls-bypass-the-clients-of-boto3.
+    See docs/internals/decisions.md#frequent-calls-bypass-the-boto3-clients.
     """
 
     def __init__(self, clients: Clients, service: str, **options: bool) -> None:

@@ -1,6 +1,6 @@
 """Which certificate a PostgreSQL server of AWS must have.
 
-See docs/internals/decisions.md#the-library-contains-the-certificates-of-rds.
+See docs/internals/decisions.md#the-library-bundles-the-rds-certificates.
 """
 
 from __future__ import annotations
