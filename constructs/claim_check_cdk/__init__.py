@@ -1,7 +1,8 @@
-"""CDK constructs for claim checks over SQS and S3.
+"""CDK constructs for the claim-check pattern on Amazon SQS and Amazon S3.
 
-`ClaimCheckPipeline` is all of it with one handler; each of the others works alone in any stack. Pure rules stand beside
-them: `RetentionPlan` (how long a payload must live, and why) and `Sizing` (memory and temporary storage).
+Start with `ClaimCheckPipeline`, which creates everything that one handler needs. The other constructs add to a
+pipeline, or work on their own in any stack. `RetentionPlan` and `Sizing` are plain calculations: how long payloads must
+be kept, and how much memory and temporary storage a function needs.
 """
 
 from claim_check_cdk._compat import hooks as _hooks

@@ -24,14 +24,16 @@ _TIMEOUT_MINUTES: Final = 10
 
 @checks_arguments()
 class PostgresMigration(Construct):
-    """Runs ``claim-check db migrate`` in the first deployment, and in each one with a new version of the library.
+    """Creates and updates the library's PostgreSQL tables when you deploy.
 
-    The functions of this app that use the database are created or updated afterwards. If the migration fails, the
-    deployment fails.
+    It runs ``claim-check db migrate`` on the first deployment, and again whenever you deploy a new version of the
+    library. Your app's functions that use the database are created or updated afterward. If the migration fails, so
+    does the deployment.
 
     Attributes:
-        function: The function that migrates.
-        trigger: Invokes it. Use ``execute_before`` for other resources that need the tables.
+        function: The Lambda function that runs the migration.
+        trigger: The trigger that invokes the function. Call its ``execute_before`` for other resources that need the
+            tables.
     """
 
     def __init__(
@@ -47,17 +49,17 @@ class PostgresMigration(Construct):
         """Create the function and its trigger.
 
         Args:
-            scope: Parent construct, in the stack of the pipelines or in one that is deployed before it.
-            construct_id: Id within the parent.
-            store: The database, as the pipelines and outboxes use it.
-            owner: The same database with the user that owns the tables. By default the user of ``store`` owns them.
-            log_retention: How long logs are kept.
-            function_options: More arguments of ``aws_cdk.aws_lambda.Function``, such as ``vpc_subnets``. By default
-                there are none.
+            scope: The parent construct, either in the pipelines' stack or in one that is deployed before it.
+            construct_id: An ID that is unique within ``scope``.
+            store: The database to migrate. Pass the same store that your pipelines and outboxes use.
+            owner: The same database with a different user, who should own the tables. By default, the user in ``store``
+                owns them.
+            log_retention: How long CloudWatch Logs keeps the logs. Defaults to one month.
+            function_options: Additional arguments for ``aws_lambda.Function``, such as ``vpc_subnets``.
 
         Raises:
-            InvalidSettingsError: ``owner`` names another database, or ``function_options`` are wrong.
-            BundlingError: The asset cannot be built.
+            InvalidSettingsError: ``owner`` refers to a different database, or ``function_options`` is invalid.
+            BundlingError: The function's code or dependencies can't be packaged.
         """
         super().__init__(scope, construct_id)
         owner = owner or store
@@ -90,7 +92,7 @@ class PostgresMigration(Construct):
             None in {store.database_name, owner.database_name} or store.database_name == owner.database_name,
             "owner",
             f"database {owner.database_name}",
-            f"must be the database of store, {store.database_name}",
+            f"must be the same database as store, {store.database_name}",
             "pass the same database_name to both",
         )
         mistakes.raise_all()

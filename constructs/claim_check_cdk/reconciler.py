@@ -64,21 +64,22 @@ class Consumer(Protocol):
 
 @checks_arguments(tokens=("unknown_growth",))
 class Reconciler(Construct):
-    """Reports, daily by default, payloads that no row points at, and rows that point at nothing.
+    """Regularly reports payloads that no inbox or outbox row refers to, and rows whose payload is missing.
 
-    A payload past the grace period is open, completed, unknown or foreign; an open row whose payload is gone is a dead
-    pointer. By default nothing is deleted: payloads expire by the lifecycle rule of the bucket.
+    Each payload older than the grace period is classified as open, completed, unknown, or foreign. An open row whose
+    payload is gone is reported as a dead pointer. By default, the reconciler deletes nothing, and the bucket's
+    lifecycle rule expires payloads.
 
-    The function runs every 30 minutes, and continues the unfinished run or starts one that is due, so a run may take
-    longer than one invocation.
+    The function is invoked every 30 minutes to continue an unfinished run or start one that is due, so a run can span
+    several invocations.
 
     Attributes:
-        service: Its name in logs, metrics and traces: that of the stack, ``/``, and ``name``.
-        function: The Lambda function.
-        state: The table with the progress of its runs.
-        schedule: The rule that invokes it.
-        undelivered: Keeps runs that failed, retries included.
-        alarms: Every alarm by its id.
+        service: The name used in logs, metrics, and traces: ``<stack name>/<name>``.
+        function: The underlying Lambda function.
+        state: The table that tracks the progress of each run.
+        schedule: The EventBridge rule that invokes the function.
+        undelivered: The queue for scheduled invocations that failed even after retries.
+        alarms: The CloudWatch alarms, keyed by ID.
     """
 
     def __init__(
@@ -103,34 +104,37 @@ class Reconciler(Construct):
         log_retention: logs.RetentionDays = logs.RetentionDays.ONE_MONTH,
         function_options: Mapping[str, Any] | None = None,
     ) -> None:
-        """Create function, schedule, state and alarms.
+        """Create the function, its schedule, its state table, and the alarms.
 
         Args:
-            scope: Parent construct.
-            construct_id: Id within the parent.
-            bucket: The payloads.
-            consumers: Every consumer that reads payloads of this bucket. The payloads of one that is left out are
+            scope: The parent construct, usually your stack.
+            construct_id: An ID that is unique within ``scope``.
+            bucket: The payload bucket to check, such as ``pipeline.bucket``.
+            consumers: Every pipeline or other consumer that reads from the bucket. If you omit one, its payloads are
                 reported as unknown.
-            outboxes: Every outbox that stages payloads in this bucket, once all its destinations are added. By default
-                there is none.
-            name: Its name in metrics. By default the construct id.
-            prefix: Only keys with this prefix. By default all payloads.
-            grace: Younger objects are not compared. By default 3 days.
-            every: How long after the start of a run the next one is due. By default one day.
-            keep_completed: Deletes payloads that every consumer completed this long ago, unless they are under Object
-                Lock. After that, `claim-check inbox rerun` cannot process their events again. By default none.
-            unknown_growth: Growth of the share of unknown payloads from one run to the next, in percentage points, that
-                is breaching. By default 10.
-            alarm_topic: Notified when an alarm goes into ALARM and when it returns to OK. By default there is none.
-            handler_package: The package of the app's handlers, so that all functions share one asset. By default none.
-            requirements_lock: What that package needs, likewise.
-            encryption_key: Customer managed key of its table and its queue. By default the services' own keys.
-            tracing: Whether X-Ray samples its invocations. By default it does.
-            log_retention: How long its logs are kept. By default one month.
-            function_options: More arguments of ``aws_lambda.Function``, such as ``vpc`` or ``layers``. By default none.
+            outboxes: Every outbox that stages payloads in the bucket. Add all of their destinations first.
+            name: The name that identifies this reconciler in metrics. Defaults to the construct ID.
+            prefix: Check only keys with this prefix, which must begin with ``payloads/``.
+            grace: Objects that are newer than this are skipped. Defaults to 3 days.
+            every: The time from the start of one run to the start of the next. Defaults to one day.
+            keep_completed: Delete a payload this long after every consumer has completed its event, unless it's under
+                Object Lock. After that, ``claim-check inbox rerun`` can't process the event again. By default, nothing
+                is deleted.
+            unknown_growth: The increase in the share of unknown payloads between two runs, in percentage points, that
+                triggers the ``UnknownPayloads`` alarm.
+            alarm_topic: An SNS topic to notify when an alarm goes into ALARM and when it returns to OK. By default,
+                alarms notify no one.
+            handler_package: Pass your pipelines' ``handler_package`` to have all functions share one asset. By default,
+                the asset contains only the library.
+            requirements_lock: Pass your pipelines' ``requirements_lock`` too, if they have one, to share the asset.
+            encryption_key: A customer managed KMS key for the state table and the ``undelivered`` queue. By default,
+                each service uses its own keys.
+            tracing: Whether to turn on X-Ray active tracing.
+            log_retention: How long CloudWatch Logs keeps the logs. Defaults to one month.
+            function_options: Additional arguments for ``aws_lambda.Function``, such as ``vpc`` or ``layers``.
 
         Raises:
-            InvalidSettingsError: Settings are wrong; the message lists all of them.
+            InvalidSettingsError: One or more arguments are invalid. The message lists each one with its fix.
         """
         super().__init__(scope, construct_id)
         name = name or construct_id
@@ -144,9 +148,15 @@ class Reconciler(Construct):
             "prefix",
             repr(prefix),
             f"must begin with {PAYLOAD_PREFIX}",
-            "leave it out for all payloads",
+            "leave it out to check all payloads",
         )
-        mistakes.require(len(consumers) > 0, "consumers", "none", "must be every consumer of the bucket", "pass them")
+        mistakes.require(
+            len(consumers) > 0,
+            "consumers",
+            "none",
+            "must list every consumer of the bucket",
+            "pass the pipelines that read from the bucket",
+        )
         for argument, rows in (("consumers", inboxes), ("outboxes", staged)):
             counts = Counter(owner for owner, _ in rows)
             twice = sorted(owner for owner, count in counts.items() if count > 1)
@@ -157,7 +167,7 @@ class Reconciler(Construct):
             f"metrics of {Stack.of(self).stack_name}/{name}",
             argument="name",
             value=repr(name),
-            limit="has the same name in this stack, so an alarm would not notice that one of them does not run",
+            limit="has the same name in this stack, so the alarm wouldn't notice if one of them stopped running",
             fix="pass another name",
         )
 
@@ -238,8 +248,8 @@ def _received_keys(bucket: PipelineBucket, consumers: Sequence[Consumer]) -> str
 def _check_complete(bucket: PipelineBucket, consumers: Sequence[Consumer]) -> list[str]:
     """Refuse to delete payloads while something else can need them, as far as that is known here."""
     return [
-        f"keep_completed: {name} can refer to payloads of this bucket, and its consumer is not among consumers. "
-        "Fix: pass it; leave keep_completed out if it has no inbox, or delivers webhooks"
+        f"keep_completed: {name} can refer to payloads in this bucket, but its consumer is not listed in consumers. "
+        "Fix: add it to consumers, or leave keep_completed out if it has no inbox or delivers webhooks."
         for name in sorted({queue.retention_plan().name for queue in _forgotten_queues(bucket, consumers)})
     ]
 

@@ -61,8 +61,8 @@ def test_every_function_for_tests_is_named() -> None:
 
 
 def test_arguments_are_listed_with_type_default_and_meaning() -> None:
-    assert "\n| `max_attempts: int = 5` | Attempts at one message" in (REFERENCE / "constructs.md").read_text()
     assert "\n| `event_version: int = 1` | The version of your" in (REFERENCE / "library.md").read_text()
+    assert "\n| `max_attempts: int = 5` | How many times a message" in (REFERENCE / "constructs.md").read_text()
 
 
 def test_every_setting_is_named() -> None:

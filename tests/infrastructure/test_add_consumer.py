@@ -62,7 +62,7 @@ def test_a_pipeline_for_a_worker_has_alarms_and_a_dashboard_without_a_function()
 def test_one_that_does_not_fit_is_refused() -> None:
     stack = make_stack()
     pipeline = ClaimCheckPipeline(stack, "Scans")
-    says = r"timeout 3 s, 128 MiB .*: must have the timeout .* 180 s, .* 512 MiB"
+    says = r"timeout 3 s, 128 MiB .*: must have the pipeline's timeout of 180 s, .* 512 MiB"
     with pytest.raises(InvalidSettingsError, match=says):
         pipeline.add_consumer(function(stack))
 
@@ -85,7 +85,7 @@ def test_a_function_has_one_pipeline() -> None:
     stack = make_stack()
     own = function(stack, **FITTING)
     ClaimCheckPipeline(stack, "Scans").add_consumer(own)
-    with pytest.raises(InvalidSettingsError, match="'Stack/Scans' has it already"):
+    with pytest.raises(InvalidSettingsError, match="'Stack/Scans' already uses it"):
         ClaimCheckPipeline(stack, "Others").add_consumer(own)
 
 
@@ -94,7 +94,7 @@ def test_a_function_of_another_stack_needs_a_pipeline_there() -> None:
     other = make_stack("Other", app=cdk.App.of(stack))  # type: ignore[arg-type]
     own = function(other, **FITTING)
     first = ClaimCheckPipeline(stack, "Scans")
-    with pytest.raises(InvalidSettingsError, match="must be in the stack of 'Stack/Scans'"):
+    with pytest.raises(InvalidSettingsError, match="must be in the same stack as 'Stack/Scans'"):
         first.add_consumer(own)
     parts: dict[str, Any] = {"queue": first.queue, "bucket": first.bucket, "inbox": first.inbox}
     ClaimCheckPipeline(other, "Scans", consumer_name="there", **parts).add_consumer(own)
@@ -110,7 +110,7 @@ def test_a_timeout_that_is_known_at_deployment_is_not_compared() -> None:
 def test_a_pipeline_has_one_consumer() -> None:
     stack = make_stack()
     pipeline = ClaimCheckPipeline(stack, "Scans", handler=HANDLER)
-    with pytest.raises(InvalidSettingsError, match="receives its messages already"):
+    with pytest.raises(InvalidSettingsError, match="already receives its messages"):
         pipeline.add_consumer(function(stack, **FITTING))
 
 
@@ -122,7 +122,7 @@ def test_the_environment_of_an_imported_function_is_reported() -> None:
         pipeline.add_consumer(lambda_.Function.from_function_arn(stack, "Alone", arn))
     role = iam.Role.from_role_arn(stack, "Role", "arn:aws:iam::111122223333:role/scans")
     pipeline.add_consumer(lambda_.Function.from_function_attributes(stack, "Imported", function_arn=arn, role=role))
-    says = Match.string_like_regexp(r"environment of 'Stack/Imported' .* consumer_environment\(\)")
+    says = Match.string_like_regexp(r"environment of 'Stack/Imported'\. .* consumer_environment\(\)")
     Annotations.from_stack(stack).has_warning("/Stack/Scans", says)
     assert stack.resolve(pipeline.consumer_environment())["CLAIM_CHECK_CONSUMER"] == "Scans"
     (policy,) = resources(Template.from_stack(stack), "AWS::IAM::Policy").values()
@@ -145,7 +145,7 @@ def test_the_environment_of_an_imported_function_is_reported() -> None:
             },
             "must be at least 10 x maximum_pollers = 200",
         ),
-        ({"handler": None, "function_options": {"layers": []}}, "handler = None: must be given"),
+        ({"handler": None, "function_options": {"layers": []}}, "handler = None: is required"),
     ],
     ids=["reserved concurrency", "two limits", "reserved concurrency for pollers", "no handler"],
 )

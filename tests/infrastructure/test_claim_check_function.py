@@ -344,10 +344,13 @@ def test_the_users_package_travels_in_the_asset(tmp_path: Path) -> None:
 # --- Refused settings -----------------------------------------------------------------------------------------------
 
 WRONG: list[tuple[dict[str, Any], str]] = [
-    ({"handler": "handler"}, "handler = 'handler': the asset holds no such module"),
-    ({"handler": "claim_check.gone.handler"}, "'claim_check.gone.handler': the asset holds no such"),
-    ({"handler": "elsewhere.entry.handler"}, "handler = 'elsewhere.entry.handler': the asset holds no such module"),
-    ({"handler_package": Path("/nowhere")}, "handler_package = /nowhere: is no folder"),
+    ({"handler": "handler"}, "handler = 'handler': the function's asset has no such module"),
+    ({"handler": "claim_check.gone.handler"}, "'claim_check.gone.handler': the function's asset has no such"),
+    (
+        {"handler": "elsewhere.entry.handler"},
+        "handler = 'elsewhere.entry.handler': the function's asset has no such module",
+    ),
+    ({"handler_package": Path("/nowhere")}, "handler_package = /nowhere: is not a folder"),
     (
         {"function_options": {"runtime": lambda_.Runtime.PYTHON_3_10}},
         "runtime = python3.10: the runtime library needs Python 3.11",
@@ -370,7 +373,7 @@ def test_a_package_that_would_hide_a_module_of_the_runtime_is_refused(tmp_path: 
     package = tmp_path / name
     package.mkdir()
     (package / "__init__.py").touch()
-    with pytest.raises(InvalidSettingsError, match=f"/{name}: has the name of a module .* Fix: rename it"):
+    with pytest.raises(InvalidSettingsError, match=f"/{name}: has the same name as a Python .* Fix: rename it"):
         ClaimCheckFunction(cdk.Stack(), "Hiding", handler_package=package)
 
 

@@ -85,7 +85,7 @@ def test_the_settings_of_your_own_function_are_loaded_as_they_are_in_the_end():
 def test_more_variables_than_lambda_takes_are_refused():
     stack = make_stack()
     ClaimCheckPipeline(stack, "Pipeline", handler=HANDLER, payload_access="none", tenants=names("tenant-", 400))
-    with pytest.raises(RuntimeError, match=r"Lambda takes 4096\. The largest is CLAIM_CHECK_TENANTS"):
+    with pytest.raises(RuntimeError, match=r"Lambda allows 4096\. The largest is CLAIM_CHECK_TENANTS"):
         Template.from_stack(stack)
 
 
@@ -98,7 +98,7 @@ def pipeline_with(tenants, event_types):
 
 def test_a_policy_that_iam_refuses_fails_the_synthesis():
     assert resources(Template.from_stack(pipeline_with(10, 4)), "AWS::IAM::Policy")
-    with pytest.raises(RuntimeError, match=r"IAM takes \d+.*tenants and event_types"):
+    with pytest.raises(RuntimeError, match=r"IAM allows \d+.*tenants and event_types"):
         Template.from_stack(pipeline_with(20, 10))
 
 
@@ -106,7 +106,7 @@ def test_the_policy_of_a_publisher_is_checked_too():
     stack = make_stack()
     role = iam.Role(stack, "Publisher", assumed_by=iam.AccountRootPrincipal())
     ClaimCheckPipeline(stack, "Pipeline").grant_publish(role, tenants=names("tenant", 200))
-    with pytest.raises(RuntimeError, match=r"Stack/Publisher.*IAM takes"):
+    with pytest.raises(RuntimeError, match=r"Stack/Publisher.*IAM allows"):
         Template.from_stack(stack)
 
 
@@ -125,7 +125,7 @@ def test_an_asset_that_lambda_refuses_is_refused(small_limit):
 def test_the_emulator_takes_it_with_a_warning(small_limit):
     stack = make_stack(app=cdk.App(context={**flags(), "claim-check:local": "true"}))
     ClaimCheckPipeline(stack, "Pipeline", **small_limit)
-    Annotations.from_stack(stack).has_warning("*", Match.string_like_regexp("AWS refuses the function"))
+    Annotations.from_stack(stack).has_warning("*", Match.string_like_regexp("Lambda rejects the function"))
 
 
 @pytest.mark.parametrize("memory, warnings", [(3008, 0), (3009, 1)])
@@ -158,7 +158,7 @@ def test_attempts_that_need_such_a_receive_count_are_refused_by_their_own_name()
 @pytest.mark.parametrize("selection", [{"tag_filters": {"a": "b"}}, {"object_size_greater_than": 5}], ids=str)
 def test_a_rule_that_aborts_selected_uploads_is_refused(selection):
     rule = s3.LifecycleRule(abort_incomplete_multipart_upload_after=cdk.Duration.days(1), **selection)
-    with pytest.raises(InvalidSettingsError, match=r"lifecycle_rules\[0\].*S3 refuses"):
+    with pytest.raises(InvalidSettingsError, match=r"lifecycle_rules\[0\].*S3 doesn't allow both"):
         PayloadBucket(make_stack(), "Bucket", lifecycle_rules=[rule])
 
 

@@ -379,9 +379,9 @@ def test_the_sampler_of_a_queue_that_blocks_looks_at_the_inbox_only() -> None:
     [
         (
             {"archive": ArchiveOptions(margin=cdk.Duration.days(14))},
-            "archive.margin = 14 d: must contain 4 runs, one every 1 h, and be shorter than the DLQ's retention",
+            "archive.margin = 14 d: must be long enough for 4 runs, one every 1 h, and shorter than the DLQ's",
         ),
-        ({"archive": ArchiveOptions(margin=cdk.Duration.hours(3))}, "archive.margin = 3 h: must contain 4 runs"),
+        ({"archive": ArchiveOptions(margin=cdk.Duration.hours(3))}, "archive.margin = 3 h: must be long enough"),
         ({"every": cdk.Duration.minutes(1)}, "every = 60 s: must be from 900 to 43200 s"),
     ],
     ids=["no time at all", "few runs", "too often"],
@@ -400,7 +400,7 @@ def test_a_queue_that_blocks_has_nothing_to_archive() -> None:
 def test_a_sampler_with_nothing_to_look_at_is_refused() -> None:
     stack = make_stack()
     queue = MessageQueue(stack, "Queue", fifo=FifoOptions(on_poison="block"))
-    with pytest.raises(InvalidSettingsError, match="there is no DLQ to sample either"):
+    with pytest.raises(InvalidSettingsError, match="the queue has no DLQ to sample"):
         DlqMonitor(stack, "Sampler", queue=queue, consumer_name="wallet")
 
 

@@ -104,17 +104,17 @@ def two_outboxes_in_one_database(app: cdk.App) -> None:
     [
         (
             two_pipelines_of_one_name,
-            r"'Two/Pipeline' .*\n.* consumer_name = 'Pipeline': 'One/Pipeline' has the same name .* Fix: pass another",
+            r"'Two/Pipeline' .*\n.* consumer_name = 'Pipeline': 'One/Pipeline' has the same name .* Fix: give",
         ),
-        (two_consumers, r"'Two/Other' .*\n.* queue = 'One/Pipeline/Queue/Queue': 'One/Pipeline' receives its messages"),
+        (two_consumers, r"'Two/Other' .*\n.* queue = 'One/Pipeline/Queue/Queue': 'One/Pipeline' already receives"),
         (
             two_kinds_of_consumers,
-            r"'Two/Ingest' .*\n.* queue = 'One/Pipeline/Queue/Queue': 'One/Pipeline' receives its messages",
+            r"'Two/Ingest' .*\n.* queue = 'One/Pipeline/Queue/Queue': 'One/Pipeline' already receives",
         ),
         (two_ledgers_in_one, r"'Two/Other' .*\n.* ledger = 'One/Ledger/Table': 'One/Ingest' records the same objects"),
         (two_reconcilers, r"'Two/Nested/Reconciler' .*\n.* name = 'Reconciler': 'Two/Reconciler' has the same name"),
-        (two_outboxes_in_one_database, r"'Two/Other' .*\n.* name = 'mail': 'Two/One' has a destination of this name"),
-        (two_samplers, r"'Two/Two' .*\n.* queue = .*First/DeadLetterQueue': 'Two/One' receives its messages"),
+        (two_outboxes_in_one_database, r"'Two/Other' .*\n.* name = 'mail': 'Two/One' has a destination with this name"),
+        (two_samplers, r"'Two/Two' .*\n.* queue = .*First/DeadLetterQueue': 'Two/One' already receives"),
     ],
 )
 def test_the_second_user_is_refused_with_the_paths_of_both(make: Callable[[cdk.App], None], says: str) -> None:
@@ -202,14 +202,14 @@ def test_an_ingest_cannot_write_to_the_bucket_that_it_follows(references):
     stack = make_stack(env=ENV)
     followed, written = ONE_BUCKET[references](stack)
     made = ingest(stack, bucket=followed, manage_notifications=False)
-    with pytest.raises(InvalidSettingsError, match="would be ingested in turn"):
+    with pytest.raises(InvalidSettingsError, match="would be ingested too"):
         made.grant_handler_objects(written, prefix="thumbnails/")
 
 
 def test_an_ingest_cannot_write_to_its_own_bucket_by_name():
     stack = make_stack(env=ENV)
     made = ingest(stack)
-    with pytest.raises(InvalidSettingsError, match="would be ingested in turn"):
+    with pytest.raises(InvalidSettingsError, match="would be ingested too"):
         made.grant_handler_objects(by_name(stack, made.bucket.node.default_child.bucket_name), prefix="thumbnails/")
 
 

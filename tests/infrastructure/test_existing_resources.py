@@ -19,13 +19,14 @@ from claim_check_cdk.shared.durations import DAY
 from tests.support.templates import imported_queue, make_stack, only, resources, statements
 
 MUST_HOLD = f"""
-    An imported queue cannot be checked here: 'Stack/Orders' must have a visibility timeout of at least 1080 s and, in
+    This app can't check an imported queue: 'Stack/Orders' must have a visibility timeout of at least 1080 s and, in
     a redrive policy, a maxReceiveCount of at least {receive_count_for(Backoff())}; 'Stack/Failed' must keep messages
     for at least 4 d.
-    'Stack/Files' is imported, so its lifecycle cannot be checked here. It must keep objects below payloads/ for at
-    least 39 days.
-    'Stack/State' is imported, so it cannot be checked here. It must have the partition key pk (a string), no sort
-    key, the TTL attribute ttl, and an index 'open' of whole items with the keys openShard and openSince (strings).
+    'Stack/Files' is imported, so this app can't check its lifecycle rules. It must keep objects under payloads/
+    for at least 39 days.
+    'Stack/State' is imported, so this app can't check it. It must have the partition key pk (a string), no sort
+    key, the TTL attribute ttl, and an index 'open' with the keys openShard and openSince (strings) that projects all
+    attributes.
 """
 PK = dynamodb.Attribute(name="pk", type=dynamodb.AttributeType.STRING)
 
@@ -119,7 +120,9 @@ def test_a_consumer_can_use_the_key_of_the_dlq() -> None:
 def test_arguments_that_contradict_the_queue_are_refused() -> None:
     stack = make_stack()
     orders = queue(stack)
-    with pytest.raises(InvalidSettingsError, match="dead_letter_queue = 'Stack/Other': must be that of 'Stack/Orders'"):
+    with pytest.raises(
+        InvalidSettingsError, match="dead_letter_queue = 'Stack/Other': must be the DLQ that 'Stack/Orders'"
+    ):
         pipeline(stack, "Two", queue=orders, dead_letter_queue=sqs.Queue(stack, "Other"))
     with pytest.raises(InvalidSettingsError, match="'Stack/Imported' is a standard queue"):
         pipeline(stack, "Fifo", queue=imported_queue(stack), fifo=FifoOptions(on_poison="block"))
@@ -152,7 +155,9 @@ def test_a_queue_that_another_function_reads_is_refused() -> None:
     function = lambda_.Function.from_function_name(stack, "Function", "reads-orders")
     for name, enabled in (("Disabled", False), ("Other", None)):
         lambda_.EventSourceMapping(stack, name, target=function, event_source_arn=orders.queue_arn, enabled=enabled)
-    with pytest.raises(RuntimeError, match="'Stack/Other/Resource' receives messages of 'Stack/Orders', too") as raised:
+    with pytest.raises(
+        RuntimeError, match="'Stack/Other/Resource' also receives messages from 'Stack/Orders'"
+    ) as raised:
         Template.from_stack(stack)
     assert "Disabled" not in str(raised.value)
 

@@ -131,9 +131,9 @@ def test_a_queue_and_a_service_have_one_worker():
     pipeline = ClaimCheckPipeline(stack, "Scans")
     service = make_service(stack)
     add_worker(pipeline, service)
-    with pytest.raises(InvalidSettingsError, match="receives its messages already"):
+    with pytest.raises(InvalidSettingsError, match="already receives its messages"):
         add_worker(pipeline, make_service(stack, "Second"))
-    with pytest.raises(InvalidSettingsError, match="has a container Worker already"):
+    with pytest.raises(InvalidSettingsError, match="already has a container named Worker"):
         add_worker(ClaimCheckPipeline(stack, "Other"), service)
 
 
@@ -224,7 +224,8 @@ def test_postgresql_accepts_the_service_which_starts_after_the_migration():
 
 
 @pytest.mark.parametrize(
-    "arguments, says", [(LARGE_FILES, "Lambda has at most 10240 MiB"), ({"concurrent_records": 50}, "the batch size")]
+    "arguments, says",
+    [(LARGE_FILES, "Lambda allows at most 10240 MiB"), ({"concurrent_records": 50}, "exceed batch_size")],
 )
 def test_the_limits_of_lambda_apply_once_there_is_a_function(arguments, says):
     stack = make_stack()
@@ -249,6 +250,6 @@ def test_a_service_that_scales_already_is_rejected_before_it_is_changed():
     stack = make_stack()
     service = make_service(stack)
     service.auto_scale_task_count(max_capacity=3)  # as QueueProcessingFargateService does
-    with pytest.raises(InvalidSettingsError, match=r"1 invalid setting:\n.*has auto scaling already.*grant_worker"):
+    with pytest.raises(InvalidSettingsError, match=r"1 invalid setting:\n.*already has auto scaling.*grant_worker"):
         add_worker(ClaimCheckPipeline(stack, "Scans"), service)
     assert service.task_definition.find_container("Worker") is None

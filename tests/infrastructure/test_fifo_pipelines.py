@@ -131,7 +131,7 @@ def test_more_attempts_than_a_given_fifo_queue_has_room_for_are_refused() -> Non
     queue = MessageQueue(
         stack, "Queue", function_timeout=cdk.Duration.minutes(3), fifo=FifoOptions(on_poison="dead-letter")
     )
-    with pytest.raises(InvalidSettingsError, match=r"max_attempts = 11: must be from 1 to 10.*nine messages ahead"):
+    with pytest.raises(InvalidSettingsError, match=r"max_attempts = 11: must be from 1 to 10.*nine earlier messages"):
         ClaimCheckPipeline(stack, "Orders", handler=HANDLER, handler_package=PACKAGE, queue=queue, max_attempts=11)
 
 

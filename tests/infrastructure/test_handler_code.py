@@ -74,7 +74,7 @@ def test_a_function_takes_the_current_folder_and_a_handler_with_a_colon(tmp_path
     "files, message",
     [
         ("src/handler.py", r"Fix: pass handler_package='.*/src'"),
-        ("handler.py queue.py", r"/queue: has the name of a module of Python"),
+        ("handler.py queue.py", r"/queue: has the same name as a Python"),
     ],
 )
 def test_a_folder_that_cannot_work_is_rejected(tmp_path, stack, files, message) -> None:
@@ -234,12 +234,12 @@ def test_synthesis_names_each_module_its_place_and_the_fix(tmp_path, stack) -> N
         assert fix in line
 
 
-@pytest.mark.parametrize("source", ["layers has it", "environment adds it", "code adds it", None])
+@pytest.mark.parametrize("source", ["layers provides it", "environment adds it", "code adds it", None])
 def test_a_module_that_can_come_from_elsewhere_does_not_fail_the_synthesis(tmp_path, stack, source) -> None:
     code = "import sys\nsys.path.append('vendor')\n" if source == "code adds it" else ""
     write_files(tmp_path, {"main.py": f"{code}import numpy\n{HANDLE}"})
     function = ClaimCheckFunction(stack, "Function", handler="main.handle", handler_package=tmp_path).function
-    if source == "layers has it":
+    if source == "layers provides it":
         arn = "arn:aws:lambda:eu-west-1:111122223333:layer:numpy:1"
         function.add_layers(lambda_.LayerVersion.from_layer_version_arn(stack, "Layer", arn))
     if source == "environment adds it":

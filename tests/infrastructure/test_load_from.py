@@ -204,9 +204,9 @@ def test_the_owner_of_a_bucket_in_another_account_must_forward_its_events():
     [
         (
             {"lifecycle_rules": [s3.LifecycleRule(expiration=cdk.Duration.days(7))]},
-            "lifecycle rule without id = 7 d: must be",
+            "lifecycle rule without an ID = 7 d: must be",
         ),
-        ({"server_access_logs_prefix": "acme/logs/"}, "logs every access into itself"),
+        ({"server_access_logs_prefix": "acme/logs/"}, "stores its own access logs"),
     ],
 )
 def test_a_bucket_that_loses_files_or_drops_its_own_fails_the_synthesis(options, error):

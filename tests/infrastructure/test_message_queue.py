@@ -303,13 +303,13 @@ def test_the_plan_counts_both_queues_and_the_visibility_timeout(sample: Sample) 
         (
             {"max_receive_count": 101, "fifo": FifoOptions(on_poison="dead-letter")},
             "max_receive_count",
-            "must be at least 102 (an outage of 6 h, behind nine failing messages of its group)",
+            "must be at least 102 (an outage of 6 h, behind nine failing messages in its group)",
         ),
         ({"outage": cdk.Duration.days(4)}, "outage", "must be shorter than retention = 4 d"),
         (
             {"fifo": FifoOptions(on_poison="block"), "dead_letter_retention": cdk.Duration.days(14)},
             "fifo.on_poison",
-            "has no dead-letter queue",
+            "can't be combined with a dead-letter queue",
         ),
     ],
 )

@@ -100,7 +100,7 @@ def imported_bucket(stack: cdk.Stack) -> PayloadBucket:
     ids=["bucket", "queue", "key"],
 )
 def test_a_policy_that_cannot_be_changed_is_stated(grant: Callable[[cdk.Stack, iam.IPrincipal], iam.Grant]) -> None:
-    text = Match.string_like_regexp("imported, so its policy .* must allow account .* to (s3:Get|sqs:Send|kms:Decrypt)")
+    text = Match.string_like_regexp("imported, so .* must allow account .* to call (s3:Get|sqs:Send|kms:Decrypt)")
     for principal in (role, lambda _: iam.ArnPrincipal(THEIRS)):
         stack = make_stack(env=ENV)
         grant(stack, principal(stack))
@@ -135,7 +135,7 @@ def test_consumers_with_isolated_tenants_only_assume_the_role_that_reads_payload
 def test_a_transaction_does_not_cross_accounts() -> None:
     stack = make_stack(env=ENV)
     with pytest.raises(
-        InvalidSettingsError, match=r"must be a role .* of account 111122223333: a transaction does not"
+        InvalidSettingsError, match=r"must be a role .* of account 111122223333: transactions can't span"
     ):
         InboxTable(stack, "Inbox").grant_operator(role(stack))
 

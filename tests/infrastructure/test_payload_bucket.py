@@ -322,7 +322,7 @@ TOKEN = cdk.Duration.days(cdk.Token.as_number({"Ref": "Days"}))
     "settings, argument, says",
     [
         ({"expiration": TOKEN}, "expiration", "must be known at synth"),
-        ({"object_lock": True}, "object_lock", "needs versioned"),
+        ({"object_lock": True}, "object_lock", "requires versioned"),
     ],
 )
 def test_bad_settings_are_refused(settings: dict[str, Any], argument: str, says: str) -> None:
@@ -430,7 +430,7 @@ def test_an_imported_bucket_is_compared_with_the_plan() -> None:
 
 def test_what_cannot_change_on_a_bucket_that_exists_is_refused() -> None:
     found = s3.Bucket.from_bucket_name(stack := make_stack(), "Found", "payloads")
-    with pytest.raises(InvalidSettingsError, match="versioned = True: has no effect beside bucket"):
+    with pytest.raises(InvalidSettingsError, match="versioned = True: has no effect when you pass bucket"):
         PayloadBucket(stack, "Payloads", bucket=found, versioned=True)
 
 

@@ -86,5 +86,5 @@ def test_an_owner_of_another_database_is_refused():
     stack = make_stack()
     secret = secretsmanager.Secret(stack, "Secret")
     store = PostgresStore(secret, database_name="shop")
-    with pytest.raises(InvalidSettingsError, match="owner = database other: must be the database of store, shop"):
+    with pytest.raises(InvalidSettingsError, match="owner = database other: must be the same database as store, shop"):
         PostgresMigration(stack, "Migration", store=store, owner=PostgresStore(secret, database_name="other"))

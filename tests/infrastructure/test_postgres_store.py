@@ -378,7 +378,7 @@ def test_endpoints_count_whenever_they_are_added(home: str) -> None:
     ClaimCheckPipeline(stack, "Orders", handler=HANDLER, store=store)
     add_endpoints(vpc, "SECRETS_MANAGER")
     assert missing_endpoints(stack) == []
-    assert len(warnings_of(stack, "security group of the database is not known")) == 1
+    assert len(warnings_of(stack, "doesn't know the database's security group")) == 1
 
 
 def test_each_service_that_a_function_may_call_needs_an_endpoint_in_its_own_vpc() -> None:

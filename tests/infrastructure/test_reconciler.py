@@ -178,7 +178,7 @@ def test_nothing_is_deleted_that_something_else_refers_to() -> None:
     with pytest.raises(RuntimeError) as caught:
         Template.from_stack(stack)
     for name in ("MessageQueue 'Stack/Forgotten/Queue'", "WebhookDelivery 'Stack/Webhooks'"):
-        assert f"keep_completed: {name} can refer to payloads of this bucket" in str(caught.value)
+        assert f"keep_completed: {name} can refer to payloads in this bucket" in str(caught.value)
 
 
 @pytest.mark.parametrize(

@@ -211,7 +211,7 @@ def test_warnings_name_what_cannot_be_checked_or_promised() -> None:
     ClaimCheckPipeline(stack, "Worker", retry_for=Duration.hours(6))
     pipeline(stack, retry_for=Duration.hours(6), queue=imported_queue(stack))
     warnings = Annotations.from_stack(stack)
-    warnings.has_warning("/Stack/Worker", Match.string_like_regexp("holds for errors.*every 20 s"))
+    warnings.has_warning("/Stack/Worker", Match.string_like_regexp("guaranteed only for errors.*every 20 s"))
     warnings.has_warning("/Stack/Tested/Queue", Match.string_like_regexp("maxReceiveCount of at least 239"))
 
 

@@ -224,7 +224,7 @@ def test_an_imported_key_is_warned_about() -> None:
     warnings = [
         entry.data for entry in stack.node.find_child("Ingest").node.metadata if entry.type == "aws:cdk:warning"
     ]
-    assert any("s3.amazonaws.com to kms:Decrypt and kms:GenerateDataKey" in warning for warning in warnings)
+    assert any("s3.amazonaws.com to call kms:Decrypt and kms:GenerateDataKey" in warning for warning in warnings)
 
 
 # --- Through EventBridge ------------------------------------------------------------------------------------
@@ -463,7 +463,7 @@ def test_handlers_may_put_derived_objects_beside_what_is_ingested() -> None:
 @pytest.mark.parametrize("prefix", ["in/thumbnails/", "i", ""])
 def test_derived_objects_that_would_be_ingested_in_turn_are_refused(prefix: str) -> None:
     made = ingest(make_stack(), filters=[KeyFilter(prefix="in/")])
-    with pytest.raises(InvalidSettingsError, match="every object put there would be ingested in turn"):
+    with pytest.raises(InvalidSettingsError, match="every object written there would be ingested too"):
         made.grant_handler_objects(made.bucket, prefix=prefix)
 
 
@@ -472,9 +472,9 @@ def test_derived_objects_that_would_be_ingested_in_turn_are_refused(prefix: str)
 
 def test_s3_cannot_notify_a_fifo_queue() -> None:
     text = refusal(lambda stack: ingest(stack, fifo=DEAD_LETTER))
-    assert "cannot be notified by S3, which sends to standard queues only" in text
+    assert "can't receive S3 notifications, which go to standard queues only" in text
     assert "set through='eventbridge'" in text
-    assert "cannot be notified" in refusal(
+    assert "can't receive S3" in refusal(
         lambda stack: ingest(stack, queue=MessageQueue(stack, "Queue", fifo=DEAD_LETTER))
     )
 
@@ -489,13 +489,13 @@ def test_the_aws_managed_key_is_refused() -> None:
 
     for make, argument in ((with_alias, "encryption_key"), (with_queue, "queue")):
         text = refusal(make)
-        assert f"{argument} = encrypted with alias/aws/sqs: must not use the AWS-managed key" in text
+        assert f"{argument} = encrypted with alias/aws/sqs: must not use the AWS managed key" in text
         assert "(SSE-SQS)" in text
 
 
 def test_a_queue_for_small_messages_is_refused() -> None:
     small = cdk.Size.kibibytes(63)
-    assert "queue = 64512 bytes of MaximumMessageSize" in refusal(
+    assert "queue = a MaximumMessageSize of 64512 bytes" in refusal(
         lambda stack: ingest(stack, queue=MessageQueue(stack, "Queue", max_message_size=small))
     )
 
@@ -532,7 +532,7 @@ def test_an_imported_bucket_is_explained() -> None:
             filters=[KeyFilter(prefix="in coming/")],
         )
     )
-    assert "its notifications cannot be set here" in text
+    assert "only its owner can configure its notifications" in text
     assert "manage_notifications=False" in text
     for word in ('"QueueConfigurations"', '"s3:ObjectRemoved:*"', '"FilterRules"', '"Value": "in+coming/"'):
         assert word in text
@@ -552,7 +552,7 @@ def test_an_imported_bucket_works_by_hand() -> None:
 def test_a_bucket_of_another_stack_needs_a_name() -> None:
     app = cdk.App(context=flags())
     bucket = s3.Bucket(cdk.Stack(app, "Home"), "Inbox")
-    with pytest.raises(InvalidSettingsError, match="of another stack and without a bucket_name"):
+    with pytest.raises(InvalidSettingsError, match="in another stack and without a bucket_name"):
         ingest(cdk.Stack(app, "Stack"), bucket=bucket)
 
 
@@ -564,7 +564,7 @@ def test_a_bucket_with_a_configuration_of_its_own_is_refused() -> None:
         cfn.notification_configuration = s3.CfnBucket.NotificationConfigurationProperty()
         return ingest(stack, bucket=bucket)
 
-    assert "has a notification configuration of its own, and a bucket has only one" in refusal(make)
+    assert "already has a notification configuration, and a bucket can have only one" in refusal(make)
 
 
 def test_a_bucket_with_notifications_of_the_cdk_fails_the_synthesis() -> None:
@@ -574,7 +574,7 @@ def test_a_bucket_with_notifications_of_the_cdk_fails_the_synthesis() -> None:
     bucket.add_event_notification(
         s3.EventType.OBJECT_CREATED, s3_notifications.SqsDestination(sqs.Queue(stack, "Other"))
     )
-    with pytest.raises(RuntimeError, match="would overwrite each other"):
+    with pytest.raises(RuntimeError, match="each overwrites the other"):
         Template.from_stack(stack)
 
 
@@ -600,7 +600,7 @@ def test_a_bucket_that_logs_into_what_is_ingested_fails_the_synthesis(
     if not loops:
         Template.from_stack(stack)
         return
-    with pytest.raises(RuntimeError, match="logs every access into itself"):
+    with pytest.raises(RuntimeError, match="stores its own access logs"):
         Template.from_stack(stack)
 
 
@@ -613,7 +613,7 @@ def test_an_imported_queue_is_refused() -> None:
         theirs.queue = sqs.Queue.from_queue_arn(stack, "Imported", "arn:aws:sqs:eu-west-1:111122223333:theirs")
         return ingest(stack, queue=theirs)
 
-    assert "imported: must be made in this app" in refusal(make)
+    assert "imported: must be created in this app" in refusal(make)
 
 
 def test_all_mistakes_are_reported_at_once() -> None:

@@ -135,7 +135,7 @@ def test_a_fifo_topic_delivers_to_a_fifo_queue() -> None:
 def test_a_topic_that_could_not_deliver_is_refused() -> None:
     stack = make_stack()
     standard, fifo = sns.Topic(stack, "Standard"), sns.Topic(stack, "Ordered", fifo=True)
-    with pytest.raises(InvalidSettingsError, match="topic = 'Stack/Ordered', a FIFO topic: must be no FIFO topic"):
+    with pytest.raises(InvalidSettingsError, match="topic = 'Stack/Ordered', a FIFO topic: must be a standard topic"):
         pipeline(stack, "One").subscribe(fifo)
     with pytest.raises(InvalidSettingsError, match="must be a FIFO topic"):
         pipeline(stack, "Two", fifo=FifoOptions(on_poison="dead-letter")).subscribe(standard)
@@ -149,7 +149,7 @@ def test_a_topic_that_could_not_deliver_is_refused() -> None:
         dead_letter_queue=dlq,
         visibility_timeout=cdk.Duration.minutes(18),
     )
-    with pytest.raises(InvalidSettingsError, match="must not use the AWS-managed key"):
+    with pytest.raises(InvalidSettingsError, match="must not use the AWS managed key"):
         pipeline(stack, "Three", queue=MessageQueue(stack, "Queue", queue=locked)).subscribe(standard)
 
 
@@ -157,7 +157,7 @@ def test_pipelines_of_one_topic_share_a_bucket() -> None:
     stack = make_stack()
     topic = sns.Topic(stack, "Documents")
     pipeline(stack, "One").subscribe(topic)
-    with pytest.raises(InvalidSettingsError, match="has another bucket"):
+    with pytest.raises(InvalidSettingsError, match="uses a different bucket"):
         pipeline(stack, "Two").subscribe(topic)
 
 
@@ -224,7 +224,7 @@ def test_publishing_to_another_account_states_what_its_policy_must_allow(arn, ac
     assert scans.producer_environment(topic=topic)["CLAIM_CHECK_QUEUE_URL"] == arn
     allowed = statements(only(Template.from_stack(stack), "AWS::IAM::Policy"))
     assert {"Action": action, "Effect": "Allow", "Resource": arn} in allowed
-    warning = Match.string_like_regexp(f"must allow account 111122223333 to {action}")
+    warning = Match.string_like_regexp(f"must allow account 111122223333 to call {action}")
     Annotations.from_stack(stack).has_warning("/Stack/Theirs", warning)
 
 
@@ -270,7 +270,7 @@ def test_a_second_subscription_to_one_topic_is_refused():
     stack = make_stack()
     scans, topic = pipeline(stack), sns.Topic(stack, "Documents")
     scans.subscribe(topic)
-    with pytest.raises(InvalidSettingsError, match="topic = 'Stack/Documents': the pipeline has subscribed to it"):
+    with pytest.raises(InvalidSettingsError, match="topic = 'Stack/Documents': the pipeline already subscribes to it"):
         scans.subscribe(topic)
 
 

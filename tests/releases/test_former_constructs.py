@@ -411,7 +411,7 @@ def test_former_arguments_give_the_template_of_their_replacements(build, was, no
     [
         (reconciler_with, {"delete": True}, "delete = True: was removed.*lifecycle rule.*keep_completed"),
         (queue_with, {"removal_policy": "destroy"}, "removal_policy = 'destroy': must be a RemovalPolicy"),
-        (ledger_with, {"tombstone_life": Duration.days(90), "tombstone_retention": Duration.days(91)}, "given too"),
+        (ledger_with, {"tombstone_life": Duration.days(90), "tombstone_retention": Duration.days(91)}, "also passed"),
         (ledger_with, {"tombstone_life": 90}, "must be a Duration"),
     ],
 )
@@ -465,7 +465,7 @@ def test_the_times_stated_for_an_imported_queue_decide_the_retention():
         only(Template.from_stack(stack), "AWS::S3::Bucket")["LifecycleConfiguration"]["Rules"][0]["ExpirationInDays"]
         == 59
     )
-    with pytest.raises(InvalidSettingsError, match="known by the queue itself"):
+    with pytest.raises(InvalidSettingsError, match="already known from the queue"):
         bucket.retain_for(MessageQueue(stack, "Queue"), retention=Duration.days(1))
 
 

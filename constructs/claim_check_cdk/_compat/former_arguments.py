@@ -45,11 +45,11 @@ _TRACER: Final = {
     "tracer": Argument("leave it out, and add an OpenTelemetry layer in function_options for spans", "tracer")
 }
 _DELETE: Final = Argument(
-    "leave it out: the lifecycle rule of the bucket deletes unpublished payloads, and keep_completed completed ones",
+    "leave it out: the bucket's lifecycle rule deletes unpublished payloads, and keep_completed deletes completed ones",
     "refuse_if_true",
 )
 _COPIED_FOREIGN: Final = Argument(
-    "pass the ForeignMessages of claim_check_cdk, not that of a copied file; it takes your copy of the bucket",
+    "pass ForeignMessages from claim_check_cdk instead of your copy; it accepts your copy of the bucket",
     "copied_foreign_messages",
     applies_to=lambda value: hasattr(value, "settings") and not hasattr(value, "sources"),
 )

@@ -24,7 +24,7 @@ def keeps_0_1(scope: IConstruct) -> bool:
     if release in (None, ""):
         return False
     if str(release) != _RELEASE:  # cdk.json can have it as a number
-        mistake = Mistake(CONTEXT, repr(release), f"must be {_RELEASE}", "remove it, unless you upgrade from 0.1")
+        mistake = Mistake(CONTEXT, repr(release), f"must be {_RELEASE}", "remove it, unless you are upgrading from 0.1")
         raise InvalidSettingsError("The context", [mistake])
     return True
 
@@ -39,6 +39,7 @@ def warn_of_new_groups(fifo_queue: IConstruct) -> None:
     if keeps_0_1(fifo_queue):
         Annotations.of(fifo_queue).add_warning_v2(
             "claim-check:tenant-groups",
-            "Events will have other message groups than with version 0.1, and can overtake those in the queue. Fix: "
-            "set tenant_groups=False in FifoOptions until the queue and the outbox are empty.",
+            "Events will get different message groups than in version 0.1, so they can overtake events that are "
+            "already in the queue. Fix: set tenant_groups=False in FifoOptions until the queue and the outbox are "
+            "empty.",
         )

@@ -72,16 +72,16 @@ _REASON: Final = "Keys contain message ids, so archived messages are named by th
 @checks_arguments()
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ArchiveOptions:
-    """How `DlqMonitor` archives dead-lettered messages.
+    """Options for how `DlqMonitor` archives dead-lettered messages in S3.
 
     Attributes:
-        keep: How long a message is kept once it is archived, whole days. By default 30 days.
-        margin: How long before the DLQ's retention ends a message is archived; four runs must fit into it. By default
-            a seventh of that retention: two days of fourteen.
-        bucket: A bucket of your own that holds no payloads; archives can share it. It must be encrypted and as
-            restricted as the payload bucket. By default one is made.
-        access_logs_bucket: Receives the access logs of the bucket made here. By default there are none.
-        access_logs_prefix: Key prefix of these logs.
+        keep: How long to keep an archived message, in whole days. Defaults to 30 days.
+        margin: How long before a message would expire from the DLQ to archive it. The margin must be long enough for
+            four runs of the monitor. Defaults to one-seventh of the DLQ's retention, which is 2 days out of 14.
+        bucket: An existing bucket for the archive. Several archives can share it, but it must not hold payloads.
+            Encrypt it and restrict it as tightly as the payload bucket. By default, a new bucket is created.
+        access_logs_bucket: Where to send server access logs for a new archive bucket. By default, access isn't logged.
+        access_logs_prefix: The key prefix for log files in ``access_logs_bucket``.
     """
 
     keep: Duration | None = None
@@ -93,25 +93,25 @@ class ArchiveOptions:
 
 @checks_arguments()
 class DlqMonitor(Construct):
-    """Measures what AWS has no metrics for: age, reasons and payload retention of dead letters, and stuck work.
+    """Reports on dead-lettered messages and stuck events, and can archive messages before SQS deletes them.
 
-    On a schedule a function receives the messages in the DLQ and makes them visible again. It emits the age of the
-    oldest message, the number of messages for each reason, and the time until the first payload expires. It also counts
-    inbox rows that no consumer finishes; on FIFO, a message group can wait behind each. The messages are hidden for
-    seconds while it runs, and their receive counts grow, which has no effect in a DLQ.
+    A scheduled function receives the messages in the DLQ and makes them visible again. It emits metrics that AWS
+    doesn't provide: the age of the oldest message, the number of messages for each reason, and the time until the first
+    payload expires. It also counts inbox rows that no consumer is finishing, each of which can block a FIFO message
+    group. Sampling hides messages for a few seconds and raises their receive counts, which is harmless in a DLQ.
 
-    With ``archive`` it also stores each message in S3 before SQS deletes it, with body, attributes, group, trace header
-    and reason, so that it can be redriven weeks later: ``claim-check dlq`` reads both places. The queue's retention
-    plan includes the archive, so that payloads and inbox rows are kept long enough.
+    With ``archive``, it also stores each message in S3 with its body, attributes, group, trace header, and reason, so
+    that you can redrive it weeks later. ``claim-check dlq`` reads both the DLQ and the archive. The queue's retention
+    plan includes the archive, so payloads and inbox rows are kept long enough.
 
     Attributes:
-        service: Its name in logs, metrics and traces: that of the stack, ``/``, and ``consumer_name``.
-        function: The Lambda function.
-        schedule: The rule that invokes it.
-        undelivered: Keeps runs that failed, retries included.
-        alarms: Every alarm by its id.
-        archive_bucket: Where messages are archived; None without an archive. It holds inline payloads, too.
-        archive_after: Age in the DLQ from which a message is archived; None without an archive.
+        service: The name used in logs, metrics, and traces: ``<stack name>/<consumer_name>``.
+        function: The underlying Lambda function.
+        schedule: The EventBridge rule that invokes the function.
+        undelivered: The queue for scheduled invocations that failed even after retries.
+        alarms: The CloudWatch alarms, keyed by ID.
+        archive_bucket: The bucket for archived messages, including their inline payloads. None without an archive.
+        archive_after: The age at which a message in the DLQ is archived. None without an archive.
     """
 
     def __init__(
@@ -132,29 +132,32 @@ class DlqMonitor(Construct):
         log_retention: logs.RetentionDays = logs.RetentionDays.ONE_MONTH,
         function_options: Mapping[str, Any] | None = None,
     ) -> None:
-        """Create function, schedule and alarms, and optionally the archive.
+        """Create the function, its schedule, the alarms, and optionally the archive.
 
         Args:
-            scope: Parent construct.
-            construct_id: Id within the parent.
-            queue: The queue whose DLQ is sampled. A FIFO queue that blocks has none: then only the inbox is sampled.
-            consumer_name: The consumer of that queue.
-            inbox: The consumer's inbox, for stuck work and payload retention. By default neither is measured.
-            archive: Archives messages before SQS deletes them. By default there is no archive.
-            every: How often it runs, whole minutes, 15 minutes to 12 hours. By default every hour.
-            stuck_after: How long after the end of a lease, or after a failed attempt, work counts as stuck. By default
-                one hour.
-            handler_package: The package of the pipeline's handler, so that the functions share one asset. By default
-                the asset contains the library alone.
-            encryption_key: Customer managed key of the archive bucket made here and of the queue of undelivered runs.
-                By default the services' own keys.
-            alarm_topic: Notified when an alarm goes into ALARM and when it returns to OK. By default there is none.
-            tracing: Whether X-Ray samples invocations. By default it does.
-            log_retention: How long logs are kept. By default one month.
-            function_options: More arguments of ``aws_lambda.Function``, such as ``vpc`` or ``layers``. By default none.
+            scope: The parent construct, usually your stack.
+            construct_id: An ID that is unique within ``scope``.
+            queue: The queue whose DLQ to sample, such as ``pipeline.queue``. A FIFO queue that blocks has no DLQ, so
+                only the inbox is sampled.
+            consumer_name: The name of the queue's consumer, such as ``pipeline.consumer_name``.
+            inbox: The consumer's inbox, such as ``pipeline.inbox``. Without it, stuck events and payload retention
+                aren't measured.
+            archive: Archives messages in S3 before SQS deletes them. By default, there is no archive.
+            every: How often the monitor runs, in whole minutes, from 15 minutes to 12 hours. Defaults to every hour.
+            stuck_after: How long after an expired lease or a failed attempt an event counts as stuck. Defaults to one
+                hour.
+            handler_package: Pass the pipeline's ``handler_package`` to have the functions share one asset. By default,
+                the asset contains only the library.
+            encryption_key: A customer managed KMS key for a new archive bucket and the ``undelivered`` queue. By
+                default, each service uses its own keys.
+            alarm_topic: An SNS topic to notify when an alarm goes into ALARM and when it returns to OK. By default,
+                alarms notify no one.
+            tracing: Whether to turn on X-Ray active tracing.
+            log_retention: How long CloudWatch Logs keeps the logs. Defaults to one month.
+            function_options: Additional arguments for ``aws_lambda.Function``, such as ``vpc`` or ``layers``.
 
         Raises:
-            InvalidSettingsError: Settings are wrong; the message lists all of them.
+            InvalidSettingsError: One or more arguments are invalid. The message lists each one with its fix.
         """
         super().__init__(scope, construct_id)
         dlq = queue.dead_letter_queue
@@ -167,19 +170,25 @@ class DlqMonitor(Construct):
         mistakes.require_range("every", interval, low=HOUR / 4, high=DAY / 2, unit="s", fix="leave it out")
         if dlq is None:
             mistakes.require(archive is None, "archive", "given", "needs a dead-letter queue", "leave it out")
-            mistakes.require(inbox is not None, "inbox", None, "there is no DLQ to sample either", "pass the inbox")
+            mistakes.require(
+                inbox is not None,
+                "inbox",
+                None,
+                "is required, because the queue has no DLQ to sample",
+                "pass the inbox",
+            )
         elif archive is not None:
             mistakes.require(
                 _RUNS_IN_MARGIN * interval <= margin < retention,
                 "archive.margin",
                 format_seconds(margin),
-                f"must contain {_RUNS_IN_MARGIN} runs, one every {format_seconds(interval)}, and be shorter than the "
-                f"DLQ's retention of {format_seconds(retention)}",
+                f"must be long enough for {_RUNS_IN_MARGIN} runs, one every {format_seconds(interval)}, and shorter "
+                f"than the DLQ's retention of {format_seconds(retention)}",
                 "leave it out, lengthen the DLQ's retention, or run more often",
             )
         mistakes.raise_all()
         if dlq is not None:
-            consume_alone(self, dlq, fix="keep one DlqMonitor for each DLQ, and make a DLQ for each queue")
+            consume_alone(self, dlq, fix="use one DlqMonitor per DLQ, and give each queue its own DLQ")
         self.service = monitored_service(self, queue.queue, consumer_name)
         self._key = encryption_key
         self.archive_bucket: s3.IBucket | None = None
@@ -240,13 +249,13 @@ class DlqMonitor(Construct):
         self.alarms: Mapping[str, cloudwatch.Alarm] = alarms.alarms
 
     def grant_operator(self, grantee: iam.IGrantable) -> iam.Grant:
-        """Allow what ``claim-check dlq`` does with archived messages: list, read, and remove what was redriven.
+        """Grant the permissions that ``claim-check dlq`` needs to list, read, and delete archived messages.
 
         Args:
-            grantee: The principal.
+            grantee: The role, function, or other principal that gets the permissions.
 
         Raises:
-            ValueError: There is no archive.
+            ValueError: The monitor has no archive.
         """
         bucket = self.archive_bucket
         if bucket is None:
@@ -289,9 +298,9 @@ class DlqMonitor(Construct):
         else:
             Annotations.of(self).add_warning_v2(
                 "claim-check:archive-lifecycle",
-                f"bucket '{bucket.node.path}' is imported, so its lifecycle cannot be changed here. It must expire "
-                f"{' and '.join(ARCHIVE_PREFIXES)} after {format_seconds(int(keep.to_seconds()))}, as the retention "
-                "plan assumes.",
+                f"bucket '{bucket.node.path}' is imported, so this app can't change its lifecycle rules. It must "
+                f"expire {' and '.join(ARCHIVE_PREFIXES)} after {format_seconds(int(keep.to_seconds()))}, as the "
+                "retention plan assumes.",
             )
         return bucket
 

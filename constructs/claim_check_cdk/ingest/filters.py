@@ -19,21 +19,20 @@ _SAFE: Final = "/!-_.*'()"
 @checks_arguments()
 @dataclass(frozen=True, slots=True, kw_only=True)
 class KeyFilter:
-    """Keys that begin with ``prefix`` and end with ``suffix``, both as in the keys themselves: not URL-encoded.
+    """Selects object keys by prefix and suffix. Write both as they appear in the key, without URL encoding.
 
     Attributes:
-        prefix: Beginning of the key. By default any.
-        suffix: End of the key. By default any.
+        prefix: Match only keys that begin with this string.
+        suffix: Match only keys that end with this string.
     """
 
     prefix: str = ""
     suffix: str = ""
 
     def overlaps(self, other: KeyFilter) -> bool:
-        """Whether some key matches both; S3 refuses two such filters for one kind of event.
+        """Return whether any key could match both filters. S3 rejects overlapping filters for the same event type.
 
-        Both prefixes begin the same key only if one begins the other, and likewise the suffixes; then the longer of
-        each, put together, is a key that matches both.
+        Two filters overlap if one prefix starts with the other and one suffix ends with the other.
         """
         short_prefix, long_prefix = sorted((self.prefix, other.prefix), key=len)
         short_suffix, long_suffix = sorted((self.suffix, other.suffix), key=len)
@@ -41,16 +40,16 @@ class KeyFilter:
 
     @property
     def pattern(self) -> str:
-        """The keys in an IAM resource or condition."""
+        """The filter as a wildcard pattern for an IAM resource or condition."""
         return f"{self.prefix}*{self.suffix}"
 
     def rules(self) -> list[dict[str, str]]:
-        """Filter rules of an S3 notification, URL-encoded as S3 expects them; empty for all keys."""
+        """Return the filter as URL-encoded S3 notification rules. The list is empty if all keys match."""
         parts = (("prefix", self.prefix), ("suffix", self.suffix))
         return [{"Name": name, "Value": encoded(value)} for name, value in parts if value]
 
     def event_pattern(self) -> dict[str, str] | None:
-        """The keys in an EventBridge pattern; None for all keys."""
+        """Return the filter as an EventBridge pattern, or None if all keys match."""
         if self.prefix and self.suffix:
             # A backslash escapes in a wildcard pattern.
             return {"wildcard": "*".join(text.replace("\\", "\\\\") for text in (self.prefix, self.suffix))}
@@ -89,8 +88,8 @@ def check_literal(mistakes: Mistakes, argument: str, text: str) -> None:
         known(text) is not None and not any(special in text for special in ("*", "?", "${")),
         argument,
         repr(text),
-        "must be known at synth and contain no *, ? or ${: S3 has no wildcards there, but IAM does",
-        "pass the exact beginning or end of the keys",
+        "must be known at synthesis and must not contain *, ? or ${, which S3 takes literally but IAM expands",
+        "pass a literal prefix or suffix",
     )
 
 
@@ -103,6 +102,6 @@ def check_filters(mistakes: Mistakes, filters: Sequence[KeyFilter]) -> None:
         mistakes.add(
             f"filters[{second}]",
             filters[second],
-            f"overlaps filters[{first}] ({filters[first]}): some key matches both, which S3 refuses",
-            "keep the wider of the two, or separate them by prefix or suffix",
+            f"overlaps filters[{first}] ({filters[first]}), and S3 rejects filters that can match the same key",
+            "keep the broader filter, or separate them by prefix or suffix",
         )

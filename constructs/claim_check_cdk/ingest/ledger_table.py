@@ -16,14 +16,16 @@ from claim_check_cdk.shared.tables import make_table
 
 @checks_arguments()
 class LedgerTable(RetainedTable):
-    """The ledger of an ingest: a DynamoDB table with one row for each bucket and key.
+    """The DynamoDB table in which an ingest records the last event that it applied to each object.
 
-    Billed per request, with point-in-time recovery; it stays when it leaves the stack. The row of an existing object
-    is kept as long as the object. The row of a deleted object, its tombstone, is kept until none of the object's events
-    can be delivered or redriven any more, computed from every queue that is passed to `retain_for`.
+    There is one row for each bucket and key, kept for as long as the object exists. When the object is deleted, its row
+    becomes a tombstone, which is kept until none of the object's events can be delivered or redriven. That time is
+    computed from the queues that you pass to `retain_for`.
+
+    The table uses on-demand billing and point-in-time recovery, and is retained when you remove it from the stack.
 
     Attributes:
-        table: The table.
+        table: The underlying DynamoDB table.
     """
 
     table: dynamodb.Table
@@ -36,17 +38,17 @@ class LedgerTable(RetainedTable):
         tombstone_retention: Duration | None = None,
         encryption_key: kms.IKey | None = None,
     ) -> None:
-        """Create the table; pass the queues that bring events to `retain_for`.
+        """Create the table. Pass each queue that delivers its events to `retain_for`.
 
         Args:
-            scope: Parent construct.
-            construct_id: Id within the parent.
-            tombstone_retention: How long the row of a deleted object is kept; never shorter than the plan of any queue
-                (the synthesis fails and prints it). By default exactly that plan.
-            encryption_key: Customer managed key. By default DynamoDB uses an AWS owned key.
+            scope: The parent construct, usually your stack.
+            construct_id: An ID that is unique within ``scope``.
+            tombstone_retention: How long to keep the row of a deleted object. If it's shorter than any queue's
+                retention plan, synthesis fails and prints the plan. Defaults to the longest plan.
+            encryption_key: A customer managed KMS key for the table. By default, DynamoDB uses an AWS owned key.
 
         Raises:
-            InvalidSettingsError: ``tombstone_retention`` is not known at synth.
+            InvalidSettingsError: ``tombstone_retention`` isn't known at synthesis.
         """
         super().__init__(scope, construct_id, argument="tombstone_retention", given=tombstone_retention)
         self.table = make_table(
@@ -54,9 +56,9 @@ class LedgerTable(RetainedTable):
         )
 
     def grant_ingester(self, grantee: iam.IGrantable) -> iam.Grant:
-        """Allow what an ingester does: reads and conditional writes by key; no query, no scan, no deletion."""
+        """Grant an ingester permission to read and write rows by key. It can't query, scan, or delete."""
         return self._grant(grantee, "GetItem", "PutItem", "UpdateItem")
 
     def grant_reconciler(self, grantee: iam.IGrantable) -> iam.Grant:
-        """Allow what a reconciliation does: reading by key and in order, and its checkpoint; no scan, no deletion."""
+        """Grant a reconciliation permission to get and query rows and save its checkpoint. It can't scan or delete."""
         return self._grant(grantee, "GetItem", "Query", "UpdateItem")

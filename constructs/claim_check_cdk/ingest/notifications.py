@@ -187,7 +187,7 @@ def check_source(
         mistakes.add(
             "bucket",
             f"{where}, imported",
-            "its notifications cannot be set here, but only by its owner",
+            "only its owner can configure its notifications",
             "pass manage_notifications=False, and have its owner set this configuration once the queue exists:\n"
             f"{text}\n",
         )
@@ -196,7 +196,7 @@ def check_source(
         source.cfn.notification_configuration is None or bool(_configured(source.cfn)),
         "bucket",
         where,
-        "has a notification configuration of its own, and a bucket has only one",
+        "already has a notification configuration, and a bucket can have only one",
         f"pass manage_notifications=False, and add this to it:\n{text}\n",
     )
     if eventbridge:
@@ -204,9 +204,9 @@ def check_source(
     mistakes.require(
         not source.unnamed_elsewhere,
         "bucket",
-        f"{where}, of another stack and without a bucket_name",
-        "must have a name: its stack is deployed after the queue's, which therefore cannot refer to it",
-        "give the bucket a bucket_name, make the S3Ingest in the bucket's stack, or set through='eventbridge'",
+        f"{where}, in another stack and without a bucket_name",
+        "must have a name, because its stack is deployed after the queue's stack, which therefore can't reference it",
+        "give the bucket a bucket_name, create the S3Ingest in the bucket's stack, or set through='eventbridge'",
     )
     configured = _queue_configurations(source.cfn)
     others = [KeyFilter(**_rules(entry)) for entry in configured]
@@ -216,7 +216,7 @@ def check_source(
             mistakes.add(
                 f"filters[{second - len(others)}]",
                 filters[second - len(others)],
-                f"overlaps a filter of another S3Ingest on this bucket ({others[first]}), which S3 refuses",
+                f"overlaps a filter of another S3Ingest on this bucket ({others[first]}), which S3 rejects",
                 "separate them by prefix or suffix, or set through='eventbridge' on one of the two",
             )
 
@@ -234,8 +234,8 @@ def check_queue(
         not (notified_by_s3 and fifo),
         "fifo",
         "a FIFO queue",
-        "cannot be notified by S3, which sends to standard queues only",
-        "set through='eventbridge' as well, or leave fifo out: the ledger orders events without it",
+        "can't receive S3 notifications, which go to standard queues only",
+        "also set through='eventbridge', or leave fifo out: the ledger orders events without it",
     )
     keys = {"encryption_key": f"{key.key_id} {getattr(key, 'alias_name', '')}" if key else ""}
     if queue is not None:
@@ -243,16 +243,16 @@ def check_queue(
         mistakes.require(
             queue.max_message_bytes >= _MIN_MESSAGE_BYTES,
             "queue",
-            f"{queue.max_message_bytes} bytes of MaximumMessageSize",
-            f"must be at least {_MIN_MESSAGE_BYTES}, or S3 refuses the queue",
-            "leave max_message_size out for 1 MiB",
+            f"a MaximumMessageSize of {queue.max_message_bytes} bytes",
+            f"must be at least {_MIN_MESSAGE_BYTES}, or S3 rejects the queue",
+            "leave max_message_size out to use the default of 1 MiB",
         )
         mistakes.require(
             not is_imported(queue.queue),
             "queue",
             f"'{queue.queue.node.path}', imported",
-            "must be made in this app, since its policy has to allow the service to send",
-            "leave it out (one is made), or pass a MessageQueue",
+            "must be created in this app, because its policy has to allow S3 or EventBridge to send",
+            "leave it out to have a queue created, or pass a MessageQueue",
         )
     for argument, text in keys.items():
         refuse_managed_key(mistakes, argument, text)
@@ -266,8 +266,8 @@ def check_synthesized(source: SourceBucket, filters: Sequence[KeyFilter]) -> lis
     refusals = []
     if has_cdk_notifications(source.bucket):
         refusals.append(
-            f"{where}: also has notifications of add_event_notification or of enable_event_bridge_notification, whose "
-            "custom resource and this ingest's property would overwrite each other. Fix: remove those, or pass "
+            f"{where}: also has notifications from add_event_notification or enable_event_bridge_notification, which "
+            "would conflict with this ingest's: each overwrites the other. Fix: remove them, or pass "
             "manage_notifications=False and add this ingest's queue to them."
         )
     return refusals + check_access_logs(source, filters)
@@ -293,8 +293,8 @@ def check_access_logs(source: SourceBucket, filters: Sequence[KeyFilter]) -> lis
     logs_are_ingested = any(key_filter.overlaps(KeyFilter(prefix=prefix)) for key_filter in filters)
     if logging and target in itself and logs_are_ingested:
         refusals.append(
-            f"{where}: logs every access into itself, below {prefix!r}, and each log file would be ingested, which is "
-            "an access again. Fix: send its access logs to an AccessLogBucket, or pass filters that exclude the log "
-            "files."
+            f"{where}: stores its own access logs under {prefix!r}, so ingesting a log file would produce another "
+            "one, in an endless loop. Fix: send its access logs to an AccessLogBucket, or pass filters that exclude "
+            "the log files."
         )
     return refusals

@@ -88,28 +88,30 @@ _TICK: Final = Duration.minutes(15)
 
 @checks_arguments(tokens=(*CONSUMER_TOKENS, "sequencer_pad"))
 class S3Ingest(Construct):
-    """Bucket, notifications, queue with DLQ, ingester, ledger and reconciliation for two handlers.
+    """Calls your handlers when objects are created in or deleted from a bucket.
 
-    S3 delivers notifications at least once, out of order, or not at all. The ledger keeps older events from overwriting
-    newer ones, and the reconciliation finds objects whose notification was lost.
+    It creates the bucket, notifications, queue, DLQ, function, ledger, and reconciliation. S3 notifications can be
+    duplicated, arrive out of order, or get lost. The ledger records the last event applied to each object, so an older
+    event can't overwrite a newer one. The reconciliation finds objects whose notification never arrived.
 
     Attributes:
-        bucket: The bucket.
-        queue: The construct of queue and DLQ.
-        ledger: The construct of the ledger.
-        ingester: The function construct that runs the handlers.
-        function: Its Lambda function.
-        event_source: The mapping from queue to function.
-        forwarder: The function that assigns message groups between EventBridge and a FIFO queue; None elsewhere.
-        undelivered: Keeps events that EventBridge could not deliver; None where S3 notifies the queue.
-        reconciler: The scheduled function that compares bucket and ledger; None if it is switched off.
-        alarms: Every alarm by its id.
-        ingest_name: Its name.
-        service: Its name in logs, metrics and traces: that of the stack, ``/``, and ``ingest_name``. If another
-            consumer in the stack has that name already, its path takes the place of ``ingest_name``.
-        retention_terms: The terms that decide how long the ledger remembers deleted objects.
-        notification_configuration: What a bucket needs whose notifications are not managed here, in the form of S3's
-            PutBucketNotificationConfiguration.
+        bucket: The S3 bucket that is watched.
+        queue: The construct for the queue and its dead-letter queue (DLQ). The SQS queue itself is ``queue.queue``.
+        ledger: The `LedgerTable` construct.
+        ingester: The `ClaimCheckFunction` that runs your handlers.
+        function: The underlying Lambda function.
+        event_source: The event source mapping that connects the queue to the function.
+        forwarder: The function that assigns message groups to events on their way from EventBridge to a FIFO queue.
+            None in any other setup.
+        undelivered: The queue for events that EventBridge couldn't deliver. None if S3 notifies the queue directly.
+        reconciler: The scheduled function that compares the bucket with the ledger. None with ``reconcile=False``.
+        alarms: The CloudWatch alarms, keyed by ID.
+        ingest_name: The name that identifies this ingest in metrics and checkpoints.
+        service: The name used in logs, metrics, and traces: ``<stack name>/<ingest_name>``. If another consumer in the
+            stack already has that name, the construct path replaces ``ingest_name``.
+        retention_terms: The terms that determine how long the ledger remembers deleted objects.
+        notification_configuration: The configuration to set on the bucket if you pass ``manage_notifications=False``,
+            in the format of S3's ``PutBucketNotificationConfiguration``.
     """
 
     def __init__(
@@ -165,74 +167,93 @@ class S3Ingest(Construct):
         """Create the ingest.
 
         Args:
-            scope: Parent construct.
-            construct_id: Id within the parent.
-            apply_put: Handler of created and overwritten objects, ``package.module:function``.
-            apply_delete: Handler of removed objects, likewise.
-            handler_package: Folder of their code: their package, or a folder such as ``Code.from_asset`` takes. Needed
-                unless ``requirements_lock`` installs the handlers.
-            handler_environment: Environment variables for them; names must not begin with ``CLAIM_CHECK_``.
-            requirements_lock: The dependencies of that code: a requirements file, ``pyproject.toml`` or ``uv.lock``.
-                By default the one in ``handler_package``, or beside a folder ``src``; for a package, none.
-            ingest_name: Its name in metrics and checkpoints; do not change it later. By default the construct id.
-            bucket: Bucket to follow, made here or elsewhere. By default the ingest makes its own.
-            bucket_name: Name of its own bucket. By default it is derived from stack name and path, account and Region.
-            versioned: Its own bucket keeps versions, or the given one does. By default not.
-            filters: Which keys; no key may match two of them. By default all.
-            through: ``notification``: S3 notifies the queue. ``eventbridge``: S3 notifies EventBridge, and a rule sends
-                to the queue; needed for a FIFO queue, and where several consumers follow one bucket.
-            manage_notifications: Whether the bucket's notifications are set here. If not, its owner sets
-                ``notification_configuration`` once the queue exists.
-            queue: Queue to read, or any queue of this app that has a dead-letter queue. By default the ingest makes its
-                own.
-            ledger: Ledger to share with other ingests of other buckets. By default the ingest makes its own.
-            fifo: Makes its own queue a FIFO queue with one message group for each object, so that the events of an
-                object are processed in order. By default it is a standard queue.
-            retention: How long its own queue keeps a message. By default 4 days, or more if ``retry_for`` needs it.
-            dead_letter_retention: How long the DLQ keeps a message. By default 14 days.
-            retention_terms: The other terms of the time in which an event can be delivered again; decides how long the
-                ledger remembers deleted objects. By default `RetentionTerms()`. Through EventBridge, ``delivery``
-                defaults to the 15 days for which it retries and keeps events.
-            sequencer_pad: Side on which the shorter of two sequencers is padded; fixed when a ledger is created.
-            payload_access: By default ``apply_put`` reads objects in any way, and large ones take turns. ``memory`` and
-                ``file`` size memory or temporary storage for all concurrent objects at their largest. With ``none``
-                their content is not read.
-            max_object: Largest object. By default 512 MiB.
-            expansion_factor: How much larger an object becomes in the handler's memory, for ``memory`` and ``file``.
-            concurrent_records: Notifications that one invocation processes concurrently. By default the batch size, at
-                most 10.
-            memory_size_mib: Memory, MiB; too little is refused with the sum. By default what is needed, at least 512.
-            ephemeral_storage: Size of ``/tmp``; too little is refused with the sum. By default what is needed.
-            timeout: Timeout of the function. By default 3 minutes.
-            batch_size: Messages in one invocation, up to 10; more, up to 10,000, on a standard queue with
-                ``max_batching_window``.
-            max_batching_window: How long Lambda gathers a batch, up to 5 minutes; standard queues only.
-            max_concurrency: Concurrent invocations, 2 to 1,000. By default 10.
-            provisioned_pollers: Pollers for high rates, instead of ``max_concurrency``. By default none.
-            max_attempts: Attempts at one message before it is dead-lettered. By default 5.
-            retry_for: How long a failing message is retried at least, from its first failure, so that an outage this
-                long dead-letters nothing. On FIFO its group waits meanwhile. By default only ``max_attempts`` counts,
-                and five attempts take 15 to 30 seconds.
-            reconcile: Whether a scheduled function compares bucket and ledger. By default it does.
-            reconcile_every: Time from one run to the next, at least 15 minutes. By default a day.
-            reconcile_grace: The reconciliation ignores objects younger than this. By default 15 minutes.
-            reconcile_rate: Synthetic events that it queues per second. By default 200.
-            max_age: An alarm reports received notifications that are older than this. By default one hour, or
-                ``retry_for`` plus 15 minutes if that is longer.
-            alarm_topic: Notified when an alarm goes into ALARM and when it returns to OK. By default there is none.
-            access_logs_bucket: Receives the access logs of its own bucket. By default there are none.
-            encryption_key: Customer managed key for everything the ingest makes; S3 is allowed to use it. By default
-                the services' own keys.
-            tracing: Whether X-Ray samples invocations. By default it does.
-            log_tracebacks: Whether errors are logged with their tracebacks and texts, which can quote payloads. By
-                default logs have only the type, the file and the line of an error.
-            log_retention: How long logs are kept. By default one month.
-            function_options: More arguments of each ``lambda_.Function``, such as ``vpc`` and ``layers``. By default
-                none.
+            scope: The parent construct, usually your stack.
+            construct_id: An ID that is unique within ``scope``.
+            apply_put: The function to call when an object is created or overwritten, as ``package.module:function``.
+            apply_delete: The function to call when an object is deleted, as ``package.module:function``.
+            handler_package: The folder with your handlers' code: either a Python package, or a folder that you would
+                pass to ``Code.from_asset``. Required unless ``requirements_lock`` installs the handlers.
+            handler_environment: Environment variables for your handlers. Names that begin with ``CLAIM_CHECK_`` are
+                reserved.
+            requirements_lock: The file that lists your code's dependencies: a requirements file, ``pyproject.toml``, or
+                ``uv.lock``. By default, the construct looks in ``handler_package``, and next to it if that folder is
+                named ``src``. It doesn't look for one if ``handler_package`` is a Python package.
+            ingest_name: The name that identifies this ingest in metrics and checkpoints. Don't change it after you
+                deploy. Defaults to the construct ID.
+            bucket: An existing bucket to watch, from your app or imported. By default, the ingest creates one.
+            bucket_name: The name for the bucket that the ingest creates. By default, it's derived from the stack name,
+                construct path, account, and Region.
+            versioned: Whether to turn on versioning for a new bucket. For an existing bucket, pass True if it has
+                versioning.
+            filters: The keys to ingest, selected by prefix and suffix. Filters must not overlap. By default, all keys
+                are ingested.
+            through: How events reach the queue. With ``notification``, S3 sends them directly. With ``eventbridge``,
+                they go through an EventBridge rule, which you need for a FIFO queue or when several consumers watch the
+                same objects.
+            manage_notifications: Whether the ingest configures the bucket's notifications. If you pass False, the
+                bucket's owner must apply ``notification_configuration`` once the queue exists.
+            queue: The queue to consume: a `MessageQueue`, or any queue in your app that has a DLQ. By default, the
+                ingest creates one.
+            ledger: A ledger to share with ingests that watch other buckets. By default, the ingest creates one.
+            fifo: Creates a FIFO queue with one message group per object, so that each object's events are processed in
+                order. By default, the ingest uses a standard queue.
+            retention: How long the queue that the ingest creates keeps a message. Defaults to 4 days, or longer if
+                ``retry_for`` requires it.
+            dead_letter_retention: How long the DLQ keeps a message. Defaults to 14 days, the SQS maximum.
+            retention_terms: Adjusts the retention plan, which determines how long the ledger remembers deleted objects.
+                Defaults to `RetentionTerms()`. With EventBridge, ``delivery`` defaults to 15 days, the time for which
+                undelivered events are retried and kept.
+            sequencer_pad: Which side of the shorter S3 sequencer to pad when two are compared. You can't change it once
+                the ledger exists.
+            payload_access: How ``apply_put`` reads objects, which determines the function's size. With ``stream``, it
+                can read them in any way, and large objects wait until there is enough space. ``memory`` and ``file``
+                reserve enough memory or temporary storage for every concurrent record to have the largest object. With
+                ``none``, object contents aren't read.
+            max_object: The largest object that the ingest accepts. Defaults to 512 MiB.
+            expansion_factor: How many times its own size an object takes up in your handler. Used to size the function
+                when ``payload_access`` is ``memory`` or ``file``.
+            concurrent_records: How many notifications one invocation processes at the same time. Defaults to the batch
+                size, up to 10.
+            memory_size_mib: The function's memory, in MiB. If it's too small, synthesis fails and shows the
+                calculation. Defaults to what ``payload_access`` needs, and at least 512.
+            ephemeral_storage: The size of the function's ``/tmp``. If it's too small, synthesis fails and shows the
+                calculation. Defaults to what ``payload_access`` needs.
+            timeout: The timeout of the function that runs your handlers. Defaults to 3 minutes.
+            batch_size: The maximum number of messages per invocation. The limit is 10, or 10,000 on a standard queue
+                with ``max_batching_window``.
+            max_batching_window: How long Lambda waits to fill a batch, up to 5 minutes. For standard queues only. By
+                default, Lambda doesn't wait.
+            max_concurrency: The maximum number of concurrent invocations, from 2 to 1,000. Defaults to 10.
+            provisioned_pollers: Provisioned pollers for the event source mapping, for high message rates. Can't be
+                combined with ``max_concurrency``. By default, there are none.
+            max_attempts: How many times a message is attempted before it's dead-lettered.
+            retry_for: The minimum time to keep retrying a message after its first failure, so that an outage of this
+                length dead-letters nothing. On a FIFO queue, the rest of the message group waits. By default, only
+                ``max_attempts`` applies, and five attempts take 15 to 30 seconds.
+            reconcile: Whether to compare the bucket with the ledger on a schedule, to catch lost notifications.
+            reconcile_every: The time between reconciliation runs, at least 15 minutes. Defaults to one day.
+            reconcile_grace: The reconciliation skips objects that are newer than this, because their notifications may
+                still arrive. Defaults to 15 minutes.
+            reconcile_rate: How many synthetic events per second the reconciliation sends for the differences that it
+                finds.
+            max_age: The age at which a received notification triggers the ``IngestAge`` alarm. Defaults to the longer
+                of one hour and ``retry_for`` plus 15 minutes, but at most half of the queue's retention.
+            alarm_topic: An SNS topic to notify when an alarm goes into ALARM and when it returns to OK. By default,
+                alarms notify no one.
+            access_logs_bucket: Where to send server access logs for the bucket that the ingest creates. By default,
+                access isn't logged.
+            encryption_key: A customer managed KMS key for the bucket, queues, and table that the ingest creates. S3 is
+                granted permission to use it. By default, each service uses its own keys.
+            tracing: Whether to turn on X-Ray active tracing.
+            log_tracebacks: Whether to log errors with their messages and tracebacks, which can contain payload data. By
+                default, logs show only an error's type, file, and line.
+            log_retention: How long CloudWatch Logs keeps the logs. Defaults to one month.
+            function_options: Additional ``aws_lambda.Function`` arguments for every function, such as ``vpc`` or
+                ``layers``.
 
         Raises:
-            InvalidSettingsError: Settings are wrong; the message lists all of them.
-            BundlingError: A function's asset cannot be built.
+            InvalidSettingsError: One or more arguments are invalid. The message lists each one with its fix.
+            BundlingError: A function's code or dependencies can't be packaged.
         """
         super().__init__(scope, construct_id)
         self.ingest_name = ingest_name or construct_id
@@ -278,7 +299,7 @@ class S3Ingest(Construct):
         mistakes = Mistakes(describe(self))
         self.queue: PipelineQueue = self._options.queue(self, queue, mistakes)
         size = self._options.validate(mistakes, self.queue)
-        mistakes.require_name("ingest_name", self.ingest_name, "pass it; by default it is the construct id")
+        mistakes.require_name("ingest_name", self.ingest_name, "pass ingest_name; it defaults to the construct ID")
         check_filters(mistakes, self._filters)
         check_queue(
             mistakes,
@@ -450,8 +471,8 @@ class S3Ingest(Construct):
             self.bucket,
             argument="ledger",
             value=f"'{self.ledger.table.node.path}'",
-            limit="records the same objects there, so each would skip the other's events as duplicates",
-            fix="leave ledger out: one is made",
+            limit="records the same objects in this ledger, so each would skip the other's events as duplicates",
+            fix="leave ledger out, so that this ingest creates its own",
             part=self._filters,
             overlaps=lambda others: bool(overlapping([*self._filters, *others])),
         )
@@ -535,26 +556,27 @@ class S3Ingest(Construct):
         return objects.combine(listing)
 
     def grant_handler_table(self, table: dynamodb.ITable, actions: Collection[TableAction]) -> iam.Grant:
-        """Allow the handlers exactly these actions on a table of the domain, in the ledger's transaction too.
+        """Grant your handlers access to one of your DynamoDB tables, including in the ledger's transaction.
 
         Args:
-            table: The table.
-            actions: ``put``, ``update``, ``delete`` and ``check`` are what ``tx`` writes; ``get`` reads by key.
+            table: The underlying DynamoDB table.
+            actions: What your handlers do: ``put``, ``update``, ``delete``, or ``check`` through ``tx``, or ``get`` to
+                read by key.
 
         Raises:
-            InvalidSettingsError: No action, or one that does not exist.
+            InvalidSettingsError: ``actions`` is empty or contains an unknown action.
         """
         return grant_table(f"{describe(self)} grant_handler_table()", self.ingester, table, actions)
 
     def grant_handler_objects(self, bucket: s3.IBucket, *, prefix: str) -> iam.Grant:
-        """Allow the handlers to put derived objects below a prefix.
+        """Grant your handlers permission to write derived objects under a prefix.
 
         Args:
-            bucket: Where to.
-            prefix: Beginning of the keys, such as ``thumbnails/``.
+            bucket: The bucket to write to.
+            prefix: The key prefix to allow, such as ``thumbnails/``.
 
         Raises:
-            InvalidSettingsError: What is put there would itself be ingested.
+            InvalidSettingsError: Objects written there would themselves be ingested.
         """
         mistakes = Mistakes(f"{describe(self)} grant_handler_objects()")
         filters = self._filters if is_same_resource(bucket, self.bucket) else ()
@@ -563,8 +585,9 @@ class S3Ingest(Construct):
                 not followed.overlaps(KeyFilter(prefix=prefix)),
                 "prefix",
                 repr(prefix),
-                f"is within what this ingest follows ({followed}): every object put there would be ingested in turn",
-                "put derived objects into another bucket, or under another prefix than the filters'",
+                f"overlaps the keys that this ingest watches ({followed}), so every object written there would be "
+                "ingested too",
+                "write derived objects to another bucket, or under a prefix that the filters don't match",
             )
         mistakes.raise_all()
         return grant_objects(

@@ -78,8 +78,8 @@ def unique_service_name(construct: Construct, name: str, *, kind: str) -> str:
     taken = Registry.of(construct).services[stack.node.path, kind]
     if name in taken:
         Annotations.of(construct).add_info(
-            f"Another construct of this stack has the name {name!r}, so this one emits its metrics under its path. "
-            "If it is not deployed yet, give it a name of its own."
+            f"Another construct in this stack is already named {name!r}, so this one emits its metrics under its "
+            "path. If it isn't deployed yet, give it a unique name."
         )
         name = construct.node.path.removeprefix(f"{stack.node.path}/").replace("/", "-")
     while name in taken:

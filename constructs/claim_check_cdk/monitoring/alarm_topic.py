@@ -19,14 +19,14 @@ _CLOUDWATCH = "cloudwatch.amazonaws.com"
 
 @checks_arguments()
 class AlarmTopic(Construct):
-    """An SNS topic that CloudWatch alarms of this account can publish to, over TLS only.
+    """An SNS topic for alarm notifications, which requires TLS and lets this account's CloudWatch alarms publish.
 
-    A topic policy that enforces TLS replaces the default one, so the topic policy must allow CloudWatch explicitly, as
-    must the policy of a customer managed key. Otherwise, notifications are lost without an error. The AWS managed key
-    of SNS cannot be used, since its policy does not allow CloudWatch.
+    A topic policy that enforces TLS replaces the default policy, so it must allow CloudWatch explicitly, and so must
+    the policy of a customer managed key. Otherwise, notifications are silently lost. You can't use the AWS managed key
+    for SNS, because its policy doesn't allow CloudWatch.
 
     Attributes:
-        topic: The topic.
+        topic: The underlying SNS topic. Pass it as ``alarm_topic`` to other constructs.
     """
 
     def __init__(
@@ -40,12 +40,12 @@ class AlarmTopic(Construct):
         """Create the topic.
 
         Args:
-            scope: Parent construct.
-            construct_id: Id within the parent.
-            emails: Addresses that receive each alarm, once they have confirmed the subscription. By default none:
-                subscribe a pager or a chat to `topic`.
-            encryption_key: Customer managed key; CloudWatch is allowed to use it. By default the topic is not encrypted
-                at rest: its messages hold names and descriptions of alarms only.
+            scope: The parent construct, usually your stack.
+            construct_id: An ID that is unique within ``scope``.
+            emails: Email addresses to notify. Each recipient must confirm the subscription first. You can also
+                subscribe a pager or a chat integration to `topic`.
+            encryption_key: A customer managed KMS key, which CloudWatch is granted permission to use. By default, the
+                topic isn't encrypted at rest, because its messages contain only alarm names and descriptions.
         """
         super().__init__(scope, construct_id)
         self.topic = sns.Topic(self, "Topic", enforce_ssl=True, master_key=encryption_key)

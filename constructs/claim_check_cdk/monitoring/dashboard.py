@@ -71,12 +71,12 @@ More: [details](#dashboards:name={details}), {runbook}.
 
 @checks_arguments()
 class ServiceDashboard(Construct):
-    """A CloudWatch dashboard for anything that has alarms and metrics.
+    """A CloudWatch dashboard that you fill with your own rows, for an ingest, an outbox, or any other service.
 
-    Rows and alarms can be added until the synthesis.
+    You can add rows and alarms at any time before synthesis.
 
     Attributes:
-        dashboard: The dashboard.
+        dashboard: The underlying CloudWatch dashboard.
     """
 
     def __init__(
@@ -89,15 +89,17 @@ class ServiceDashboard(Construct):
         dashboard_name: str | None = None,
         period: Duration | None = None,
     ) -> None:
-        """Create the dashboard, without rows.
+        """Create a dashboard with no rows.
 
         Args:
-            scope: Parent construct.
-            construct_id: Id within the parent.
-            service: Whose metrics its rows show, unless a row names another, such as ``ingest.service``.
-            alarms: Alarms by their ids; graphs can draw their thresholds. By default none.
-            dashboard_name: Its name, unique in all Regions of an account. By default CloudFormation chooses one.
-            period: Of each data point. By default a minute.
+            scope: The parent construct, usually your stack.
+            construct_id: An ID that is unique within ``scope``.
+            service: The service whose metrics the rows show by default, such as ``ingest.service``.
+            alarms: The alarms to show at the top, keyed by ID, such as ``ingest.alarms``. Graphs can draw their
+                thresholds.
+            dashboard_name: A name that is unique across all Regions in your account. By default, CloudFormation
+                generates one.
+            period: The time that each data point covers. Defaults to one minute.
         """
         super().__init__(scope, construct_id)
         self._service = service
@@ -109,21 +111,21 @@ class ServiceDashboard(Construct):
         self.dashboard = self._create("Dashboard", dashboard_name, self._layout)
 
     def add_row(self, title: str, widgets: Sequence[cloudwatch.IWidget]) -> None:
-        """Add a row at the bottom.
+        """Add a row of widgets at the bottom of the dashboard.
 
         Args:
-            title: Heading of the row.
-            widgets: From left to right; what does not fit into 24 columns wraps.
+            title: The heading above the row.
+            widgets: The widgets, from left to right. They wrap after 24 columns.
         """
         transparent = cloudwatch.TextWidgetBackground.TRANSPARENT
         heading = cloudwatch.TextWidget(markdown=f"## {title}", width=_COLUMNS, height=1, background=transparent)
         self._rows += [[heading], widgets]
 
     def add_alarms(self, alarms: Iterable[cloudwatch.IAlarm]) -> None:
-        """Show more alarms at the top.
+        """Show additional alarms at the top of the dashboard.
 
         Args:
-            alarms: Such as ``producer.alarms.values()``.
+            alarms: The alarms to add, such as ``producer.alarms.values()``.
         """
         self._alarms += alarms
 
@@ -136,14 +138,17 @@ class ServiceDashboard(Construct):
         statistic: str = "Sum",
         period: Duration | None = None,
     ) -> None:
-        """Add a row of metrics that the library emits.
+        """Add a row of graphs for metrics that the library emits.
 
         Args:
-            title: Heading of the row.
-            graphs: Names of `claim_check.metrics.Metric`, or error codes, by the title of the graph that shows them.
-            service: Whose metrics they are, such as ``ingest.service``. By default the dashboard's.
-            statistic: How values within a period are aggregated. By default they are summed.
-            period: Of each data point; an hour for what is measured once an hour. By default the dashboard's.
+            title: The heading above the row.
+            graphs: Maps each graph's title to the metrics that it shows: names from `claim_check.metrics.Metric`, or
+                error codes.
+            service: The service that emits the metrics, such as ``ingest.service``. Defaults to the dashboard's
+                service.
+            statistic: The CloudWatch statistic that aggregates the values in each period.
+            period: The time that each data point covers. Use one hour for metrics that are emitted hourly. Defaults to
+                the dashboard's period.
         """
         width = max(_COLUMNS // max(1, len(graphs)), _COLUMNS // 4)
         metrics = service_metrics(service or self._service)
@@ -167,15 +172,15 @@ class ServiceDashboard(Construct):
         stacked: bool = False,
         alarms: Sequence[str] = (),
     ) -> cloudwatch.IWidget:
-        """Create a graph in the dashboard's style, for `add_row`.
+        """Create a graph in the dashboard's style, to pass to `add_row`.
 
         Args:
-            title: Title of the graph.
-            metrics: Its lines.
-            right: Lines on the right axis.
-            width: Columns.
-            stacked: Whether lines are stacked areas.
-            alarms: Ids of the dashboard's ``alarms`` whose thresholds are drawn; unknown ones are ignored.
+            title: The title above the graph.
+            metrics: The metrics to plot on the left axis.
+            right: The metrics to plot on the right axis.
+            width: The graph's width, out of 24 columns.
+            stacked: Whether to draw stacked areas instead of lines.
+            alarms: The IDs of the dashboard's ``alarms`` whose thresholds to draw. Unknown IDs are ignored.
         """
         thresholds = [self._known[name].to_annotation() for name in alarms if name in self._known]
         axis = cloudwatch.YAxisProps(min=0, show_units=False)
@@ -238,11 +243,11 @@ class ServiceDashboard(Construct):
 
 @checks_arguments()
 class PipelineDashboard(ServiceDashboard):
-    """Two CloudWatch dashboards of one pipeline: an overview that fits on one screen, and details.
+    """Two CloudWatch dashboards for a pipeline: an overview that fits on one screen, and a detailed view.
 
     Attributes:
-        dashboard: The overview: current numbers, alarms in ALARM, the flow of messages, and errors by code.
-        details: Work, payloads, tables, the rows that you add, and all alarms.
+        dashboard: The overview, with current numbers, active alarms, message flow, and errors by code.
+        details: The detailed view, with processing, payloads, tables, any rows that you add, and all alarms.
     """
 
     def __init__(
@@ -256,17 +261,19 @@ class PipelineDashboard(ServiceDashboard):
         dashboard_name: str | None = None,
         period: Duration | None = None,
     ) -> None:
-        """Create the dashboard.
+        """Create both dashboards.
 
         Args:
-            scope: Parent construct.
-            construct_id: Id within the parent.
-            pipeline: The pipeline, after `add_consumer` if you call that.
-            publishers: The ``service`` of each of its producers. By default that of `ProducerFunction`.
-            tables: The tables that its handler writes, by title, without those in PostgreSQL. By default only the inbox
-                is shown.
-            dashboard_name: Its name, unique in all Regions of an account. By default CloudFormation chooses one.
-            period: Of each data point. By default a minute.
+            scope: The parent construct, usually your stack.
+            construct_id: An ID that is unique within ``scope``.
+            pipeline: The pipeline to show. If you use `add_consumer`, call it first.
+            publishers: The ``service`` name of each producer to show. Defaults to the name that `ProducerFunction`
+                uses.
+            tables: The tables that your handler writes to, keyed by the title to show. PostgreSQL stores are skipped.
+                By default, only the inbox is shown.
+            dashboard_name: A name that is unique across all Regions in your account. By default, CloudFormation
+                generates one.
+            period: The time that each data point covers. Defaults to one minute.
         """
         super().__init__(
             scope,
@@ -292,10 +299,10 @@ class PipelineDashboard(ServiceDashboard):
             self._add_table(title, table)
 
     def add_dead_letters(self, monitor: DlqMonitor) -> None:
-        """Add a row of what is sampled from the DLQ and the inbox, and the alarms on it.
+        """Add a row with a `DlqMonitor`'s metrics for the DLQ and the inbox, and show its alarms.
 
         Args:
-            monitor: What samples them.
+            monitor: The monitor for this pipeline's queue.
         """
         self.add_alarms(monitor.alarms.values())
 

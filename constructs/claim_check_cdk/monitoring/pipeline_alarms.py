@@ -125,14 +125,14 @@ _INBOX: Final = {
 
 @checks_arguments()
 class PipelineAlarms(Construct):
-    """Alarms on one consumer and its queue.
+    """CloudWatch alarms for one consumer and its queue. A pipeline creates them for you.
 
-    Each evaluates several minutes so that it does not flap, and missing data is not breaching: an idle queue and an
-    idle function emit none. The age of work comes from the consumer's own metric, since SQS's metric omits messages
-    that were received three times or more.
+    Each alarm evaluates several minutes of data to avoid flapping. Missing data doesn't trigger an alarm, because idle
+    queues and functions emit none. Message age comes from the consumer's own metric, because the SQS metric ignores
+    messages that were received three or more times.
 
     Attributes:
-        alarms: Every alarm by its id.
+        alarms: The CloudWatch alarms, keyed by ID.
     """
 
     def __init__(
@@ -154,21 +154,25 @@ class PipelineAlarms(Construct):
         """Create the alarms.
 
         Args:
-            scope: Parent construct.
-            construct_id: Id within the parent.
-            service: The consumer's name in metrics: its setting ``CLAIM_CHECK_SERVICE``, or else its name.
-            function: The consumer's function. By default it is a worker, or you pass it to `add_function`.
-            dead_letter_queue: Its DLQ; None for a FIFO queue that blocks.
-            queue: The queue it reads, for alarms on its age and its messages in flight. By default there are none.
-            blocking_retention: Retention of a FIFO queue that blocks (``on_poison="block"``), for alarms on blocked
-                groups and at half of that retention, after which messages are lost. By default the queue has a DLQ.
-            inbox_table: The consumer's inbox, for an alarm on throttled writes. By default there is none.
-            max_age: An alarm reports received messages that are older than this. By default one hour.
-            retry_for: The consumer's ``retry_for``, for an alarm on messages that keep failing. By default there is
-                none.
-            least_payload_retention: Remaining retention of a fetched payload that is breaching. By default the DLQ's
-                retention (14 days if it is not known), and without a DLQ one day.
-            topic: Notified when an alarm goes into ALARM and when it returns to OK. By default there is none.
+            scope: The parent construct, usually your stack.
+            construct_id: An ID that is unique within ``scope``.
+            service: The name that the consumer emits metrics under: its ``CLAIM_CHECK_SERVICE`` setting, or else its
+                consumer name.
+            function: The consumer's Lambda function, for alarms on errors and throttles. Omit it for a worker, or pass
+                it to `add_function` later.
+            dead_letter_queue: The consumer's DLQ, or None for a FIFO queue that blocks.
+            queue: The queue that the consumer reads. Pass it to get alarms on the queue's age and its in-flight
+                messages.
+            blocking_retention: The retention of a FIFO queue with ``on_poison="block"``. Pass it to get alarms when a
+                group is blocked, and when a message is halfway to being deleted.
+            inbox_table: The consumer's inbox table. Pass it to get an alarm on throttled writes.
+            max_age: The age at which a received message triggers the ``WorkAge`` alarm. Defaults to one hour.
+            retry_for: The consumer's ``retry_for``. Pass it to get an alarm on messages that keep failing.
+            least_payload_retention: The ``PayloadRetention`` alarm triggers when a payload is fetched with no more than
+                this time left before it expires. Defaults to the DLQ's retention (14 days if unknown), or one day
+                without a DLQ.
+            topic: An SNS topic to notify when an alarm goes into ALARM and when it returns to OK. By default, alarms
+                notify no one.
         """
         super().__init__(scope, construct_id)
         age = seconds_or(max_age, HOUR)
@@ -190,21 +194,23 @@ class PipelineAlarms(Construct):
             self.add_function(function)
 
     def add_function(self, function: lambda_.IFunction) -> None:
-        """Create the alarms on the consumer's function."""
+        """Add alarms on errors and throttles for the consumer's function."""
         self._set.add(FUNCTION_ALARMS, function_metrics(function))
 
     def add_undelivered(self, queue: sqs.IQueue, topic: str) -> None:
-        """Create the alarm on the events that a topic or an event bus could not deliver.
+        """Add an alarm on events that a topic or an event bus couldn't deliver.
 
         Args:
-            queue: The queue that keeps them.
-            topic: Begins the id of the alarm.
+            queue: The queue that holds the undelivered events.
+            topic: A name for the topic or event bus, used as the prefix of the alarm's ID.
 
         Raises:
-            InvalidSettingsError: ``topic`` is a token.
+            InvalidSettingsError: ``topic`` is a CDK token.
         """
         mistakes = Mistakes(f"{describe(self)} add_undelivered()")
-        mistakes.require(not is_token(topic), "topic", "a token", "must be known at synth", "pass the topic's id")
+        mistakes.require(
+            not is_token(topic), "topic", "a token", "must be known at synthesis", "pass the topic's construct ID"
+        )
         mistakes.raise_all()
         self._set.add(_UNDELIVERED, queue_metrics(queue), prefix=topic)
 

@@ -37,40 +37,42 @@ class MetricOptions(TypedDict, total=False):
 
 @checks_arguments()
 class PipelineMetrics(Construct):
-    """Base class of `ClaimCheckPipeline` with the metrics for your own alarms and graphs."""
+    """Base class of `ClaimCheckPipeline` that provides metrics for your own alarms and graphs."""
 
     service: str
     queue: PipelineQueue
 
     def metric_processed(self, **options: Unpack[MetricOptions]) -> cloudwatch.Metric:
-        """Messages whose writes were committed, not counting duplicates. By default the sum over 5 minutes.
+        """Return the metric for committed messages, excluding duplicates. Defaults to the sum over 5 minutes.
 
         Args:
-            options: The CDK's ``MetricOptions``, such as ``period``, ``statistic`` and ``label``.
+            options: CDK ``MetricOptions`` that override the defaults, such as ``period``, ``statistic``, or ``label``.
         """
         return _with_options(service_metrics(self.service).metric(Metric.PROCESSED), self, options)
 
     def metric_retried(self, **options: Unpack[MetricOptions]) -> cloudwatch.Metric:
-        """Attempts that failed and will be retried. By default the sum over 5 minutes.
+        """Return the metric for failed attempts that will be retried. Defaults to the sum over 5 minutes.
 
         Args:
-            options: As for `metric_processed`.
+            options: The same options as for `metric_processed`.
         """
         return _with_options(service_metrics(self.service).metric(Metric.RETRIED), self, options)
 
     def metric_dead_lettered(self, **options: Unpack[MetricOptions]) -> cloudwatch.Metric:
-        """Messages that the consumer sent to the DLQ, without those that SQS moved. By default the sum over 5 minutes.
+        """Return the metric for messages that the consumer dead-lettered. Defaults to the sum over 5 minutes.
+
+        It doesn't count messages that SQS itself moved to the DLQ.
 
         Args:
-            options: As for `metric_processed`.
+            options: The same options as for `metric_processed`.
         """
         return _with_options(service_metrics(self.service).metric(Metric.DEAD_LETTERED), self, options)
 
     def metric_backlog(self, **options: Unpack[MetricOptions]) -> cloudwatch.Metric:
-        """Messages that are ready to be received from the queue. By default the maximum over 5 minutes.
+        """Return the metric for messages waiting in the queue. Defaults to the maximum over 5 minutes.
 
         Args:
-            options: As for `metric_processed`.
+            options: The same options as for `metric_processed`.
         """
         queue = self.queue.queue
         return _with_options(queue_metrics(queue).metric(MESSAGES_VISIBLE, "Maximum"), queue.stack, options)

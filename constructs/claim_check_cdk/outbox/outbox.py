@@ -64,25 +64,28 @@ _STREAM_ALARMS: Final = {
 
 @checks_arguments(tokens=("max_lag", "on_poison"))
 class Outbox(Construct):
-    """Publishes messages that were committed together with domain writes.
+    """Publishes events that you commit in the same DynamoDB or PostgreSQL transaction as your own data.
 
-    An application adds rows in its own transactions (`claim_check.outbox`), of DynamoDB or of PostgreSQL. A relay on
-    the table's stream sends them within a second or so, in order within each FIFO group. A sweep sends what the stream
-    missed, and measures how far behind the outbox is. With PostgreSQL the sweep is the relay, and waits for new rows
-    until its next run. A row that its queue keeps refusing, or that is older than ``before_send``, fails and needs
-    attention.
+    Your application stages each event as a row, using `claim_check.outbox`. A relay function reads the table's stream
+    and sends new rows within about a second, in order within each FIFO group. A scheduled sweep sends anything that the
+    relay missed, and measures how far behind the outbox is. With PostgreSQL, the sweep also acts as the relay: it waits
+    for new rows until its next run.
+
+    If the queue keeps rejecting a row, or the row gets older than ``before_send``, the row is marked as failed and
+    needs an operator's attention.
 
     Attributes:
-        name: Name of the outbox.
-        service: Its name in logs, metrics and traces: that of the stack, ``/``, and ``name``.
-        outbox_table: The construct of the table.
-        table: The table, or the database.
-        relay: The function construct on the stream; there is none with ``store``.
-        sweep: The function construct on the schedule.
-        event_source: The mapping from the stream to the relay; there is none with ``store``.
-        schedule: The rule that invokes the sweep.
-        undelivered: Keeps runs of the sweep that failed, and the positions of batches that the relay could not process.
-        alarms: Every alarm by its id.
+        name: The name that identifies this outbox in metrics.
+        service: The name used in logs, metrics, and traces: ``<stack name>/<name>``.
+        outbox_table: The `OutboxTable` construct.
+        table: The underlying DynamoDB table, or the `PostgresStore`.
+        relay: The `ClaimCheckFunction` that reads the table's stream. It doesn't exist with ``store``.
+        sweep: The `ClaimCheckFunction` that runs on a schedule.
+        event_source: The event source mapping that connects the stream to the relay. It doesn't exist with ``store``.
+        schedule: The EventBridge rule that invokes the sweep.
+        undelivered: The queue for failed sweep invocations, and for the stream positions of batches that the relay
+            couldn't process.
+        alarms: The CloudWatch alarms, keyed by ID.
     """
 
     def __init__(
@@ -104,33 +107,34 @@ class Outbox(Construct):
         log_retention: logs.RetentionDays = logs.RetentionDays.ONE_MONTH,
         function_options: Mapping[str, Any] | None = None,
     ) -> None:
-        """Create table, relay and sweep.
+        """Create the table, the relay, and the sweep.
 
         Args:
-            scope: Parent construct.
-            construct_id: Id within the parent.
-            destinations: Pipelines to publish to, by a name that does not change later, since rows are kept under it.
-                By default none; see `add_destination`.
-            store: PostgreSQL database for the rows. By default they are in a DynamoDB table that it makes.
-            name: Name of the outbox, in its metrics. By default the construct id.
-            before_send: How old a row may be when it is sent, which the pipelines' retention plans include; an older
-                one fails. By default one day.
-            max_attempts: Refusals by the queue after which a row fails. By default 10, over half an hour or so. Outages
-                do not count.
-            sweep_every: How often the sweep runs, whole minutes. By default every minute.
-            max_lag: Age of the oldest unsent row that is breaching. By default 5 minutes.
-            handler_package: The package of a pipeline's handler, so that the functions share one asset. By default the
-                asset contains the library alone.
-            encryption_key: Customer managed key of the table and the queue of undelivered runs. By default the
-                services' own.
-            alarm_topic: Notified when an alarm goes into ALARM and when it returns to OK. By default there is none.
-            tracing: Whether X-Ray samples invocations. By default it does.
-            log_retention: How long logs are kept. By default one month.
-            function_options: More arguments of each ``lambda_.Function``, such as ``vpc`` and ``layers``. By default
-                none.
+            scope: The parent construct, usually your stack.
+            construct_id: An ID that is unique within ``scope``.
+            destinations: The pipelines to publish to, keyed by name. Rows are stored under that name, so don't change
+                it after you deploy. You can also add them with `add_destination`.
+            store: A PostgreSQL database to keep the rows in. By default, the outbox creates a DynamoDB table.
+            name: The name that identifies this outbox in metrics. Defaults to the construct ID.
+            before_send: How long a row can wait to be sent before it fails. The pipelines' retention plans include this
+                time. Defaults to one day.
+            max_attempts: How many times the queue can reject a row before the row fails. Outages don't count. Ten
+                attempts take about half an hour.
+            sweep_every: How often the sweep runs, in whole minutes. Defaults to every minute.
+            max_lag: The age at which the oldest unsent row triggers the ``OutboxLag`` alarm. Defaults to 5 minutes.
+            handler_package: Pass a pipeline's ``handler_package`` to have the functions share one asset. By default,
+                the asset contains only the library.
+            encryption_key: A customer managed KMS key for the table and the ``undelivered`` queue. By default, each
+                service uses its own keys.
+            alarm_topic: An SNS topic to notify when an alarm goes into ALARM and when it returns to OK. By default,
+                alarms notify no one.
+            tracing: Whether to turn on X-Ray active tracing.
+            log_retention: How long CloudWatch Logs keeps the logs. Defaults to one month.
+            function_options: Additional ``aws_lambda.Function`` arguments for every function, such as ``vpc`` or
+                ``layers``.
 
         Raises:
-            InvalidSettingsError: Settings are wrong; the message lists all of them.
+            InvalidSettingsError: One or more arguments are invalid. The message lists each one with its fix.
         """
         super().__init__(scope, construct_id)
         self.name = name or construct_id
@@ -153,7 +157,9 @@ class Outbox(Construct):
             "shorten it, or lengthen before_send",
         )
         mistakes.raise_all()
-        missing = "destinations = None: an outbox needs one. Fix: pass destinations, or call add_destination()."
+        missing = (
+            "destinations = None: an outbox needs at least one. Fix: pass destinations, or call add_destination()."
+        )
         validate_at_synth(self, lambda: [] if self._destinations else [missing])
 
         # Create.
@@ -205,30 +211,35 @@ class Outbox(Construct):
 
     @property
     def destination_names(self) -> Sequence[str]:
-        """Names of the destinations, in the order in which they were added."""
+        """The destination names, in the order they were added."""
         return list(self._destinations)
 
     def add_destination(
         self, name: str, pipeline: ClaimCheckPipeline, *, on_poison: OnPoison = "block", topic: Topic | None = None
     ) -> None:
-        """Publish to one more pipeline; its retention plan includes the time that a row may wait here.
+        """Add a pipeline to publish to, and extend its retention plan by the time that a row can wait in the outbox.
 
         Args:
-            name: The first part of its rows' keys, and what an application stages under; do not change it later.
-            pipeline: Where its rows go.
-            on_poison: What a row that cannot be sent does to its FIFO group: ``block`` stops that group until an
-                operator retries or discards the row, which keeps the order; with ``continue`` the group continues
-                without it. Other groups, and standard queues, never wait for it.
-            topic: Publish to this topic or event bus instead, for all pipelines that subscribe to it; ``pipeline`` is
-                one of them.
+            name: The name that your application stages events under. It's part of each row's key, so don't change it
+                after you deploy.
+            pipeline: The pipeline that receives the events.
+            on_poison: What happens to a FIFO group when one of its rows can't be sent. ``block`` preserves the order by
+                stopping the group until an operator retries or discards the row. With ``continue``, the group goes on
+                without it. Other groups and standard queues never wait.
+            topic: A topic or event bus to publish to instead of the queue, so that every subscribed pipeline receives
+                the events. ``pipeline`` must be one of the subscribers.
 
         Raises:
-            InvalidSettingsError: The name is malformed, or belongs to another destination.
+            InvalidSettingsError: The name is invalid, or another destination already uses it.
         """
         mistakes = Mistakes(f"{describe(self)} add_destination()")
         _check_name(mistakes, name)
         mistakes.require(
-            name not in self._destinations, "name", repr(name), "belongs to another destination", "choose another one"
+            name not in self._destinations,
+            "name",
+            repr(name),
+            "is already used by another destination",
+            "choose another name",
         )
         mistakes.raise_all()
         if isinstance(self.table, PostgresStore):
@@ -238,7 +249,7 @@ class Outbox(Construct):
                 self.table,
                 argument="name",
                 value=repr(name),
-                limit="has a destination of this name in the same database, and each would send the other's messages",
+                limit="has a destination with this name in the same database, so each would send the other's messages",
                 fix="choose another name",
             )
         self._destinations[name] = pipeline
@@ -263,7 +274,7 @@ class Outbox(Construct):
             pipeline.bucket.grant_put(stager)
 
     def stage_environment(self) -> Mapping[str, str]:
-        """Environment variables by which an application stages (`claim_check.settings.OutboxSettings`)."""
+        """Return the environment variables that your application needs to stage events (see ``OutboxSettings``)."""
         variable = OutboxSettings.variable("destinations")
         destinations = at_synth(lambda: OutboxSettings.to_environment(destinations=self._settings)[variable])
         return OutboxSettings.to_environment(
@@ -274,7 +285,7 @@ class Outbox(Construct):
         )
 
     def grant_stage(self, grantee: iam.IGrantable) -> iam.Grant:
-        """Allow staging for every destination: payloads into their buckets, rows into the table; no sending."""
+        """Grant permission to stage events for every destination: to write payloads and rows, but not to send."""
         self._stagers.append(grantee)
         grant = self.outbox_table.grant_stage(grantee)
         for pipeline in self._destinations.values():
@@ -364,6 +375,6 @@ def _check_name(mistakes: Mistakes, name: str) -> None:
         known(name) is not None and is_name(name),
         "name",
         repr(name),
-        "must be 1 to 128 of A-Z a-z 0-9 . _ -, known at synth",
-        "choose such a name",
+        "must be 1 to 128 characters from A-Z a-z 0-9 . _ -, and known at synthesis",
+        "choose a name in that format",
     )

@@ -18,16 +18,17 @@ from claim_check_cdk.shared.tables import add_open_index, grant_actions, make_ta
 
 @checks_arguments()
 class OutboxTable(RetainedTable):
-    """A DynamoDB table of outbox rows, with a stream of the keys of what changed.
+    """The DynamoDB table that holds an outbox's rows, with a stream that triggers the relay.
 
-    Billed per request, with point-in-time recovery; it stays when it leaves the stack. The stream holds keys alone, so
-    that no message passes through it. Rows that were sent expire by the same sum as the inbox rows of their consumers,
-    so that an event staged again is known for as long; rows that were not sent never do. A sparse, sharded index holds
-    the rows that are not sent.
+    The stream contains only keys, so no message content passes through it. Sent rows are kept as long as their
+    consumers' inbox rows, so an event that is staged again is recognized for just as long. Unsent rows never expire,
+    and a sparse, sharded index lists them.
+
+    The table uses on-demand billing and point-in-time recovery, and is retained when you remove it from the stack.
 
     Attributes:
-        table: The table, or the database.
-        stream_arn: Its stream; None in PostgreSQL.
+        table: The underlying DynamoDB table, or the `PostgresStore`.
+        stream_arn: The ARN of the table's stream, or None with PostgreSQL.
     """
 
     def __init__(
@@ -39,18 +40,18 @@ class OutboxTable(RetainedTable):
         time_to_live: Duration | None = None,
         encryption_key: kms.IKey | None = None,
     ) -> None:
-        """Create the table; pass the queues that it sends to, to `retain_for`.
+        """Create the table. Pass each destination queue to `retain_for`.
 
         Args:
-            scope: Parent construct.
-            construct_id: Id within the parent.
-            store: A PostgreSQL database that keeps the rows. By default a table is made.
-            time_to_live: How long a row is kept once it was sent; never shorter than the plan of any queue (the
-                synthesis fails and prints it). By default exactly that plan.
-            encryption_key: Customer managed key. By default DynamoDB uses an AWS owned key.
+            scope: The parent construct, usually your stack.
+            construct_id: An ID that is unique within ``scope``.
+            store: A PostgreSQL database to keep the rows in. By default, a DynamoDB table is created.
+            time_to_live: How long to keep a row after it's sent. If it's shorter than any queue's retention plan,
+                synthesis fails and prints the plan. Defaults to the longest plan.
+            encryption_key: A customer managed KMS key for the table. By default, DynamoDB uses an AWS owned key.
 
         Raises:
-            InvalidSettingsError: ``time_to_live`` is not known at synth.
+            InvalidSettingsError: ``time_to_live`` isn't known at synthesis.
         """
         super().__init__(scope, construct_id, argument="time_to_live", given=time_to_live)
         self.stream_arn: str | None = None
@@ -68,23 +69,23 @@ class OutboxTable(RetainedTable):
         self.stream_arn = table.table_stream_arn
 
     def grant_stage(self, grantee: iam.IGrantable) -> iam.Grant:
-        """Allow adding rows within transactions, and reading whether an event is there already."""
+        """Grant permission to add rows in a transaction, and to check whether an event is already staged."""
         return self._grant(grantee, "BatchGetItem", "PutItem", "UpdateItem")
 
     def grant_relay(self, grantee: iam.IGrantable) -> iam.Grant:
-        """Allow claiming rows and recording their outcome; no query, no deletion."""
+        """Grant a relay permission to claim rows and record their outcome. It can't query or delete."""
         return self._grant(grantee, "BatchGetItem", "ConditionCheckItem", "PutItem", "UpdateItem")
 
     def grant_sweep(self, grantee: iam.IGrantable) -> iam.Grant:
-        """Allow what a relay does, and reading the index of unsent rows."""
+        """Grant a sweep the relay's permissions, plus permission to query the index of unsent rows."""
         return self.grant_relay(grantee).combine(self._grant(grantee, "Query", index=OPEN_INDEX))
 
     def grant_operator(self, grantee: iam.IGrantable) -> iam.Grant:
-        """Allow listing unsent rows, and retrying or discarding failed ones."""
+        """Grant permission to list unsent rows, and to retry or discard failed ones."""
         return self.grant_relay(grantee).combine(self._grant(grantee, "Query", index=OPEN_INDEX))
 
     def grant_stream(self, grantee: iam.IGrantable) -> iam.Grant:
-        """Allow an event source mapping to read the stream."""
+        """Grant the permissions that an event source mapping needs to read the stream."""
         actions = ("DescribeStream", "GetRecords", "GetShardIterator")
         grant = grant_actions(grantee, self.table, *actions, arn=self.stream_arn)
         listing = iam.Grant.add_to_principal(grantee=grantee, actions=["dynamodb:ListStreams"], resource_arns=["*"])

@@ -72,8 +72,8 @@ class BucketEvents(Construct):
         if not has_cdk_notifications(self.bucket):
             return []
         refusal = (
-            f"bucket = '{self.bucket.node.path}': must get its other notifications before load_from(), or their custom "
-            "resource turns EventBridge off again. Fix: call add_event_notification() first."
+            f"bucket = '{self.bucket.node.path}': its other notifications must be added before load_from(), or their "
+            "custom resource turns EventBridge off again. Fix: call add_event_notification() first."
         )
         return [refusal]
 

@@ -80,26 +80,26 @@ if TYPE_CHECKING:  # applications without a worker need not import it
 
 @checks_arguments(tokens=(*CONSUMER_TOKENS, "inline", "wire_format"))
 class ClaimCheckPipeline(PipelineMetrics):
-    """A queue, a bucket, an inbox, and a function that invokes your handler for each event.
+    """Runs your handler for each event, and creates the queue, bucket, inbox, function, and alarms that it needs.
 
-    It adds an output to the stack, from which `Producer.from_stack` and `EventStates.from_stack` read their settings.
-    Without a function it adds another, by which the command ``claim-check`` finds its worker.
+    The pipeline adds a stack output from which `Producer.from_stack` and `EventStates.from_stack` read their settings.
+    A pipeline without a function adds a second output, which the ``claim-check`` CLI uses to find its worker.
 
     Attributes:
-        bucket: The bucket construct.
-        queue: The construct of queue and DLQ.
-        inbox: The inbox construct.
-        consumer: The function construct that runs ``handler``.
-        function: The Lambda function that processes the events. `add_consumer` sets it and `event_source`. If you pass
-            an imported function there, it has only the members of ``IFunction``.
-        event_source: The mapping from queue to function.
-        alarms: The construct of the alarms, which is empty with ``alarms=False``.
-        consumer_name: Its name in inbox rows.
-        service: Its name in logs, metrics and traces: that of the stack, ``/``, and ``consumer_name``. If another
-            consumer in the stack has that name already, its path takes the place of ``consumer_name``.
-        retention_terms: Terms of its retention plan that do not follow from the queue.
-        payload_role: The role that reads payloads with ``isolate_tenants``; otherwise None. Grant it
-            ``bucket.grant_put`` for ``message.derive``.
+        bucket: The construct for the payload bucket. The S3 bucket itself is ``bucket.bucket``.
+        queue: The construct for the queue and its dead-letter queue (DLQ). The SQS queue itself is ``queue.queue``.
+        inbox: The construct for the inbox, which records the state of each event. The table itself is ``inbox.table``.
+        consumer: The `ClaimCheckFunction` that runs ``handler``. It exists only if you passed ``handler``.
+        function: The Lambda function that processes events. Without ``handler``, `add_consumer` sets this attribute and
+            ``event_source``. An imported function has only the members of ``IFunction``.
+        event_source: The event source mapping that connects the queue to the function.
+        alarms: The `PipelineAlarms` construct, which is empty with ``alarms=False``.
+        consumer_name: The name that identifies this consumer in inbox rows.
+        service: The name used in logs, metrics, and traces: ``<stack name>/<consumer_name>``. If another consumer in
+            the stack already has that name, the construct path replaces ``consumer_name``.
+        retention_terms: The parts of the retention plan that don't come from the queue's settings.
+        payload_role: The role that reads payloads when ``isolate_tenants`` is on, otherwise None. If your handler calls
+            ``message.derive``, pass this role to ``bucket.grant_put``.
     """
 
     def __init__(
@@ -158,89 +158,108 @@ class ClaimCheckPipeline(PipelineMetrics):
         """Create the pipeline.
 
         Args:
-            scope: Parent construct.
-            construct_id: Id within the parent.
-            handler: The handler, ``package.module:function``. By default there is no consumer until `add_consumer` or
-                `add_worker`.
-            handler_package: Folder of its code: its package, or a folder such as ``Code.from_asset`` takes. Needed
-                unless ``requirements_lock`` installs the handler.
-            handler_environment: Environment variables for the handler; names must not begin with ``CLAIM_CHECK_``.
-            requirements_lock: The dependencies of that code: a requirements file, ``pyproject.toml`` or ``uv.lock``.
-                By default the one in ``handler_package``, or beside a folder ``src``; for a package, none.
-            consumer_name: Its name in inbox rows and metrics; do not change it later. By default the construct id.
-            bucket: Bucket to share with other pipelines, or any bucket that you have. By default the pipeline makes its
-                own.
-            queue: Queue to read, or any queue that you have. By default the pipeline makes its own.
-            dead_letter_queue: DLQ that you have. By default the pipeline makes its own. If this app makes ``queue``,
-                name the DLQ in that queue's redrive policy instead.
-            inbox: Inbox to share, or any table with the string ``pk`` as its only key. By default the pipeline makes
-                its own.
-            store: PostgreSQL database for the inbox, instead of ``inbox``: the handler's ``tx`` is a transaction there.
-                By default the inbox is in DynamoDB.
-            fifo: Makes its own queue a FIFO queue, or describes the one you have. By default it is a standard queue.
-            retention: How long its own queue keeps a message, by default 4 days, or more if ``retry_for`` needs it;
-                or what an imported one has, by default 14 days.
-            dead_letter_retention: How long the DLQ keeps a message. By default 14 days.
-            retention_terms: The other terms of the retention plan. By default `RetentionTerms()`.
-            event_types: Accepted event types with their versions; other events are dead-lettered, and other types'
-                payloads cannot be read. By default all.
-            tenants: Accepted tenants; other tenants' events are dead-lettered, and their payloads cannot be read. By
-                default all.
-            isolate_tenants: Whether each payload is read with credentials for the tenant of its message only, so that a
-                defect of your code cannot read those of other tenants. By default the function's role can read all
-                payloads of the pipeline.
-            content_types: Accepted content types, lower case. By default all.
-            payload_access: By default the handler reads payloads in any way, and large ones take turns. ``memory`` and
-                ``file`` size memory or temporary storage for all concurrent payloads at their largest. With ``none``
-                the function cannot read payloads.
-            max_payload: Largest payload. By default 512 MiB.
-            expansion_factor: How much larger a payload becomes in the handler's memory, for ``memory`` and ``file``:
-                about 10 for parsed JSON. By default 1.
-            concurrent_records: Records that one invocation processes concurrently. By default the batch size, at most
-                10.
-            memory_size_mib: Memory, MiB; too little fails and shows the sum. By default what is needed, at least 512.
-            ephemeral_storage: Size of ``/tmp``; too little fails and shows the sum. By default what is needed.
-            timeout: Timeout of the function, by default 3 minutes. With `add_worker`, the time limit for a message, by
-                default 12 hours.
-            batch_size: Messages in one invocation, up to 10; more, up to 10,000, on a standard queue with
-                ``max_batching_window``.
-            max_batching_window: How long Lambda gathers a batch, up to 5 minutes; standard queues only.
-            max_concurrency: Concurrent invocations, 2 to 1,000. By default 10, or 4 with ``store``.
-            provisioned_pollers: Pollers for high rates, instead of ``max_concurrency``. By default none.
-            max_attempts: Attempts at one message before it is dead-lettered, counted in the inbox. By default 5.
-            retry_for: How long a failing message is retried at least, from its first failure, so that an outage this
-                long dead-letters nothing. On FIFO its group waits meanwhile. By default only ``max_attempts`` counts,
-                and five attempts take 15 to 30 seconds.
-            keep_messages: Whether completed inbox rows keep their message so that ``inbox rerun`` can send it again. By
-                default they do.
-            inline: Whether producers may put small payloads into the message; ``never`` forces claims. By default
-                ``auto``.
-            inline_limit: Largest message that travels inline. By default 64 KiB.
-            compression: ``gzip`` makes producers, outboxes and ``message.derive`` compress payloads in S3. Handlers see
-                the original bytes. Everything that reads or writes them needs version 0.3. By default there is none.
-            fair_queues: Whether producers make the tenant the message group of events that have none, so that a
-                standard queue shares the consumers fairly between tenants; it gives no order. By default they do
-                not.
-            foreign: Which messages of other producers it accepts, such as hand-written claims, CloudEvents, and those
-                of Amazon's Extended Clients. By default none: they are dead-lettered.
-            max_age: An alarm reports received messages that are older than this. By default the longest of one hour,
-                ``timeout``, and ``retry_for`` plus 15 minutes.
-            alarms: Whether it creates alarms. Pass False if you monitor it in another way; it still emits its metrics.
-                By default it does.
-            alarm_topic: Notified when an alarm goes into ALARM and when it returns to OK. By default there is none.
-            access_logs_bucket: Receives the access logs of the pipeline's own bucket. By default there are none.
-            encryption_key: Customer managed key for everything the pipeline creates. By default the services' own keys.
-            tracing: Whether X-Ray samples invocations. By default it does; that costs no import.
-            log_tracebacks: Whether errors are logged with their tracebacks and texts, which can quote payloads. By
-                default logs have only the type, the file and the line of an error.
-            log_retention: How long logs are kept. By default one month.
-            function_options: More arguments of ``aws_lambda.Function``, such as ``vpc`` or ``layers``. By default none.
-            event_source_options: More arguments of ``aws_lambda.EventSourceMapping``, such as ``enabled`` or
-                ``metrics_config``. By default none.
+            scope: The parent construct, usually your stack.
+            construct_id: An ID that is unique within ``scope``.
+            handler: The function to call for each event, as ``package.module:function``. If you omit it, the pipeline
+                has no consumer until you call `add_consumer` or `add_worker`.
+            handler_package: The folder with your handler's code: either a Python package, or a folder that you would
+                pass to ``Code.from_asset``. Required unless ``requirements_lock`` installs the handler.
+            handler_environment: Environment variables for your handler. Names that begin with ``CLAIM_CHECK_`` are
+                reserved.
+            requirements_lock: The file that lists your code's dependencies: a requirements file, ``pyproject.toml``, or
+                ``uv.lock``. By default, the construct looks in ``handler_package``, and next to it if that folder is
+                named ``src``. It doesn't look for one if ``handler_package`` is a Python package.
+            consumer_name: The name that identifies this consumer in inbox rows and metrics. Don't change it after you
+                deploy, or the consumer won't recognize the events that it has completed. Defaults to the construct ID.
+            bucket: Where payloads are stored: a `PayloadBucket` shared with other pipelines, or any existing bucket. By
+                default, the pipeline creates one.
+            queue: The queue to consume: a `MessageQueue`, or any existing queue. By default, the pipeline creates one.
+            dead_letter_queue: An existing queue to use as the dead-letter queue (DLQ). If your app creates ``queue``,
+                set the DLQ in that queue's redrive policy instead. By default, the pipeline creates one.
+            inbox: Where the state of each event is recorded: a shared `InboxTable`, or any DynamoDB table whose only
+                key is the string ``pk``. By default, the pipeline creates one.
+            store: A PostgreSQL database to keep the inbox in. Your handler's ``tx`` is then a transaction in that
+                database. Can't be combined with ``inbox``. By default, the inbox is in DynamoDB.
+            fifo: Creates a FIFO queue, so that events in a message group are processed in order. If you pass ``queue``,
+                these options describe that queue. By default, the pipeline uses a standard queue.
+            retention: How long the queue keeps a message. Defaults to 4 days, or longer if ``retry_for`` requires it.
+                For an imported queue, pass its actual retention; otherwise 14 days is assumed.
+            dead_letter_retention: How long the DLQ keeps a message. Defaults to 14 days, the SQS maximum.
+            retention_terms: Adjusts the retention plan, which determines how long payloads and inbox rows are kept, for
+                example to allow more redrives. Defaults to `RetentionTerms()`.
+            event_types: The event types to accept, each with its accepted versions, such as ``{"OrderPlaced": [1,
+                2]}``. Other events are dead-lettered, and the consumer can't read payloads of other types. By default,
+                all are accepted.
+            tenants: The tenants to accept. Events from other tenants are dead-lettered, and the consumer can't read
+                their payloads. By default, all are accepted.
+            isolate_tenants: Whether to read each payload with credentials that are limited to the message's tenant, so
+                that a bug in your code can't read another tenant's payloads. By default, the function's role can read
+                all of the pipeline's payloads.
+            content_types: The content types to accept, in lowercase, such as ``application/pdf`` or ``image/*``. By
+                default, all are accepted.
+            payload_access: How your handler reads payloads, which determines the function's size. With ``stream``, it
+                can read them in any way, and large payloads wait until there is enough space. ``memory`` and ``file``
+                reserve enough memory or temporary storage for every concurrent record to have the largest payload. With
+                ``none``, the function can't read payloads.
+            max_payload: The largest payload that producers can publish and the consumer accepts. Defaults to 512 MiB.
+            expansion_factor: How many times its own size a payload takes up in your handler, such as about 10 for
+                parsed JSON. Used to size the function when ``payload_access`` is ``memory`` or ``file``.
+            concurrent_records: How many messages one invocation processes at the same time. Defaults to the batch size,
+                up to 10.
+            memory_size_mib: The function's memory, in MiB. If it's too small, synthesis fails and shows the
+                calculation. Defaults to what ``payload_access`` needs, and at least 512.
+            ephemeral_storage: The size of the function's ``/tmp``. If it's too small, synthesis fails and shows the
+                calculation. Defaults to what ``payload_access`` needs.
+            timeout: The function's timeout, 3 minutes by default. With `add_worker`, it's the time limit for one
+                message, 12 hours by default.
+            batch_size: The maximum number of messages per invocation. The limit is 10, or 10,000 on a standard queue
+                with ``max_batching_window``.
+            max_batching_window: How long Lambda waits to fill a batch, up to 5 minutes. For standard queues only. By
+                default, Lambda doesn't wait.
+            max_concurrency: The maximum number of concurrent invocations, from 2 to 1,000. Defaults to 10, or 4 with
+                ``store``.
+            provisioned_pollers: Provisioned pollers for the event source mapping, for high message rates. Can't be
+                combined with ``max_concurrency``. By default, there are none.
+            max_attempts: How many times a message is attempted before it's dead-lettered. Attempts are counted in the
+                inbox, separately from the SQS receive count.
+            retry_for: The minimum time to keep retrying a message after its first failure, so that an outage of this
+                length dead-letters nothing. On a FIFO queue, the rest of the message group waits. By default, only
+                ``max_attempts`` applies, and five attempts take 15 to 30 seconds.
+            keep_messages: Whether completed inbox rows keep their message, so that ``claim-check inbox rerun`` can send
+                it again.
+            inline: With ``auto``, producers put small payloads in the message itself. With ``never``, every payload
+                goes to S3.
+            inline_limit: The largest message that can carry its payload inline. Larger payloads go to S3. Defaults to
+                64 KiB.
+            compression: Pass ``gzip`` to have producers, outboxes, and ``message.derive`` compress payloads in S3.
+                Handlers still see the original bytes. Everything that reads or writes these payloads needs version 0.3
+                or later. By default, payloads aren't compressed.
+            fair_queues: Whether producers use the tenant as the message group for events that have none, so that a
+                standard queue shares consumers fairly among tenants. This doesn't order events.
+            foreign: Which messages to accept from producers that don't use this library, such as hand-written claims,
+                CloudEvents, and Amazon's Extended Client messages. By default, they're dead-lettered.
+            max_age: The age at which a received message triggers the ``WorkAge`` alarm. Defaults to the longest of one
+                hour, ``timeout``, and ``retry_for`` plus 15 minutes, but at most half of the queue's retention.
+            alarms: Whether to create alarms. Pass False if you monitor the pipeline another way; it still emits
+                metrics.
+            alarm_topic: An SNS topic to notify when an alarm goes into ALARM and when it returns to OK. By default,
+                alarms notify no one.
+            access_logs_bucket: Where to send server access logs for the bucket that the pipeline creates. By default,
+                access isn't logged.
+            encryption_key: A customer managed KMS key for the bucket, queues, and table that the pipeline creates. By
+                default, each service uses its own keys.
+            tracing: Whether to turn on X-Ray active tracing. Lambda does the sampling, so your function imports nothing
+                extra.
+            log_tracebacks: Whether to log errors with their messages and tracebacks, which can contain payload data. By
+                default, logs show only an error's type, file, and line.
+            log_retention: How long CloudWatch Logs keeps the logs. Defaults to one month.
+            function_options: Additional arguments for ``aws_lambda.Function``, such as ``vpc`` or ``layers``.
+            event_source_options: Additional arguments for ``aws_lambda.EventSourceMapping``, such as ``enabled`` or
+                ``metrics_config``.
 
         Raises:
-            InvalidSettingsError: Settings are wrong; the message lists all of them.
-            BundlingError: The function's asset cannot be built.
+            InvalidSettingsError: One or more arguments are invalid. The message lists each one with its fix.
+            BundlingError: The function's code or dependencies can't be packaged.
         """
         super().__init__(scope, construct_id)
         self.consumer_name = consumer_name or construct_id
@@ -302,7 +321,7 @@ class ClaimCheckPipeline(PipelineMetrics):
         self._check_producers(mistakes)
         self._check_alarms(mistakes, alarms=alarms)
         both_stores = store is not None and inbox is not None
-        mistakes.require(not both_stores, "inbox", "given", "cannot be combined with store", "leave one of them out")
+        mistakes.require(not both_stores, "inbox", "given", "cannot be combined with store", "pass only one of them")
         if bucket is not None:
             mistakes.refuse_unused("bucket", {"access_logs_bucket": access_logs_bucket})
         mistakes.raise_all()
@@ -343,11 +362,11 @@ class ClaimCheckPipeline(PipelineMetrics):
             options.handlers["handler"] is not None or not describes_function,
             "handler",
             None,
-            "must be given with arguments about its function",
-            "pass it, or set them on the function that you pass to add_consumer()",
+            "is required when you pass arguments that configure its function",
+            "pass handler, or configure your own function and pass that to add_consumer()",
         )
         mistakes.require_name(
-            "consumer_name", self.consumer_name, "pass consumer_name; by default it is the construct id"
+            "consumer_name", self.consumer_name, "pass consumer_name; it defaults to the construct ID"
         )
         check_filters(mistakes, event_types=self._event_types, tenants=self._tenants, content_types=self._content_types)
         check_foreign(mistakes, self._foreign, self._event_types, self._tenants)
@@ -356,8 +375,9 @@ class ClaimCheckPipeline(PipelineMetrics):
             (keys_name_tenants and options.payload_access != "none") or not isolate_tenants,
             "isolate_tenants",
             isolate_tenants,
-            "needs payloads whose keys name the tenant: no payload_access='none', and {tenant} in each foreign prefix",
-            "leave it out, or make another pipeline for the messages of other producers",
+            "requires the tenant in every payload key: payload_access must not be 'none', and each foreign prefix "
+            "must contain {tenant}",
+            "leave it out, or create a separate pipeline for messages from other producers",
         )
 
     def _check_producers(self, mistakes: Mistakes) -> None:
@@ -368,7 +388,7 @@ class ClaimCheckPipeline(PipelineMetrics):
             "inline_limit",
             f"{self._inline_limit} bytes",
             f"must be at most the queue's MaximumMessageSize, {self.queue.max_message_bytes} bytes",
-            "leave it out for 64 KiB",
+            "leave it out to use the default of 64 KiB",
         )
         mistakes.require(
             not (self._fair_queues and self.queue.queue.fifo),
@@ -438,7 +458,7 @@ class ClaimCheckPipeline(PipelineMetrics):
             argument="consumer_name",
             value=repr(self.consumer_name),
             limit="has the same name and the same inbox, so each would skip the other's events as duplicates",
-            fix="pass another consumer_name to the one that is not deployed yet, or leave its inbox out",
+            fix="give the pipeline that isn't deployed yet a different consumer_name, or its own inbox",
         )
 
     def _retain_for_queue(self) -> None:
@@ -472,19 +492,20 @@ class ClaimCheckPipeline(PipelineMetrics):
     # --- Using ------------------------------------------------------------------------------------------------------
 
     def add_consumer(self, function: lambda_.IFunction, *, library_layer: bool = False) -> None:
-        """Let a function of your own process the events, in a pipeline without ``handler``.
+        """Process the events with your own Lambda function, in a pipeline created without ``handler``.
 
-        Its entry point is ``claim_check.lambda_handler(handle)``. It gets the environment variables, the permissions,
-        the event source mapping, and the alarms that the pipeline's own function would get.
+        Use ``claim_check.lambda_handler(handle)`` as the function's entry point. The function gets the same environment
+        variables, permissions, event source mapping, and alarms as one that the pipeline creates.
 
         Args:
-            function: The function, or an alias or version of it. The environment of an imported function cannot be set
-                here, and its settings are not checked: see `consumer_environment`.
-            library_layer: Whether to give the function a layer with the library, Powertools and, with ``store``,
-                psycopg. It is built for the function's runtime and architecture. By default you package them yourself.
+            function: The function, or one of its aliases or versions. If it's imported, its settings aren't checked,
+                and you must set the variables from `consumer_environment` yourself.
+            library_layer: Whether to add a layer with the library, Powertools, and (with ``store``) psycopg, built for
+                the function's runtime and architecture. By default, you package them yourself.
 
         Raises:
-            InvalidSettingsError: The function does not fit the pipeline, or one of them has another already.
+            InvalidSettingsError: The function doesn't meet the pipeline's requirements, the pipeline already has a
+                consumer, or the function already serves another pipeline.
         """
         unqualified = getattr(function, "lambda_", function)  # that of an alias or a version
         store = store_of(self.inbox.table)
@@ -501,8 +522,8 @@ class ClaimCheckPipeline(PipelineMetrics):
             unqualified,
             argument="function",
             value=f"'{unqualified.node.path}'",
-            limit="has it already, and a function has the settings of one pipeline",
-            fix="make a function for each pipeline; they can run the same code",
+            limit="already uses it, and a function can hold the settings of only one pipeline",
+            fix="create a function for each pipeline; they can run the same code",
         )
         # Only an imported function is no Function. Typed as IFunction, add_environment() would need a cast in each app.
         self.function = cast("lambda_.Function", unqualified)
@@ -530,24 +551,28 @@ class ClaimCheckPipeline(PipelineMetrics):
         max_tasks: int | None = None,
         grace: Duration | None = None,
     ) -> ecs.ContainerDefinition:
-        """Let a Fargate service process the events, in a pipeline without ``handler``.
+        """Process the events with a Fargate service, in a pipeline created without ``handler``.
 
-        Its task definition gets a container that runs ``claim-check worker``, with settings, permissions, health check,
-        stop timeout and log. The budgets of the worker follow from the memory and the storage of the task.
+        This adds a container that runs ``claim-check worker`` to the service's task definition, along with its
+        settings, permissions, health check, stop timeout, and logging. The task's memory and storage determine how much
+        the worker can use for payloads.
 
         Args:
-            service: The service, without auto scaling of its own. It can be in another stack.
-            image: An image that has the command ``claim-check`` and the handler.
-            handler: The handler, ``package.module:function``.
-            min_tasks: Tasks that run while the queue is empty. By default none.
-            max_tasks: Most tasks that a backlog starts. By default 10, or 4 with ``store``.
-            grace: How long handlers may continue when their task is stopped. By default 110 seconds, the maximum.
+            service: The service to run the worker in. It must not have its own auto scaling, and it can be in another
+                stack.
+            image: A container image that includes the ``claim-check`` CLI and your handler.
+            handler: The function to call for each event, as ``package.module:function``.
+            min_tasks: How many tasks keep running while the queue is empty.
+            max_tasks: The maximum number of tasks to start for a backlog. Defaults to 10, or 4 with ``store``.
+            grace: How long running handlers get to finish when their task is stopped. Defaults to 110 seconds, the
+                maximum.
 
         Returns:
-            The container, to which you can add variables and secrets.
+            The container, to which you can add environment variables and secrets.
 
         Raises:
-            InvalidSettingsError: The task does not fit the pipeline, or one of them has a consumer already.
+            InvalidSettingsError: The task doesn't meet the pipeline's requirements, the pipeline already has a
+                consumer, or the service already runs a worker.
         """
         from claim_check_cdk.pipeline.fargate_worker import FargateWorker  # noqa: PLC0415 - it imports aws_ecs
 
@@ -574,16 +599,17 @@ class ClaimCheckPipeline(PipelineMetrics):
         return container
 
     def grant_worker(self, grantee: iam.IGrantable) -> iam.Grant:
-        """Allow all that a worker does with queue, DLQ, payloads and inbox. `add_worker` calls it.
+        """Grant a worker access to the queue, DLQ, payloads, and inbox. `add_worker` does this for you.
 
         Args:
-            grantee: The role of a worker that you run yourself, with the variables of `consumer_environment`.
+            grantee: The role of a worker that you run yourself. Give the worker the variables from
+                `consumer_environment`.
         """
         self._handler_role = grantee
         return self.grant_consume(grantee).combine(self.inbox.grant_consumer(grantee))
 
     def consumer_environment(self) -> dict[str, str]:
-        """Environment variables of the consumer, for a function or a worker that is not made in this app."""
+        """Return the consumer's environment variables, for a function or worker that is defined outside this app."""
         self._environment_was_copied = True
         dead_letter_queue = self.queue.dead_letter_queue
         redrive: sqs.DeadLetterQueue | None = getattr(self.queue.queue, "dead_letter_queue", None)
@@ -617,29 +643,29 @@ class ClaimCheckPipeline(PipelineMetrics):
     def load_from(
         self, bucket: s3.IBucket, *, tenant_id: str, prefix: str = "", suffix: str = "", event_type: str | None = None
     ) -> None:
-        """Turn each file that is dropped into a bucket into one event for the handler, without copying it.
+        """Turn each file that is dropped into a bucket into one event for your handler, without copying the file.
 
-        The bucket's events reach the queue through EventBridge, which is turned on for the bucket. Call it once for
-        each prefix. The handler finds the object key in ``message.payload.key``.
+        This turns on EventBridge notifications for the bucket and routes them to the queue. Call it once for each
+        prefix. Your handler finds the object key in ``message.payload.key``.
 
         Args:
-            bucket: A bucket in the pipeline's Region, of this app or imported. Turn on its versioning if a file can be
-                overwritten or deleted before it is loaded.
-            tenant_id: Tenant of the events.
-            prefix: How the keys begin; end it with a slash to name a folder. By default any key.
-            suffix: How the keys end, such as ``.csv``; case matters. By default any key.
-            event_type: Type of the events, whose version is 1. By default ``FileDropped``, which need not be among
-                ``event_types``.
+            bucket: The bucket to watch. It can be imported, but must be in the pipeline's Region. Turn on versioning if
+                a file could be overwritten or deleted before it's loaded.
+            tenant_id: The tenant that the files belong to.
+            prefix: Load only keys that begin with this prefix. End it with a slash to select a folder.
+            suffix: Load only keys that end with this suffix, such as ``.csv``. The match is case-sensitive.
+            event_type: The type to give the events, always with version 1. Defaults to ``FileDropped``, which you don't
+                need to list in ``event_types``.
 
         Raises:
-            InvalidSettingsError: The files could not reach the handler, or another call selects some of them already.
+            InvalidSettingsError: The files couldn't reach the handler, or an earlier call already selects some of them.
         """
         mistakes = Mistakes(f"{describe(self)} load_from()")
         mistakes.require(
             not self._environment_was_copied,
             "consumer_environment()",
-            "called before",
-            "must be called after load_from(), or its variables lack these files",
+            "already called",
+            "must be called after load_from(), or its variables won't include these files",
             "move the call after the last load_from()",
         )
         self._drops.add(mistakes, bucket, tenant_id=tenant_id, prefix=prefix, suffix=suffix, event_type=event_type)
@@ -647,19 +673,19 @@ class ClaimCheckPipeline(PipelineMetrics):
             self._announce_worker(self._worker_places)
 
     def subscribe(self, topic: Topic, *, filters: Mapping[str, Any] | None = None) -> None:
-        """Receive the events of a topic or an event bus, which delivers each to all pipelines that subscribe to it.
+        """Subscribe to an SNS topic or an event bus, so that several pipelines can receive the same event.
 
-        Publish to it with ``producer_environment(topic=…)`` and ``grant_publish(…, topic=…)``. All its pipelines share
-        one bucket, which keeps a payload until the last of them can no longer need it. Only the event types and tenants
-        that the pipeline accepts are delivered.
+        To publish to the topic, use ``producer_environment(topic=…)`` and ``grant_publish(…, topic=…)``. All subscribed
+        pipelines must share one bucket, which keeps each payload for as long as any of them could need it. A pipeline
+        receives only the event types and tenants that it accepts.
 
         Args:
-            topic: An SNS topic, or an event bus of EventBridge; a FIFO topic for a pipeline with ``fifo``.
-            filters: More conditions, in the syntax of an SNS filter policy: on message attributes, and for an event bus
-                on fields of the envelope. By default none.
+            topic: An SNS topic or an EventBridge event bus. A pipeline with ``fifo`` needs a FIFO topic.
+            filters: Additional conditions that events must match, in SNS filter policy syntax. They apply to message
+                attributes for a topic, and to envelope fields for an event bus.
 
         Raises:
-            InvalidSettingsError: The topic cannot deliver to the queue, or its payloads are in another bucket.
+            InvalidSettingsError: The topic can't deliver to the queue, or another subscriber uses a different bucket.
         """
         name = subscription_name(self, topic)
         subscription = Subscription(
@@ -678,8 +704,8 @@ class ClaimCheckPipeline(PipelineMetrics):
             topic,
             argument="topic",
             value=f"'{topic.node.path}'",
-            limit="receives its events, too, but has another bucket, and a payload is in one bucket only",
-            fix="make a PayloadBucket, and pass it as bucket to both pipelines",
+            limit="also subscribes to it but uses a different bucket, and each payload is stored in only one",
+            fix="create a PayloadBucket, and pass it as bucket to both pipelines",
             part=bucket,
             overlaps=lambda other: other != bucket,
         )
@@ -690,12 +716,13 @@ class ClaimCheckPipeline(PipelineMetrics):
     def producer_environment(
         self, *, wire_format: WireFormat = "claim-check", topic: Topic | None = None
     ) -> dict[str, str]:
-        """Environment variables by which the library, or the producer function, publishes into this pipeline.
+        """Return the environment variables that a producer needs to publish to this pipeline.
 
         Args:
-            wire_format: ``extended-client`` writes what Amazon's Extended Clients read; the pipeline's own consumer
-                reads it if it has ``foreign``.
-            topic: Publish to this topic or event bus instead, for all pipelines that subscribe to it.
+            wire_format: The message format to write. Pass ``extended-client`` for consumers that use Amazon's Extended
+                Clients. The pipeline's own consumer reads that format only if you set ``foreign``.
+            topic: A topic or event bus to publish to instead of the queue, so that every subscribed pipeline receives
+                the events.
         """
         settings = self._shared_settings()
         largest = self.queue.max_message_bytes
@@ -723,46 +750,48 @@ class ClaimCheckPipeline(PipelineMetrics):
         tenants: Collection[str] | None = None,
         topic: Topic | None = None,
     ) -> iam.Grant:
-        """Allow publishing into this pipeline: payload first, then the pointer.
+        """Grant permission to publish to this pipeline: to write payloads and to send messages.
 
         Args:
-            grantee: The principal.
-            event_types: Payloads of these event types only. By default of all.
-            tenants: Payloads of these tenants only. By default of all.
-            topic: Allow publishing to this topic or event bus, not to the queue of this pipeline.
+            grantee: The role, function, or other principal that gets the permissions.
+            event_types: Allow writing payloads of these event types only. By default, all types are allowed.
+            tenants: Allow writing payloads for these tenants only. By default, all tenants are allowed.
+            topic: A topic or event bus to allow publishing to, instead of the pipeline's queue.
 
         Raises:
-            InvalidSettingsError: A tenant or event type has an invalid name.
+            InvalidSettingsError: A tenant or event type name is invalid.
         """
         put = self.bucket.grant_put(grantee, event_types=event_types, tenants=tenants)
         return put.combine(grant_publish(topic, grantee) if topic else self.queue.grant_publish(grantee))
 
     def state_environment(self) -> dict[str, str]:
-        """Environment variables by which `EventStates` reads the states of this pipeline's events."""
+        """Return the environment variables that `EventStates` needs to look up this pipeline's events."""
         return StateSettings.to_environment(consumer=self.consumer_name, table=self.inbox.table.table_name)
 
     def grant_read_state(self, grantee: iam.IGrantable, *, tenants: Collection[str] | None = None) -> iam.Grant:
-        """Allow `EventStates` to read the states of events by their ids: no payloads, no error texts, no lists.
+        """Grant permission to look up an event's state by its ID with `EventStates`.
 
-        With ``store`` it allows connecting to the database, whose privileges decide what can be read.
+        The grantee can't read payloads or error messages, and can't list events. With ``store``, this grants permission
+        to connect to the database, and the database user's privileges determine what it can read.
 
         Args:
-            grantee: The principal.
-            tenants: Events of these tenants only; not with ``store``. By default of all.
+            grantee: The role, function, or other principal that gets the permissions.
+            tenants: Allow lookups for these tenants only. Not supported with ``store``. By default, all tenants are
+                allowed.
 
         Raises:
-            InvalidSettingsError: A tenant has an invalid name, or the principal is of another account.
+            InvalidSettingsError: A tenant name is invalid, or the principal is in another account.
         """
         where = f"{describe(self)} grant_read_state()"
         return grant_read_state(where, grantee, self.inbox.table, consumer=self.consumer_name, tenants=tenants)
 
     def grant_consume(self, grantee: iam.IGrantable) -> iam.Grant:
-        """Allow what a consumer does with queue, DLQ and payloads, also one of another account, with its own inbox.
+        """Grant access to the queue, DLQ, and payloads to a consumer with its own inbox, even in another account.
 
-        Each message goes to one consumer only: let nothing else read this queue.
+        Each message goes to only one consumer, so don't let anything else read this queue.
 
         Args:
-            grantee: The principal, such as ``iam.AccountPrincipal("111122223333")``.
+            grantee: The consumer's principal, such as ``iam.AccountPrincipal("111122223333")``.
         """
         if is_foreign(grantee, self.queue.queue):
             self.node.try_remove_child(WORKER_OUTPUT)  # that consumer has other settings
@@ -781,15 +810,17 @@ class ClaimCheckPipeline(PipelineMetrics):
         return grant.combine(self.bucket.grant_read(reader, event_types=event_types, tenants=self._tenants))
 
     def grant_handler_table(self, table: dynamodb.ITable, actions: Collection[TableAction]) -> iam.Grant:
-        """Allow the handler these actions on a table of the domain, in the consumer's transaction too.
+        """Grant your handler access to one of your DynamoDB tables, including through ``tx``.
 
         Args:
-            table: The table.
-            actions: The methods of ``tx`` that it uses: ``get``, ``put``, ``update``, ``delete``, and ``check``. For
-                its commit, ``get`` includes ``check``, and together with ``put`` also ``update``.
+            table: The table that your code reads or writes.
+            actions: The ``tx`` methods that your handler calls: ``get``, ``put``, ``update``, ``delete``, or ``check``.
+                Because the commit verifies what you read, ``get`` also grants ``check``, and ``get`` with ``put`` also
+                grants ``update``.
 
         Raises:
-            InvalidSettingsError: No action, or one that does not exist; or there is no consumer yet.
+            InvalidSettingsError: ``actions`` is empty or contains an unknown action, or the pipeline has no consumer
+                yet.
         """
         where = f"{describe(self)} grant_handler_table()"
         mistakes = Mistakes(where)

@@ -54,7 +54,7 @@ def check_function(
         function.role is not None,
         "function",
         f"'{function.node.path}'",
-        "must have a role here, which gets the permissions",
+        "must have a role that this app can grant permissions to",
         "import it with lambda_.Function.from_function_attributes(..., role=...)",
     )
     cfn_function = function.node.default_child
@@ -64,8 +64,8 @@ def check_function(
         Stack.of(cfn_function) is Stack.of(scope),
         "function",
         f"'{function.node.path}'",
-        f"must be in the stack of '{scope.node.path}', since each refers to the other",
-        "make the pipeline in the function's stack, and pass it queue, bucket and inbox of the other stack",
+        f"must be in the same stack as '{scope.node.path}', because they reference each other",
+        "create the pipeline in the function's stack, and pass it the queue, bucket, and inbox from the other stack",
     )
     mistakes.require(
         store is None or store.vpc is None or cfn_function.vpc_config is not None,
@@ -84,8 +84,8 @@ def check_function(
         seconds == known_seconds(timeout) and memory >= size.memory_mib and temp >= size.temp_mib,
         "function",
         f"timeout {seconds:.15g} s, {memory:.15g} MiB of memory, {temp:.15g} MiB of temporary storage",
-        f"must have the timeout of the pipeline, {known_seconds(timeout)} s, from which the queue's visibility timeout "
-        f"follows, and at least {size.memory_mib} MiB of memory and {size.temp_mib} MiB of temporary storage",
+        f"must have the pipeline's timeout of {known_seconds(timeout)} s, which determines the queue's visibility "
+        f"timeout, and at least {size.memory_mib} MiB of memory and {size.temp_mib} MiB of temporary storage",
         "change the function, or pass timeout, memory_size_mib and ephemeral_storage to the pipeline",
     )
 
@@ -105,7 +105,7 @@ def check_handler(
         has_function(*module_and_function(handler), handler_package, requirements_lock),
         argument,
         repr(handler),
-        "the function's asset would hold no such module or function",
+        "the function's asset has no such module or function",
         how_to_find(handler, handler_package),
     )
 
@@ -115,7 +115,7 @@ def check_handler_name(mistakes: Mistakes, handler: str, argument: str = "handle
     if known(handler) is None:
         return False
     is_valid = names_a_function(handler)
-    fix = "name one, e.g. orders.events:handle or handler.handle"
+    fix = "use that format, such as orders.events:handle or handler.handle"
     mistakes.require(is_valid, argument, repr(handler), "must be package.module:function", fix)
     return is_valid
 
@@ -135,7 +135,7 @@ def check_filters(
             len(versions) > 0 and all(version >= 1 for version in versions),
             "event_types",
             f"{name}: {sorted(versions)}",
-            "must name at least one version, from 1 up",
+            "must list at least one version, and versions start at 1",
             "list the versions that the handler understands",
         )
     mistakes.require(
@@ -143,8 +143,8 @@ def check_filters(
         or (len(content_types) > 0 and all(_CONTENT_TYPE.fullmatch(content_type) for content_type in content_types)),
         "content_types",
         repr(content_types),
-        "must be a collection of type/subtype or type/* in lower case, without parameters",
-        "name them like application/pdf or image/*; leave it out for all",
+        "must be a collection of lowercase type/subtype or type/* values, without parameters",
+        "use values such as application/pdf or image/*, or leave it out to accept all",
     )
 
 
@@ -165,15 +165,15 @@ def check_batch(mistakes: Mistakes, batch_size: int, window: Duration | None, *,
         seconds is None or seconds > least,
         "timeout",
         f"{seconds} s",
-        f"must be more than {least} s: {START_SECONDS} s that must be left to start a message, and {STOP_SECONDS} s to "
-        "record its outcome. Otherwise all messages are dead-lettered without an attempt",
-        "leave it out for 3 min, or give the handler the time that it needs",
+        f"must be more than {least} s: the consumer needs {START_SECONDS} s left to start a message, and "
+        f"{STOP_SECONDS} s to record its outcome. Otherwise all messages are dead-lettered without an attempt",
+        "leave it out to use the default of 3 min, or give the handler the time it needs",
     )
 
 
 def check_attempts(mistakes: Mistakes, max_attempts: int, *, max_receive_count: int, fifo: bool) -> None:
     """Note a number of attempts that comes close to the queue's maxReceiveCount."""
-    counted = "the attempts at up to nine messages ahead in the group" if fifo else "deferrals"
+    counted = "attempts on up to nine earlier messages in the group" if fifo else "deferrals"
     mistakes.require_range(
         "max_attempts",
         max_attempts,

@@ -178,7 +178,12 @@ class ConsumerOptions:
     def _check_handlers(self, mistakes: Mistakes) -> None:
         package = self.handler_package
         if package is not None and not package.is_dir():
-            mistakes.add("handler_package", package, f"is no folder, seen from {Path.cwd()}", "correct the path")
+            mistakes.add(
+                "handler_package",
+                package,
+                f"is not a folder (the current directory is {Path.cwd()})",
+                "correct the path",
+            )
             return
         for argument, handler in self.handlers.items():
             check_handler(

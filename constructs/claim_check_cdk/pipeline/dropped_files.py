@@ -129,7 +129,7 @@ class DroppedFiles:
             not is_same_resource(bucket, self._pipeline.bucket.bucket),
             "bucket",
             f"'{bucket.node.path}'",
-            "must not be the pipeline's payload bucket, whose objects are events already",
+            "must not be the pipeline's payload bucket, whose objects already belong to events",
             "create another bucket for the dropped files",
         )
         region = Stack.of(self._pipeline).region
@@ -147,17 +147,17 @@ class DroppedFiles:
             not self._tenants or is_token(tenant_id) or tenant_id in self._tenants,
             "tenant_id",
             repr(tenant_id),
-            "must be among tenants, or every file is dead-lettered",
-            "add it there",
+            "must be listed in tenants, or every file is dead-lettered",
+            "add it to tenants",
         )
         if event_type is not None:
-            mistakes.require_name("event_type", event_type, "leave it out for FileDropped")
+            mistakes.require_name("event_type", event_type, "leave it out to use FileDropped")
             mistakes.require(
                 not self._event_types or is_token(event_type) or 1 in self._event_types.get(event_type, ()),
                 "event_type",
                 repr(event_type),
-                "must be among event_types, with version 1",
-                "add it there, or leave it out for FileDropped",
+                "must be listed in event_types, with version 1",
+                "add it to event_types, or leave it out to use FileDropped",
             )
         if "." in suffix:
             media_type = media_type_of(f"file{suffix}")
@@ -165,8 +165,8 @@ class DroppedFiles:
                 is_accepted_type(media_type, self._content_types or ()),
                 "suffix",
                 repr(suffix),
-                f"gives the files the type {media_type}, which must be among content_types",
-                "add it there",
+                f"gives the files the type {media_type}, which must be listed in content_types",
+                "add that type to content_types",
             )
 
 
@@ -184,6 +184,6 @@ def _check_keys(mistakes: Mistakes, keys: KeyFilter, selected: Collection[KeyFil
         mistakes.add(
             "prefix",
             repr(keys.prefix),
-            f"overlaps an earlier load_from() on this bucket ({other}), and a file is only one event",
-            "separate them by prefix or suffix; a slash at the end keeps acme/ apart from acme-2/",
+            f"overlaps an earlier load_from() on this bucket ({other}), and a file can become only one event",
+            "separate them by prefix or suffix; a trailing slash keeps acme/ from matching acme-2/",
         )

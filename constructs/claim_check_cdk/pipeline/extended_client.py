@@ -28,26 +28,29 @@ from claim_check_cdk.shared.validation import Mistakes, describe
 @checks_arguments()
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ForeignMessages:
-    """Which messages of other producers a pipeline accepts.
+    """Selects which messages a pipeline accepts from producers that don't use this library.
 
     Attributes:
-        tenant_id: Tenant of messages that name none. By default they are dead-lettered.
-        event_type: Event type of messages that name none. By default they are dead-lettered.
-        event_version: Version of the payload's schema, for messages that name none.
-        buckets: Where their payloads may be; nothing else is ever read. None are needed for our own producer's. The
-            lifecycle rules of a bucket of this app are checked; for an imported one, a warning states what it needs.
-        prefix: How keys begin in each of ``buckets`` that is no `ExtendedClientBucket`. ``{tenant}/`` stands for the
-            tenant of the message; a prefix without it is for the claims of ``tenant_id``. By default the whole bucket.
-        any_tenant: Whether claims of every tenant may point below a prefix without ``{tenant}``. You then trust the
-            producer to name the right tenant for each key.
-        content_type: Media type of payloads whose messages name none. By default ``text/plain; charset=utf-8``.
-        decode: ``package.module:function`` in the package of the handler that reads messages of any other format: it
-            takes a `claim_check.foreign.RawMessage`, and returns a `claim_check.foreign.Decoded` or None.
-        detect_formats: Whether hand-written claims, CloudEvents and events of EventBridge are read. By default they
-            are, unless the pipeline takes plain bodies.
-        allow_unverified: Whether to accept messages without identity and hash, as Amazon's Extended Clients send them.
-        plain_bodies: With ``allow_unverified``, whether a body of no known format is taken for a small payload. By
-            default it is; say False where clients offload everything, so that a malformed message never becomes data.
+        tenant_id: The tenant for messages that don't specify one. By default, those messages are dead-lettered.
+        event_type: The event type for messages that don't specify one. By default, those messages are dead-lettered.
+        event_version: The payload's schema version, for messages that don't specify one.
+        buckets: The buckets that these messages can point to. The consumer reads no others, apart from the pipeline's
+            own bucket. Lifecycle rules are checked for buckets that your app creates. For an imported bucket, a warning
+            tells you what it needs.
+        prefix: The key prefix to allow in each of ``buckets``, except an `ExtendedClientBucket`, which has its own.
+            ``{tenant}/`` stands for the message's tenant. A prefix without it is only for claims from ``tenant_id``. By
+            default, the whole bucket is allowed.
+        any_tenant: Whether claims from any tenant can point under a prefix that has no ``{tenant}``. You're then
+            trusting the producer to name the right tenant for each key.
+        content_type: The content type for messages that don't specify one. Defaults to ``text/plain; charset=utf-8``.
+        decode: Your decoder for any other message format, as ``package.module:function`` in the handler's package. It
+            takes a `claim_check.foreign.RawMessage` and returns a `claim_check.foreign.Decoded` or None.
+        detect_formats: Whether to recognize hand-written claims, CloudEvents, and EventBridge events. On by default,
+            unless the pipeline accepts plain bodies.
+        allow_unverified: Whether to accept messages that have no ID and no checksum, like those from Amazon's Extended
+            Clients.
+        plain_bodies: With ``allow_unverified``, whether to treat a body in no known format as a small payload. Pass
+            False if your clients always offload to S3, so that a malformed message is never mistaken for data.
     """
 
     tenant_id: str | None = None
@@ -63,9 +66,9 @@ class ForeignMessages:
     plain_bodies: bool = True
 
     def settings(self) -> dict[str, object]:
-        """The settings of a consumer that takes them (`claim_check.settings.ForeignMessages`).
+        """Return these options as consumer settings (`claim_check.settings.ForeignMessages`).
 
-        What is not set is left out: a function with an earlier version of the library refuses names that it lacks.
+        Unset options are omitted, because older versions of the library reject names that they don't know.
         """
         settings = {
             "tenant_id": self.tenant_id,
@@ -82,7 +85,7 @@ class ForeignMessages:
         return {name: value for name, value in settings.items() if value is not None}
 
     def sources(self, scope: Construct) -> list[ExtendedClientBucket | SenderBucket]:
-        """The construct of each bucket. That of a plain bucket is created in ``scope``, and has no resources."""
+        """Return a construct for each bucket. A plain bucket gets a wrapper in ``scope``, which adds no resources."""
         sources: list[ExtendedClientBucket | SenderBucket] = []
         for index, source in enumerate(self.buckets):
             if _is_plain(source):
@@ -93,7 +96,7 @@ class ForeignMessages:
 
     @property
     def keys_name_tenants(self) -> bool:
-        """Whether the prefix of each bucket has the tenant in it."""
+        """Whether every bucket's prefix contains ``{tenant}``."""
         return all(TENANT_PLACEHOLDER in prefix for _, prefix in map(self._location, self.buckets))
 
     def _location(self, source: s3.IBucket | ExtendedClientBucket) -> tuple[s3.IBucket, str]:
@@ -119,7 +122,9 @@ def check_foreign(
         return
     for argument, name in (("tenant_id", foreign.tenant_id), ("event_type", foreign.event_type)):
         if name is not None:
-            mistakes.require_name(f"foreign.{argument}", name, "pass the value for messages that name none")
+            mistakes.require_name(
+                f"foreign.{argument}", name, "pass the value to use for messages that don't specify one"
+            )
     mistakes.require(
         foreign.event_version >= 1, "foreign.event_version", foreign.event_version, "must be 1 or more", "leave it out"
     )
@@ -128,15 +133,15 @@ def check_foreign(
             foreign.event_version in event_types.get(foreign.event_type, ()),
             "foreign.event_type",
             f"{foreign.event_type}:{foreign.event_version}",
-            "must be among event_types, or every such message is dead-lettered",
-            "add it there",
+            "must be listed in event_types, or every such message is dead-lettered",
+            "add it to event_types",
         )
     mistakes.require(
         tenants is None or foreign.tenant_id is None or foreign.tenant_id in tenants,
         "foreign.tenant_id",
         foreign.tenant_id,
-        "must be among tenants, or every such message is dead-lettered",
-        "add it there",
+        "must be listed in tenants, or every such message is dead-lettered",
+        "add it to tenants",
     )
     _check_buckets(mistakes, foreign)
 
@@ -147,30 +152,31 @@ def _check_buckets(mistakes: Mistakes, foreign: ForeignMessages) -> None:
         not foreign.prefix or any(map(_is_plain, foreign.buckets)),
         "foreign.prefix",
         repr(foreign.prefix),
-        "has no effect without an s3.IBucket among foreign.buckets",
+        "has no effect unless foreign.buckets contains an s3.IBucket",
         "add the producer's bucket, or pass the prefix to the ExtendedClientBucket",
     )
     mistakes.require(
         foreign.tenant_id is not None or foreign.any_tenant or foreign.keys_name_tenants,
         "foreign.tenant_id",
         None,
-        "it must be known whose payloads are in foreign.buckets, so that no message reads those of another tenant",
-        f"pass tenant_id if there is one tenant, put {TENANT_PLACEHOLDER}/ into the prefix if keys name the tenant, or "
-        "else set any_tenant=True",
+        "the pipeline must know which tenant owns the payloads in foreign.buckets, so that no message can read "
+        "another tenant's data",
+        f"pass tenant_id if there is one tenant, put {TENANT_PLACEHOLDER}/ in the prefix if the keys contain the "
+        "tenant, or else set any_tenant=True",
     )
 
 
 @checks_arguments()
 class ExtendedClientBucket(RetainedForQueues):
-    """A bucket that Amazon's SQS and SNS Extended Clients offload to.
+    """A bucket for the payloads that Amazon's SQS and SNS Extended Clients offload.
 
-    They write unconditionally, under random keys, so that a `PayloadBucket` refuses them; this one does not. Otherwise
-    it is the same: no public access, TLS only, encrypted. Payloads expire after as long as a pointer to them can exist,
-    computed from the queues passed to `retain_for`. The bucket stays when it leaves the stack.
+    These clients write unconditionally, under random keys, which a `PayloadBucket` doesn't allow. Like a
+    `PayloadBucket`, this bucket is encrypted, blocks public access, and requires TLS. Its expiration is computed from
+    the queues that you pass to `retain_for`, and it's retained when you remove it from the stack.
 
     Attributes:
-        bucket: The bucket.
-        prefix: How the keys of its payloads begin.
+        bucket: The underlying S3 bucket.
+        prefix: The key prefix of its payloads.
     """
 
     def __init__(
@@ -185,23 +191,24 @@ class ExtendedClientBucket(RetainedForQueues):
         access_logs_bucket: s3.IBucket | None = None,
         access_logs_prefix: str = "extended-client-bucket/",
     ) -> None:
-        """Create the bucket, or use one that those clients write to already.
+        """Create the bucket, or use one that the clients already write to.
 
         Args:
-            scope: Parent construct.
-            construct_id: Id within the parent.
-            bucket: A bucket that exists; its policy, lifecycle, access logs and encryption stay with its owner. By
-                default one is made.
-            prefix: How keys begin; end it with a slash to name a folder. ``{tenant}/`` stands for the tenant of a
-                message. By default the whole bucket.
-            expiration: How long a payload is kept, whole days, never shorter than the plan of any queue; required for a
-                bucket that exists. By default exactly that plan.
-            encryption_key: Customer managed key. By default S3's own keys, or the key that ``bucket`` knows of.
-            access_logs_bucket: Receives server access logs. By default there are none.
-            access_logs_prefix: Where in that bucket.
+            scope: The parent construct, usually your stack.
+            construct_id: An ID that is unique within ``scope``.
+            bucket: An existing bucket to use. Its policy, lifecycle rules, access logs, and encryption don't change. By
+                default, a new bucket is created.
+            prefix: The key prefix of the payloads. End it with a slash to select a folder. ``{tenant}/`` stands for the
+                message's tenant. By default, the whole bucket is used.
+            expiration: How long payloads are kept, in whole days. It can't be shorter than any queue's retention plan.
+                Required for an existing bucket; otherwise it defaults to the longest plan.
+            encryption_key: The bucket's customer managed KMS key. By default, a new bucket uses S3 managed keys, and an
+                existing one uses ``bucket.encryption_key``.
+            access_logs_bucket: Where to send server access logs. By default, access isn't logged.
+            access_logs_prefix: The key prefix for log files in ``access_logs_bucket``.
 
         Raises:
-            InvalidSettingsError: Settings are wrong; the message lists all of them.
+            InvalidSettingsError: One or more arguments are invalid. The message lists each one with its fix.
         """
         super().__init__(scope, construct_id, argument="expiration", given=expiration)
         mistakes = Mistakes(describe(self))
@@ -209,8 +216,8 @@ class ExtendedClientBucket(RetainedForQueues):
             bucket is None or expiration is not None,
             "expiration",
             expiration,
-            "must be given for a bucket that exists, whose lifecycle is unknown here",
-            "pass expiration=Duration.days(...) as that bucket has it",
+            "is required for an existing bucket, because this construct doesn't know its lifecycle rules",
+            "pass expiration=Duration.days(...) to match that bucket's lifecycle rule",
         )
         check_prefix(mistakes, "prefix", prefix)
         mistakes.raise_all()
@@ -228,11 +235,11 @@ class ExtendedClientBucket(RetainedForQueues):
         )
 
     def grant_put(self, grantee: iam.IGrantable) -> iam.Grant:
-        """Allow what an Extended Client needs to send."""
+        """Grant an Extended Client permission to write payloads."""
         return self._grant(grantee, "s3:PutObject", ["kms:Decrypt", "kms:GenerateDataKey"])
 
     def grant_read(self, grantee: iam.IGrantable) -> iam.Grant:
-        """Allow reading payloads, and distinguishing a missing payload from a denied one."""
+        """Grant permission to read payloads, and to tell a missing payload from denied access."""
         return self._grant(grantee, "s3:GetObject", ["kms:Decrypt"], listing=True)
 
     def _grant(self, grantee: iam.IGrantable, action: str, keys: list[str], *, listing: bool = False) -> iam.Grant:

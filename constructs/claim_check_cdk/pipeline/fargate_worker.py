@@ -107,14 +107,14 @@ class FargateWorker:
             mistakes.add(
                 "service",
                 service,
-                f"has a container {_ID} already, and memory and scaling are those of one worker",
-                "make a task definition and a service for each pipeline; they can run the same image",
+                f"already has a container named {_ID}, and its memory and scaling are sized for one worker",
+                "create a task definition and a service for each pipeline; they can run the same image",
             )
         elif has_auto_scaling(self._service):
             mistakes.add(
                 "service",
                 service,
-                "has auto scaling already, and add_worker() scales the service on the backlog",
+                "already has auto scaling, but add_worker() scales the service on the backlog",
                 "pass an ecs.FargateService without auto scaling, and set min_tasks and max_tasks; or, to keep your "
                 "scaling, add the container yourself with consumer_environment() and grant_worker()",
             )
@@ -124,13 +124,18 @@ class FargateWorker:
             "timeout": time_limit,
         }
         for argument, value in computed_from.items():
-            limit = "must be known at synth, since the settings of the worker follow from it"
+            limit = "must be known at synthesis, because the worker's settings are computed from it"
             mistakes.require(not is_token(value), argument, "a token", limit, "pass a fixed value")
 
     def _check_arguments(self, mistakes: Mistakes) -> None:
         check_handler_name(mistakes, self._handler)
         mistakes.require_range(
-            "grace", self._grace, low=0, high=MAX_GRACE_SECONDS, unit="s", fix="Fargate ends a task after 120 s"
+            "grace",
+            self._grace,
+            low=0,
+            high=MAX_GRACE_SECONDS,
+            unit="s",
+            fix="shorten it; Fargate kills a stopping task after 120 s",
         )
         mistakes.require_range(
             "timeout",
@@ -138,11 +143,17 @@ class FargateWorker:
             low=0,
             high=SQS_MAX_VISIBILITY_SECONDS,
             unit="s",
-            fix="SQS hides a message for 12 hours at most",
+            fix="shorten it; SQS hides a message for at most 12 hours",
         )
-        mistakes.require_range("min_tasks", self._min_tasks, low=0, high=_MAX_TASKS, fix="leave it out for 0")
         mistakes.require_range(
-            "max_tasks", self._max_tasks, low=max(1, self._min_tasks), high=_MAX_TASKS, fix="at least min_tasks"
+            "min_tasks", self._min_tasks, low=0, high=_MAX_TASKS, fix="leave it out to use the default of 0"
+        )
+        mistakes.require_range(
+            "max_tasks",
+            self._max_tasks,
+            low=max(1, self._min_tasks),
+            high=_MAX_TASKS,
+            fix="choose a number in that range; it can't be less than min_tasks",
         )
         options = self._options
         of_event_source = {
@@ -218,6 +229,7 @@ class FargateWorker:
             Annotations.of(self._pipeline).add_warning_v2(
                 "claim-check:worker-storage",
                 f"The worker has {self.size.temp_mib * MIB / GIB:.15g} GiB for temporary files. A larger payload is "
-                "dead-lettered unless the handler reads it in one pass, outside of an SQL transaction. Fix: lower "
-                f"max_payload, or set ephemeral_storage_gib of the task definition to {IMAGE_GIB} GiB more than it.",
+                "dead-lettered unless the handler reads it in one pass, outside a SQL transaction. Fix: lower "
+                f"max_payload, or set the task definition's ephemeral_storage_gib to {IMAGE_GIB} GiB more than "
+                "max_payload.",
             )

@@ -19,15 +19,17 @@ from claim_check_cdk.shared.validation import Mistakes, describe
 
 @checks_arguments()
 class InboxTable(RetainedTable):
-    """A DynamoDB table of inbox rows: gate, lease, completion and failure record of each event.
+    """The DynamoDB table that records each event's state, so that a duplicate doesn't take effect twice.
 
-    Billed per request, with point-in-time recovery; it stays when it leaves the stack. Rows expire by the same sum as
-    the payloads, since a redrive after that would apply its effect twice. A sparse, sharded index holds the rows that
-    are not completed, so that failed and stuck work is listed without a scan.
+    Each row serves as an event's gate, lease, and record of completion or failure. Rows are kept as long as payloads,
+    because an event redriven after its row expired would take effect again. A sparse, sharded index of unfinished rows
+    lets you list failed and stuck events without a scan.
+
+    The table uses on-demand billing and point-in-time recovery, and is retained when you remove it from the stack.
 
     Attributes:
-        table: The table, or the database.
-        ttl_seconds: How long a row is kept, seconds: a number that is known at synth.
+        table: The underlying DynamoDB table, or the `PostgresStore`.
+        ttl_seconds: How long a row is kept, in seconds. The value is a token that resolves at synthesis.
     """
 
     def __init__(
@@ -39,20 +41,20 @@ class InboxTable(RetainedTable):
         time_to_live: Duration | None = None,
         encryption_key: kms.IKey | None = None,
     ) -> None:
-        """Create the table; pass the queues whose events it records to `retain_for`.
+        """Create the table. Pass each queue whose events it records to `retain_for`.
 
         Args:
-            scope: Parent construct.
-            construct_id: Id within the parent.
-            table: A table that exists, with the partition key ``pk``, a string, and no sort key. If this app makes it,
-                it receives the index and the time to live; if it is imported, a warning says what it must have. Or a
-                PostgreSQL database. By default a table is made.
-            time_to_live: How long a row is kept; never shorter than the plan of any queue (the synthesis fails and
-                prints it). By default exactly that plan.
-            encryption_key: Customer managed key. By default DynamoDB uses an AWS owned key.
+            scope: The parent construct, usually your stack.
+            construct_id: An ID that is unique within ``scope``.
+            table: An existing table whose only key is the string ``pk``, or a `PostgresStore`. If your app creates the
+                table, the index and TTL are added to it. If it's imported, a warning tells you what it needs. By
+                default, a new table is created.
+            time_to_live: How long to keep a row. If it's shorter than any queue's retention plan, synthesis fails and
+                prints the plan. Defaults to the longest plan.
+            encryption_key: A customer managed KMS key for the table. By default, DynamoDB uses an AWS owned key.
 
         Raises:
-            InvalidSettingsError: A setting is wrong.
+            InvalidSettingsError: An argument is invalid, or ``table`` has the wrong keys or TTL attribute.
         """
         super().__init__(scope, construct_id, argument="time_to_live", given=time_to_live)
         if table is None:
@@ -64,17 +66,17 @@ class InboxTable(RetainedTable):
         self.ttl_seconds: float = lazy_number(self._kept_seconds)
 
     def grant_consumer(self, grantee: iam.IGrantable) -> iam.Grant:
-        """Allow what a consumer does with inbox rows: conditional writes by key; no query, no scan, no deletion."""
+        """Grant a consumer permission to write rows by key. It can't query, scan, or delete."""
         # TransactWriteItems has no action of its own, but needs those of its items.
         return self._grant(grantee, "PutItem", "UpdateItem")
 
     def grant_operator(self, grantee: iam.IGrantable) -> iam.Grant:
-        """Allow reading rows by key, and listing what is not completed through the index; no scan, no write."""
+        """Grant permission to read rows by key and list unfinished rows. The grantee can't scan or write."""
         rows = self._grant(grantee, "BatchGetItem", "GetItem")
         return rows.combine(self._grant(grantee, "Query", index=OPEN_INDEX))
 
     def grant_rerun(self, grantee: iam.IGrantable) -> iam.Grant:
-        """Allow what ``claim-check inbox rerun`` does with rows: read all of them, and reopen completed ones."""
+        """Grant the permissions for ``claim-check inbox rerun``: reading all rows, and reopening completed ones."""
         return self.grant_operator(grantee).combine(self._grant(grantee, "PutItem", "Scan"))
 
 
@@ -84,9 +86,9 @@ def _prepare(inbox: Construct, table: dynamodb.ITable) -> None:
     if not isinstance(cfn, dynamodb.CfnTable | dynamodb.CfnGlobalTable):
         Annotations.of(inbox).add_warning_v2(
             "claim-check:imported-table",
-            f"'{table.node.path}' is imported, so it cannot be checked here. It must have the partition key "
-            f"{PARTITION_KEY} (a string), no sort key, the TTL attribute {TTL}, and an index '{OPEN_INDEX}' of whole "
-            f"items with the keys {OPEN_SHARD} and {OPEN_SINCE} (strings).",
+            f"'{table.node.path}' is imported, so this app can't check it. It must have the partition key "
+            f"{PARTITION_KEY} (a string), no sort key, the TTL attribute {TTL}, and an index '{OPEN_INDEX}' with the "
+            f"keys {OPEN_SHARD} and {OPEN_SINCE} (strings) that projects all attributes.",
         )
         return
     resolve = Stack.of(cfn).resolve
@@ -94,9 +96,13 @@ def _prepare(inbox: Construct, table: dynamodb.ITable) -> None:
     keys = [f"{key['attributeName']} ({types[key['attributeName']]})" for key in resolve(cfn.key_schema)]
     ttl = (resolve(cfn.time_to_live_specification) or {}).get("attributeName", TTL)
     mistakes = Mistakes(describe(inbox))
-    fix = "pass another table, or leave it out (one is made)"
+    fix = "pass another table, or leave it out to have one created"
     mistakes.require(
-        keys == [f"{PARTITION_KEY} (S)"], "table", f"keys {', '.join(keys)}", f"must be {PARTITION_KEY} (S) alone", fix
+        keys == [f"{PARTITION_KEY} (S)"],
+        "table",
+        f"keys {', '.join(keys)}",
+        f"must be {PARTITION_KEY} (S), with no sort key",
+        fix,
     )
     mistakes.require(ttl == TTL, "table", f"TTL attribute {ttl}", f"must be {TTL}, or none", fix)
     mistakes.raise_all()

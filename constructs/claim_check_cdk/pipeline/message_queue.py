@@ -39,15 +39,17 @@ PoisonPolicy = Literal["dead-letter", "block"]
 @checks_arguments()
 @dataclass(frozen=True, slots=True, kw_only=True)
 class FifoOptions:
-    """Options of a FIFO queue. The type of a queue cannot change after its creation.
+    """Options for a FIFO queue. You can't change a queue's type after it's created.
 
     Attributes:
-        on_poison: What happens to a message that can never succeed. ``dead-letter``: it goes to the DLQ and its group
-            continues, so the group's order is broken. ``block``: there is no DLQ, its group waits, order never breaks;
-            alarm long before the queue's retention ends, since expiry would be silent loss.
-        high_throughput: Deduplicates and limits per message group, for many groups. By default true.
-        tenant_groups: Whether the message groups of events begin with their tenant, so that one tenant cannot block
-            another. By default they do. With False, producers use each ``group_id`` as it is, as version 0.1 did.
+        on_poison: What to do with a message that can never succeed. With ``dead-letter``, it goes to the DLQ and its
+            group continues without it, which breaks the order. With ``block``, there is no DLQ and the group waits,
+            which preserves the order. Act on the alarms for a blocked group well before the queue's retention ends,
+            because SQS deletes expired messages silently.
+        high_throughput: Whether to use high throughput mode, in which deduplication and throughput limits apply per
+            message group. It works best with many groups.
+        tenant_groups: Whether to prefix each message group with the event's tenant, so that one tenant can't block
+            another. With False, producers use ``group_id`` unchanged, as version 0.1 did.
     """
 
     on_poison: PoisonPolicy
@@ -79,22 +81,23 @@ class _Terms:
     )
 )
 class MessageQueue(Construct):
-    """A queue for envelopes, standard or FIFO, with a dead-letter queue of the same type. Both can exist already.
+    """A standard or FIFO queue with a matching dead-letter queue (DLQ). Either can be an existing queue.
 
-    New queues are encrypted, refuse requests without TLS, and stay when they leave the stack. A new source queue has a
-    name that follows from its place in the app, because the DLQ's redrive-allow policy must name it without a
-    dependency cycle: a queue that was kept must be imported, or deleted, before the same app can create it again.
+    New queues are encrypted, require TLS, and are retained when you remove them from the stack. A new source queue is
+    named after its construct path, so that the DLQ's redrive allow policy can refer to it without a dependency cycle.
+    As a result, you must import or delete a retained queue before the same app can create it again.
 
-    On a standard queue a message may carry a message group id: SQS then shares the consumers fairly between the groups,
-    such as one per tenant (fair queues); it gives no order. Nothing has to be set here for that.
+    Fair queues need no setting here. If messages on a standard queue have a message group ID, such as their tenant, SQS
+    shares consumers fairly among the groups, without ordering the messages.
 
     Attributes:
-        queue: The source queue.
-        dead_letter_queue: Its DLQ; None on a FIFO queue that blocks.
-        visibility_timeout: How long a received message is hidden.
-        max_message_bytes: Largest message the queue takes, bytes; producers must know it.
-        max_receive_count: Receives after which SQS moves a message to the DLQ, if the consumer has not done so.
-        fifo: The options of a FIFO queue; None on a standard queue.
+        queue: The underlying SQS queue.
+        dead_letter_queue: The DLQ, or None for a FIFO queue with ``on_poison="block"``.
+        visibility_timeout: How long a received message stays hidden from other consumers.
+        max_message_bytes: The largest message that the queue accepts, in bytes. Producers need this value.
+        max_receive_count: The number of receives after which SQS moves a message to the DLQ, if the consumer hasn't
+            already.
+        fifo: The FIFO options, or None for a standard queue.
     """
 
     def __init__(
@@ -116,36 +119,40 @@ class MessageQueue(Construct):
         fifo: FifoOptions | None = None,
         queue_name: str | None = None,
     ) -> None:
-        """Create both queues, or use those that exist.
+        """Create both queues, or use existing ones.
 
         Args:
-            scope: Parent construct.
-            construct_id: Id within the parent.
-            queue: A queue that exists. If this app makes it, its properties are read and checked, and it must have a
-                DLQ unless it is a FIFO queue that blocks. If it is imported, the other arguments say what it has, and a
-                warning lists what must hold. By default one is made.
-            function_timeout: Timeout of the function, or longest handling of the worker, that reads the queue. By
-                default one minute.
-            max_batching_window: How long Lambda gathers a batch; standard queues only. By default not at all.
-            visibility_timeout: How long a received message is hidden, at least 6 x ``function_timeout`` plus
-                ``max_batching_window``, at most 12 hours. By default exactly that.
-            retention: How long the queue keeps a message, 60 s to 14 d. By default 4 days; 14 days are assumed of an
-                imported one.
-            dead_letter_retention: How long the DLQ keeps a message; at least ``retention``. By default 14 days.
-            dead_letter_queue: A DLQ of your own, of the same type, account and Region; its redrive-allow policy is then
-                yours too. By default one is made.
-            outage: An outage of S3 or the database this long sends no valid message to the DLQ. By default 6 hours.
-            max_receive_count: Receives after which SQS moves a message, at least what ``outage`` asks
-                for; on FIFO also what standing behind nine failing messages of its group takes, at five attempts each.
-                At most 1,000. By default exactly that, never below 50.
-            max_message_size: Largest message, 1 KiB to 1 MiB. By default 1 MiB, set explicitly.
-            encryption_key: Customer managed key for both queues. By default SQS uses its own keys (SSE-SQS).
-            fifo: Makes it a FIFO queue. By default it is a standard queue.
-            queue_name: Name of the source queue, up to 80 characters; ends in ``.fifo`` exactly on FIFO. By default it
-                follows from stack name and path.
+            scope: The parent construct, usually your stack.
+            construct_id: An ID that is unique within ``scope``.
+            queue: An existing queue to use. If your app creates it, its properties are checked, and it must have a DLQ
+                unless it's a FIFO queue that blocks. If it's imported, describe it with the other arguments; a warning
+                lists what it needs. By default, a new queue is created.
+            function_timeout: The timeout of the function that reads the queue, or the longest that a worker takes for
+                one message. Defaults to one minute.
+            max_batching_window: How long Lambda waits to fill a batch, which adds to the visibility timeout. For
+                standard queues only. Defaults to zero.
+            visibility_timeout: How long a received message stays hidden, up to 12 hours. The default and minimum is six
+                times ``function_timeout``, plus ``max_batching_window``.
+            retention: How long the queue keeps a message, from 60 seconds to 14 days. Defaults to 4 days. For an
+                imported queue, 14 days is assumed.
+            dead_letter_retention: How long the DLQ keeps a message. It can't be shorter than ``retention``. Defaults to
+                14 days.
+            dead_letter_queue: An existing DLQ of the same type, in the same account and Region. You manage its redrive
+                allow policy. By default, a new DLQ is created.
+            outage: The longest S3 or database outage to ride out without dead-lettering valid messages. It determines
+                ``max_receive_count``. Defaults to 6 hours.
+            max_receive_count: The number of receives after which SQS moves a message to the DLQ, up to 1,000. The
+                default and minimum is enough to outlast ``outage``, and never less than 50. On a FIFO queue, it also
+                covers waiting behind nine failing messages in the same group, at five attempts each.
+            max_message_size: The largest message that the queues accept, from 1 KiB to 1 MiB. Defaults to 1 MiB, which
+                is set explicitly in the template.
+            encryption_key: A customer managed KMS key for both queues. By default, they use SQS managed keys (SSE-SQS).
+            fifo: Creates a FIFO queue with these options. By default, the queue is a standard queue.
+            queue_name: The name of the source queue, up to 80 characters. It must end in ``.fifo`` for a FIFO queue,
+                and only then. By default, it's derived from the stack name and construct path.
 
         Raises:
-            InvalidSettingsError: Settings are wrong; the message lists all of them.
+            InvalidSettingsError: One or more arguments are invalid. The message lists each one with its fix.
         """
         super().__init__(scope, construct_id)
         self._where = describe(self)
@@ -193,8 +200,8 @@ class MessageQueue(Construct):
         if terms.visibility_timeout is None and (is_token(function_timeout) or is_token(max_batching_window)):
             Annotations.of(self).add_warning_v2(
                 "claim-check:visibility-timeout",
-                "The timeout or the batching window is not known at synth, so the visibility timeout is 12 hours: "
-                "after a crash, a message can stay hidden that long. Fix: pass a MessageQueue whose "
+                "The timeout or the batching window is not known at synthesis, so the visibility timeout is 12 "
+                "hours: after a crash, a message can stay hidden that long. Fix: pass a MessageQueue whose "
                 "visibility_timeout is 6 times the longest timeout.",
             )
 
@@ -295,7 +302,7 @@ class MessageQueue(Construct):
             least = format_seconds(known_seconds(self._retention) or 0)
             needs.append(f"'{dlq.node.path}' must keep messages for at least {least}")
         if needs:
-            text = f"An imported queue cannot be checked here: {'; '.join(needs)}."
+            text = f"This app can't check an imported queue: {'; '.join(needs)}."
             Annotations.of(self).add_warning_v2("claim-check:imported-queue", text)
 
     def _check_dead_letters(self, mistakes: Mistakes, retention: Duration | None, queue: sqs.IQueue | None) -> int:
@@ -303,7 +310,7 @@ class MessageQueue(Construct):
         if self._blocks:
             if retention is not None or queue is not None:
                 fix = "leave dead_letter_queue and dead_letter_retention out, or choose on_poison='dead-letter'"
-                mistakes.add("fifo.on_poison", "block", limit="has no dead-letter queue", fix=fix)
+                mistakes.add("fifo.on_poison", "block", limit="can't be combined with a dead-letter queue", fix=fix)
             return 0
         seconds = known_seconds(retention)
         if queue is not None:
@@ -312,7 +319,7 @@ class MessageQueue(Construct):
                     "dead_letter_queue",
                     f"'{queue.node.path}', a {'FIFO' if queue.fifo else 'standard'} queue",
                     limit=f"must be of the same type as its source, {'FIFO' if self.fifo else 'standard'}",
-                    fix="leave it out (one is made), or name a queue of that type",
+                    fix="leave it out to have one created, or pass a queue of that type",
                 )
             seconds = retention_of(queue) or seconds
         seconds = SQS_MAX_RETENTION_SECONDS if seconds is None else seconds
@@ -321,7 +328,7 @@ class MessageQueue(Construct):
             mistakes.add(
                 "dead_letter_retention",
                 format_seconds(seconds),
-                limit=f"must not be below retention = {format_seconds(source)}: a standard queue keeps the first "
+                limit=f"must not be below retention = {format_seconds(source)}: a standard queue keeps the original "
                 "enqueue time, so SQS could delete a message the moment it arrives in the DLQ",
                 fix="keep messages there for 14 d, or shorten retention",
             )
@@ -330,13 +337,14 @@ class MessageQueue(Construct):
     # --- Using ------------------------------------------------------------------------------------------------------
 
     def retention_plan(self, terms: RetentionTerms | None = None) -> RetentionPlan:
-        """How long a payload must be kept whose pointer goes through this queue.
+        """Return how long a payload must be kept if its message goes through this queue.
 
         Args:
-            terms: What does not follow from the queue. By default `RetentionTerms()`.
+            terms: The parts of the retention plan that don't come from the queue's settings. Defaults to
+                `RetentionTerms()`.
 
         Raises:
-            InvalidSettingsError: A term is wrong.
+            InvalidSettingsError: One of the terms is invalid.
         """
         terms = terms or RetentionTerms()
         mistakes = Mistakes(self._where)
@@ -353,21 +361,21 @@ class MessageQueue(Construct):
         )
 
     def count_archive(self, keep: Duration) -> None:
-        """Have every plan of this queue include an archive of its dead-lettered messages.
+        """Include an archive of dead-lettered messages in this queue's retention plans.
 
-        Payload buckets and inboxes read the plan at synth, so the order of calls does not matter.
+        Buckets and inboxes read the plan at synthesis, so the order of calls doesn't matter.
 
         Args:
-            keep: How long a message can stay there. Of several archives the longest counts.
+            keep: How long a message can stay in the archive. With several archives, the longest time applies.
         """
         self._archived_seconds = max(self._archived_seconds, known_seconds(keep) or 0)
 
     def grant_publish(self, grantee: iam.IGrantable) -> iam.Grant:
-        """Allow sending to the queue, single and in batches."""
+        """Grant permission to send messages to the queue, individually or in batches."""
         return _grant_send(self.queue, grantee)
 
     def grant_consume(self, grantee: iam.IGrantable) -> iam.Grant:
-        """Allow receiving, deleting and hiding messages, and sending to the DLQ."""
+        """Grant permission to receive and delete messages, change their visibility, and send them to the DLQ."""
         grant = _grant(
             self.queue,
             grantee,
@@ -438,13 +446,16 @@ def _terms_of_existing(
         if not is_imported(queue) and not _blocks(terms.fifo):
             count = terms.max_receive_count or least_receives
             fix = f"pass sqs.DeadLetterQueue(queue=…, max_receive_count={count}) to the queue"
-            mistakes.add("dead_letter_queue", None, limit="must exist, for messages that cannot be processed", fix=fix)
+            mistakes.add(
+                "dead_letter_queue", None, limit="is required, to hold messages that can't be processed", fix=fix
+            )
         return terms
     if given.dead_letter_queue is not None and given.dead_letter_queue.queue_arn != redrive.queue.queue_arn:
         mistakes.add(
             "dead_letter_queue",
             f"'{given.dead_letter_queue.node.path}'",
-            limit=f"must be that of {path}, '{redrive.queue.node.path}', or failed messages would be in two queues",
+            limit=f"must be the DLQ that {path} already uses, '{redrive.queue.node.path}', or failed messages would "
+            "be split between two queues",
             fix="leave it out",
         )
     receives = None if is_token(redrive.max_receive_count) else int(redrive.max_receive_count)
@@ -466,7 +477,7 @@ def _visibility(
             f"{seconds} s",
             limit=f"must be at least 6 x function timeout + max_batching_window = 6 x {timeout} s + {gathering} s = "
             f"{least} s",
-            fix="set at least that, or shorten the timeout of the function",
+            fix="raise it, or shorten the function's timeout",
         )
     return given or Duration.seconds(least)
 
@@ -488,22 +499,22 @@ def _check_receive_count(mistakes: Mistakes, terms: _Terms, outage: Duration | N
         mistakes.add(
             "outage",
             format_seconds(seconds),
-            limit=f"must be shorter than retention = {format_seconds(retention)}, which ends every message",
+            limit=f"must be shorter than retention = {format_seconds(retention)}, after which SQS deletes a message",
             fix="keep messages longer, or plan for a shorter outage",
         )
     count = known(terms.max_receive_count)
     if count is not None and count < least:
-        in_group = ", behind nine failing messages of its group" if terms.fifo else ""
+        in_group = ", behind nine failing messages in its group" if terms.fifo else ""
         mistakes.add(
             "max_receive_count",
             count,
             limit=f"must be at least {least} (an outage of {format_seconds(seconds)}{in_group})",
-            fix="set at least that (by default it is computed), or pass a shorter outage to a MessageQueue; "
-            "the retry budget is the consumer's max_attempts",
+            fix="raise it, leave it out to have it computed, or pass a shorter outage to a MessageQueue; to limit "
+            "retries, use the consumer's max_attempts",
         )
     if count is not None and count > SQS_MAX_RECEIVE_COUNT:
-        limit = f"must be at most {SQS_MAX_RECEIVE_COUNT}, the limit of SQS"
-        mistakes.add("max_receive_count", count, limit=limit, fix="leave it out (it is computed)")
+        limit = f"must be at most {SQS_MAX_RECEIVE_COUNT}, the SQS limit"
+        mistakes.add("max_receive_count", count, limit=limit, fix="leave it out to have it computed")
     if least > SQS_MAX_RECEIVE_COUNT:
         limit = f"needs a maxReceiveCount of {least}, and SQS allows {SQS_MAX_RECEIVE_COUNT}"
         mistakes.add("outage", format_seconds(seconds), limit=limit, fix="plan for a shorter outage")

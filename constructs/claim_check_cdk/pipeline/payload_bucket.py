@@ -39,21 +39,21 @@ REQUEST_METRICS_ID: Final = "payloads"
 
 @checks_arguments(tokens_in_days=("unconfirmed_expiration",))
 class PayloadBucket(RetainedForQueues):
-    """A bucket that holds nothing but payloads: no public access, TLS only, encrypted, written once.
+    """An encrypted, write-once bucket that keeps each payload for as long as a message can refer to it.
 
-    Its policy refuses unconditional writes below ``payloads/``, except the parts of a multipart upload. Payloads expire
-    after exactly as long as a pointer to them can exist, computed from every queue passed to `retain_for`. Uploads that
-    were never finished are aborted after one day, and uploads by grant that were never confirmed expire by their tag.
-    The bucket stays when it leaves the stack; with the removal policy ``DESTROY``, it is deleted with its payloads.
+    The bucket blocks public access and requires TLS. Its policy denies unconditional writes under ``payloads/``, except
+    for the parts of a multipart upload. The expiration is computed from the queues that you pass to `retain_for`.
+    Incomplete uploads are aborted after one day, and direct uploads that are never confirmed expire based on a tag.
 
-    A bucket that exists can be used instead: its policy and encryption stay as they are.
+    The bucket is retained when you remove it from the stack. With the ``DESTROY`` removal policy, it's deleted along
+    with its payloads. If you pass an existing bucket, its policy and encryption don't change.
 
     Attributes:
-        bucket: The bucket.
-        versioned: Whether it keeps versions, so that a claim may name one; assumed of a bucket that exists.
-        unconfirmed_expiration: How long an upload by grant is kept that was never confirmed; None for a bucket that
-            exists.
-        request_metrics_id: The filter of the metrics of its requests; None if there are none.
+        bucket: The underlying S3 bucket.
+        versioned: Whether the bucket keeps object versions, so that a claim can refer to one. Always True for an
+            existing bucket.
+        unconfirmed_expiration: How long an unconfirmed direct upload is kept. None for an existing bucket.
+        request_metrics_id: The name of the filter for S3 request metrics, or None if they're off.
     """
 
     def __init__(
@@ -75,41 +75,43 @@ class PayloadBucket(RetainedForQueues):
         object_lock: bool = False,
         object_lock_retention: s3.ObjectLockRetention | None = None,
     ) -> None:
-        """Create the bucket, or use one that exists; pass the queues that may hold pointers into it to `retain_for`.
+        """Create the bucket or use an existing one. Pass each queue that refers to its payloads to `retain_for`.
 
         Args:
-            scope: Parent construct.
-            construct_id: Id within the parent.
-            bucket: A bucket that exists. If this app makes it, it receives a lifecycle rule for ``payloads/``, and its
-                other rules are checked. If it is imported, a warning says how long it must keep payloads; if it has a
-                customer managed key, import it with ``Bucket.from_bucket_attributes(encryption_key=…)``. By default one
-                is made.
-            expiration: How long a payload is kept, whole days; never shorter than the plan of any queue (the synthesis
-                fails and prints it). By default exactly that plan.
-            unconfirmed_expiration: The same for an upload by grant that was never confirmed. By default 7 days.
-            encryption_key: Customer managed key of a new bucket. By default S3 uses its own keys.
-            versioned: Keeps versions; noncurrent ones expire by the same plan. By default it does not.
-            lifecycle_rules: Rules of your own, such as a transition to another storage class; one that ends a
-                payload before its plan is reported at synthesis. By default there are none.
-            access_logs_bucket: Receives server access logs, such as ``AccessLogBucket(...).bucket``; must be encrypted
-                with S3's own keys. By default there are no access logs.
-            access_logs_prefix: Where in that bucket.
-            data_events_trail: A CloudTrail trail that records each read and write of a payload. By default none.
-            request_metrics: Whether CloudWatch counts requests, errors and latencies below ``payloads/``, for the
-                dashboard: custom metrics, up to 16 of them, which cost about 5 USD a month and nothing while no request
-                is made. By default it does.
-            request_metrics_id: Name of the filter of these metrics. By default ``payloads``, and none for a bucket that
-                exists.
-            object_lock: Enables Object Lock, so that evidence can be put under legal hold; needs ``versioned``.
-            object_lock_retention: Default retention of every object version; needs ``object_lock``.
+            scope: The parent construct, usually your stack.
+            construct_id: An ID that is unique within ``scope``.
+            bucket: An existing bucket to use. If your app creates it, it gets a lifecycle rule for ``payloads/`` and
+                its other rules are checked. If it's imported, a warning tells you how long it must keep payloads.
+                Import a bucket that has a customer managed key with
+                ``Bucket.from_bucket_attributes(encryption_key=…)``. By default, a new bucket is created.
+            expiration: How long to keep payloads, in whole days. If it's shorter than any queue's retention plan,
+                synthesis fails and prints the plan. Defaults to the longest plan.
+            unconfirmed_expiration: How long to keep a direct upload that is never confirmed, in whole days. Defaults to
+                7 days.
+            encryption_key: A customer managed KMS key for a new bucket. By default, the bucket uses S3 managed keys.
+            versioned: Whether to keep object versions. Noncurrent versions expire on the same schedule as payloads.
+            lifecycle_rules: Your own lifecycle rules, such as a transition to another storage class. Synthesis reports
+                any rule that expires or archives payloads before the retention plan ends.
+            access_logs_bucket: Where to send server access logs, such as ``AccessLogBucket(...).bucket``. That bucket
+                must use S3 managed keys. By default, access isn't logged.
+            access_logs_prefix: The key prefix for log files in ``access_logs_bucket``.
+            data_events_trail: A CloudTrail trail that should record every payload read and write.
+            request_metrics: Whether CloudWatch tracks requests, errors, and latency under ``payloads/``, for the
+                dashboard. This adds up to 16 custom metrics, which cost about $5 a month, and nothing while there are
+                no requests.
+            request_metrics_id: The name of the filter for those metrics. Defaults to ``payloads`` for a new bucket, and
+                to no filter for an existing one.
+            object_lock: Whether to turn on S3 Object Lock, so that you can put payloads under legal hold. Requires
+                ``versioned``.
+            object_lock_retention: The default Object Lock retention for every object version. Requires ``object_lock``.
 
         Raises:
-            InvalidSettingsError: Settings are wrong; the message lists all of them.
+            InvalidSettingsError: One or more arguments are invalid. The message lists each one with its fix.
         """
         super().__init__(scope, construct_id, argument="expiration", given=expiration)
         mistakes = Mistakes(describe(self))
         if object_lock and not versioned:
-            limit = "needs versioned, by which noncurrent versions expire"
+            limit = "requires versioned, which makes noncurrent versions expire"
             mistakes.add("object_lock", object_lock, limit=limit, fix="set versioned=True as well")
         _check_lifecycle_rules(mistakes, lifecycle_rules)
 
@@ -223,7 +225,7 @@ class PayloadBucket(RetainedForQueues):
 
     @property
     def queues(self) -> Sequence[PlannedQueue]:
-        """Whatever may refer to its payloads, as passed to `retain_for` so far."""
+        """The queues that have been passed to `retain_for` so far."""
         return [queue for queue, _ in self._queues]
 
     def grant_put(
@@ -233,15 +235,15 @@ class PayloadBucket(RetainedForQueues):
         event_types: Collection[str] | None = None,
         tenants: Collection[str] | None = None,
     ) -> iam.Grant:
-        """Allow writing payloads, including multipart uploads, and checking one that exists already.
+        """Grant permission to write payloads, including multipart uploads, and to check a payload that already exists.
 
         Args:
-            grantee: The principal.
-            event_types: Of these event types only. By default of all.
-            tenants: Of these tenants only. By default of all.
+            grantee: The role, function, or other principal that gets the permissions.
+            event_types: Limit the grant to these event types. By default, it covers all types.
+            tenants: Limit the grant to these tenants. By default, it covers all tenants.
 
         Raises:
-            InvalidSettingsError: A tenant or event type has an invalid name.
+            InvalidSettingsError: A tenant or event type name is invalid.
         """
         # HeadObject needs GetObject: after a 412 the producer checks the existing object. PutObject allows each step
         # of a multipart upload except aborting it.
@@ -251,9 +253,9 @@ class PayloadBucket(RetainedForQueues):
         return grant.combine(grant_read_encryption(grantee, self.bucket))
 
     def grant_upload(self, grantee: iam.IGrantable) -> iam.Grant:
-        """Allow granting direct uploads of payloads to others, and confirming them.
+        """Grant permission to presign direct uploads for clients, and to confirm those uploads.
 
-        A presigned request has the permissions of its signer, which therefore needs those that the upload uses.
+        A presigned request runs with its signer's permissions, so the grant includes everything that the upload needs.
         """
         actions = ["s3:DeleteObjectTagging", "s3:GetObject", "s3:GetObjectTagging", "s3:PutObject"]
         actions += ["s3:PutObjectTagging"]
@@ -270,15 +272,15 @@ class PayloadBucket(RetainedForQueues):
         event_types: Collection[str] | None = None,
         tenants: Collection[str] | None = None,
     ) -> iam.Grant:
-        """Allow reading payloads, and distinguishing a missing payload from a denied one.
+        """Grant permission to read payloads, and to tell a missing payload from denied access.
 
         Args:
-            grantee: The principal.
-            event_types: Of these event types only. By default of all.
-            tenants: Of these tenants only. By default of all.
+            grantee: The role, function, or other principal that gets the permissions.
+            event_types: Limit the grant to these event types. By default, it covers all types.
+            tenants: Limit the grant to these tenants. By default, it covers all tenants.
 
         Raises:
-            InvalidSettingsError: A tenant or event type has an invalid name.
+            InvalidSettingsError: A tenant or event type name is invalid.
         """
         prefixes = self._prefixes("grant_read", event_types, tenants)
         actions = ["s3:GetObject", "s3:GetObjectVersion"] if self.versioned else ["s3:GetObject"]
@@ -304,8 +306,8 @@ class PayloadBucket(RetainedForQueues):
         if is_imported(self.bucket) and self._given is None:
             Annotations.of(self).add_warning_v2(
                 "claim-check:imported-bucket",
-                f"'{self.bucket.node.path}' is imported, so its lifecycle cannot be checked here. It must keep objects "
-                f"below {PAYLOAD_PREFIX} for at least {self._kept_seconds() // DAY} days.",
+                f"'{self.bucket.node.path}' is imported, so this app can't check its lifecycle rules. It must keep "
+                f"objects under {PAYLOAD_PREFIX} for at least {self._kept_seconds() // DAY} days.",
             )
         return super()._check_retention()
 
@@ -343,10 +345,15 @@ def check_names(mistakes: Mistakes, argument: str, names: Collection[str] | None
     if names is None:
         return
     if isinstance(names, str) or not names:
-        mistakes.add(argument, repr(names), "must be a collection of at least one name", "leave it out for all")
+        mistakes.add(
+            argument,
+            repr(names),
+            "must be a collection of at least one name",
+            "pass a list of names, or leave it out to allow all",
+        )
         return
     for name in names:
-        mistakes.require_name(argument, name, "name it as events do; patterns are not allowed")
+        mistakes.require_name(argument, name, "use the exact name from the events; patterns are not allowed")
 
 
 def _check_lifecycle_rules(mistakes: Mistakes, lifecycle_rules: Sequence[s3.LifecycleRule]) -> None:
@@ -356,6 +363,6 @@ def _check_lifecycle_rules(mistakes: Mistakes, lifecycle_rules: Sequence[s3.Life
             rule.abort_incomplete_multipart_upload_after is None or not selects_objects,
             f"lifecycle_rules[{index}]",
             "abort_incomplete_multipart_upload_after with a filter by tag or size",
-            "S3 refuses the two in one rule",
+            "S3 doesn't allow both in one rule",
             "leave abort_incomplete_multipart_upload_after out: the bucket aborts all such uploads after a day",
         )

@@ -45,14 +45,14 @@ class PublishesTo(Protocol):
 
 @checks_arguments()
 class ProducerFunction(ClaimCheckFunction):
-    """Publishes what it is invoked with: JSON in, ids out.
+    """A Lambda function that publishes the JSON event you invoke it with, and returns the event's IDs.
 
-    A request takes up to 6 MB, which in base64 is about 4.5 MB of payload; larger files go through the library or are
-    uploaded straight to S3. An invalid event is reported in the invocation's error, before anything is written.
+    Lambda limits a request to 6 MB, which is about 4.5 MB of payload in base64. For larger files, use the library or
+    upload directly to S3. If an event is invalid, the invocation returns an error and nothing is written.
 
     Attributes:
-        service: Its name in logs, metrics and traces.
-        alarms: Its alarms by their ids.
+        service: The name used in logs, metrics, and traces.
+        alarms: The CloudWatch alarms, keyed by ID.
     """
 
     def __init__(
@@ -66,17 +66,18 @@ class ProducerFunction(ClaimCheckFunction):
         log_retention: logs.RetentionDays = logs.RetentionDays.ONE_MONTH,
         function_options: Mapping[str, Any] | None = None,
     ) -> None:
-        """Create the function, and let it publish.
+        """Create the function and grant it permission to publish.
 
         Args:
-            scope: Parent construct.
-            construct_id: Id within the parent.
-            pipeline: Where it publishes to.
-            handler_package: The package of the pipeline's handler, so that both functions share one asset. By default
-                the asset holds the library alone.
-            alarm_topic: Notified when an alarm goes into ALARM and when it returns to OK. By default there is none.
-            log_retention: How long logs are kept. By default one month.
-            function_options: More arguments of ``aws_lambda.Function``, such as ``vpc`` or ``layers``. By default none.
+            scope: The parent construct, usually your stack.
+            construct_id: An ID that is unique within ``scope``.
+            pipeline: The pipeline to publish to.
+            handler_package: Pass the pipeline's ``handler_package`` to have both functions share one asset. By default,
+                the asset contains only the library.
+            alarm_topic: An SNS topic to notify when an alarm goes into ALARM and when it returns to OK. By default,
+                alarms notify no one.
+            log_retention: How long CloudWatch Logs keeps the logs. Defaults to one month.
+            function_options: Additional arguments for ``aws_lambda.Function``, such as ``vpc`` or ``layers``.
         """
         environment = pipeline.producer_environment()
         super().__init__(

@@ -95,7 +95,13 @@ def size_function(
         memory_mib=memory_mib or sizing.computed_memory_mib,
         temp_mib=sizing.temp_mib if storage_bytes is None else storage_bytes // MIB,
     )
-    mistakes.require(expansion >= 1, "expansion_factor", expansion, "must be 1 or more", "1 means: as large as it is")
+    mistakes.require(
+        expansion >= 1,
+        "expansion_factor",
+        expansion,
+        "must be 1 or more",
+        "pass 1 if a payload takes no more memory than its size",
+    )
     if in_lambda:
         check_lambda_limits(mistakes, size, batch_size=batch_size, argument=argument)
         return size
@@ -110,12 +116,18 @@ def check_lambda_limits(
     """Note a size that a Lambda function cannot have, or that is too little."""
     most_records = max(1, known(batch_size) or SQS_MAX_BATCH_ENTRIES)
     records = size.sizing.concurrent_records
-    mistakes.require_range("concurrent_records", records, low=1, high=most_records, fix="at most the batch size")
+    mistakes.require_range(
+        "concurrent_records",
+        records,
+        low=1,
+        high=most_records,
+        fix="choose a number in that range; it can't exceed batch_size",
+    )
     _check_room(mistakes, size, argument, in_lambda=True)
 
 
 def _check_room(mistakes: Mistakes, size: FunctionSize, argument: str, *, in_lambda: bool) -> None:
-    fix = f"give it more, or lower {argument}, concurrent_records or expansion_factor, or stream"
+    fix = f"raise it, lower {argument}, concurrent_records, or expansion_factor, or use payload_access='stream'"
     for name, value, limit in size.sizing.refusals(
         memory_mib=size.memory_mib, temp_mib=size.temp_mib, in_lambda=in_lambda
     ):
@@ -145,7 +157,9 @@ def connect_queue(
     The function takes as many connections to ``store`` as it processes ``records`` at once. ``options`` are more
     arguments of the mapping.
     """
-    consume_alone(scope, queue, fix="make a pipeline for each consumer, publish to a topic, and subscribe() both to it")
+    consume_alone(
+        scope, queue, fix="create a pipeline for each consumer, publish to a topic, and subscribe() both to it"
+    )
     mistakes = Mistakes(describe(scope))
     cfn_function = function.node.default_child
     mistakes.require(
@@ -153,7 +167,7 @@ def connect_queue(
         "max_concurrency",
         max_concurrency,
         "cannot be combined with provisioned_pollers",
-        "leave one of them out",
+        "pass only one of them",
     )
     if max_concurrency is None and pollers is None:
         max_concurrency = default_concurrency(store)
@@ -167,7 +181,7 @@ def connect_queue(
                 reserved,
                 f"must be at least {limit} = {most:.15g}: SQS counts throttled invocations as receives, and "
                 "dead-letters their messages unprocessed",
-                "raise it, or lower the other",
+                "raise it, or lower the concurrency of the event source",
             )
         reason = "SQS invokes it synchronously: what fails stays in the queue, or goes to its dead-letter queue."
         acknowledge(cfn_function, "Serverless-LambdaDLQ", reason=reason)
@@ -204,8 +218,8 @@ def _invocations_of(pollers: lambda_.ProvisionedPollerConfig) -> float | None:
 def _other_mappings(mapping: lambda_.EventSourceMapping, queue: sqs.IQueue) -> list[str]:
     """What is wrong with functions of the app that read the queue, too, without a construct of this library."""
     return [
-        f"'{other.node.path}' receives messages of '{queue.node.path}', too, and each message goes to one function "
-        "only. Fix: remove it or set enabled=False, or make a queue for each function."
+        f"'{other.node.path}' also receives messages from '{queue.node.path}', and each message goes to only one "
+        "function. Fix: remove it, set enabled=False, or create a queue for each function."
         for other in mapping.node.root.node.find_all()
         if isinstance(other, lambda_.CfnEventSourceMapping)
         and other.event_source_arn == queue.queue_arn
@@ -222,8 +236,8 @@ def set_environment(scope: Construct, function: lambda_.IFunction, variables: Ma
         return
     Annotations.of(scope).add_warning_v2(
         "claim-check:consumer-environment",
-        f"The environment of '{function.node.path}' cannot be set here. Set the variables that consumer_environment() "
-        "returns where the function is made, or it processes nothing.",
+        f"This app can't set the environment of '{function.node.path}'. Where that function is defined, set the "
+        "variables that consumer_environment() returns, or it won't process any messages.",
     )
 
 

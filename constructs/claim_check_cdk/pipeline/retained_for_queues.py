@@ -30,16 +30,16 @@ _SQS_DEFAULTS: Final = {
 @checks_arguments()
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RetentionTerms:
-    """The terms of a retention plan that do not follow from the queue.
+    """The parts of a retention plan that don't come from the queue's settings.
 
     Attributes:
-        before_send: From the start of the upload until the pointer is sent: outbox or upload grant, longest upload. By
-            default one day.
-        delivery: How long SNS or EventBridge may retry the queue, plus the DLQ of that subscription or rule. By default
-            nothing: producers send to the queue directly.
-        redrive_rounds: How often a dead-lettered message may be sent back. By default once.
-        triage: Time a message may spend outside any queue or archive before its redrive. By default one day.
-        audit: Additional retention after the message can no longer be redriven. By default none.
+        before_send: The longest time from the start of an upload until its message is sent, including any wait in an
+            outbox or for a direct upload. Defaults to one day.
+        delivery: How long SNS or EventBridge can retry delivery to the queue, plus the retention of the subscription's
+            or rule's DLQ. Defaults to zero, for producers that send directly to the queue.
+        redrive_rounds: How many times a dead-lettered message can be redriven.
+        triage: How long a message can spend outside any queue or archive before it's redriven. Defaults to one day.
+        audit: Extra time to keep data after its message can no longer be redriven. Defaults to zero.
     """
 
     before_send: Duration = field(default_factory=lambda: Duration.days(1))
@@ -49,20 +49,25 @@ class RetentionTerms:
     audit: Duration = field(default_factory=lambda: Duration.days(0))
 
     def check(self, mistakes: Mistakes) -> None:
-        """Note what is wrong with the terms."""
+        """Add any invalid terms to ``mistakes``."""
         mistakes.require(
             known_seconds(self.before_send) != 0,
             "before_send",
             "0 s",
-            "must be at least a second: an upload takes time, and an older object is not published again",
-            "give the longest upload, or leave it out for a day",
+            "must be at least one second, because uploads take time and an object older than this is not published "
+            "again",
+            "pass the duration of the longest upload, or leave it out to use the default of one day",
         )
         mistakes.require(
-            self.redrive_rounds >= 0, "redrive_rounds", self.redrive_rounds, "must be 0 or more", "count the redrives"
+            self.redrive_rounds >= 0,
+            "redrive_rounds",
+            self.redrive_rounds,
+            "must be 0 or more",
+            "pass the number of times a message may be redriven",
         )
 
     def plan(self, *, name: str, source: int, dlq: int, processing: int, archive: int = 0) -> RetentionPlan:
-        """Create the plan of one queue; times in seconds."""
+        """Create the retention plan for one queue. All times are in seconds."""
         return RetentionPlan(
             name=name,
             before_send=known_seconds(self.before_send) or 0,
@@ -130,22 +135,23 @@ class RetainedForQueues(Construct):
         check_final_template(self, self._check_final_retention)
 
     def retain_for(self, queue: PlannedQueue | sqs.IQueue, *, terms: RetentionTerms | None = None) -> None:
-        """Keep data for as long as this queue could hold a pointer to it.
+        """Keep data for as long as a message in this queue or its DLQ could refer to it.
 
         Args:
-            queue: A queue that may hold pointers. For what is not known of an imported queue and its DLQ, the limits of
-                SQS are assumed; to state it, pass ``MessageQueue(queue=…)``.
-            terms: What does not follow from the queue. By default `RetentionTerms()`.
+            queue: A queue whose messages refer to the data. For an imported queue and its DLQ, the SQS maximums are
+                assumed. To state the actual values, pass ``MessageQueue(queue=…)``.
+            terms: The parts of the retention plan that don't come from the queue's settings. Defaults to
+                `RetentionTerms()`.
 
         Raises:
-            InvalidSettingsError: A term is wrong.
+            InvalidSettingsError: One of the terms is invalid.
         """
         planned = queue if isinstance(queue, PlannedQueue) else _PlainQueue(queue)
         planned.retention_plan(terms)  # Reports wrong terms now, not at synth.
         self._queues.append((planned, terms))
 
     def retention_plan(self) -> RetentionPlan | None:
-        """The longest plan of the queues counted so far; None if there is none."""
+        """Return the longest retention plan among the queues added so far, or None if there are no queues."""
         return longest(queue.retention_plan(terms) for queue, terms in self._queues)
 
     def _kept_seconds(self) -> int:

@@ -33,7 +33,7 @@ class RetainedTable(RetainedForQueues):
 
     @property
     def ttl_text(self) -> str:
-        """How long a finished row is kept, seconds, as text for an environment variable."""
+        """How long a finished row is kept, in seconds, as a string for an environment variable."""
         return lazy_text(self._kept_seconds)
 
     def _grant(self, grantee: iam.IGrantable, *actions: str, index: str | None = None) -> iam.Grant:

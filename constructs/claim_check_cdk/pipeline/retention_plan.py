@@ -30,19 +30,21 @@ class Term:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RetentionPlan:
-    """How long a payload must be kept, so that it does not expire before a message that refers to it.
+    """Calculates how long a payload must be kept to outlive every message that refers to it. Times are in seconds.
 
     Attributes:
-        source: Retention of the queue.
-        dlq: Retention of its dead-letter queue; 0 if it has none.
-        before_send: From the start of the upload until the pointer is sent: outbox or upload grant, longest upload.
-        delivery: How long SNS or EventBridge may retry the queue, and the DLQ of that subscription or rule.
-        processing: A message may be received in the last second of its retention, and is then processed for this long.
-        redrive_rounds: How often a dead-lettered message may be sent back, to pass through the queues once more.
-        triage: Time a message spends outside any queue, and outside an archive, before its redrive.
-        archive: How long the archive of a `DlqMonitor` keeps a message before it is redriven; 0 if there is none.
-        audit: Additional retention after that.
-        name: What the plan is of, in its table.
+        source: The queue's retention.
+        dlq: The dead-letter queue's retention, or 0 if there is none.
+        before_send: The longest time from the start of an upload until its message is sent, including any wait in an
+            outbox or for a direct upload.
+        delivery: How long SNS or EventBridge can retry delivery to the queue, plus the retention of the subscription's
+            or rule's DLQ.
+        processing: How long processing can take for a message that is received just before it expires.
+        redrive_rounds: How many times a dead-lettered message can be redriven, and so pass through the queues again.
+        triage: How long a message can spend outside any queue or archive before it's redriven.
+        archive: How long a `DlqMonitor` archive keeps a message before it's redriven, or 0 if there is no archive.
+        audit: Extra time to keep data after its message can no longer be redriven.
+        name: What the plan is for, shown in the heading of `table`.
     """
 
     source: int
@@ -74,46 +76,46 @@ class RetentionPlan:
 
     @property
     def passes(self) -> int:
-        """How often a message can pass through the queues: once, and once more for each redrive round."""
+        """How many times a message can pass through the queues: once, plus once for each redrive round."""
         return 1 + self.redrive_rounds
 
     @property
     def pass_seconds(self) -> int:
-        """The longest that a single pass takes, seconds."""
+        """The longest that one pass can take, in seconds."""
         return self.delivery + self.source + self.dlq + self.processing
 
     @property
     def seconds(self) -> int:
-        """The whole sum, seconds."""
+        """The total retention, in seconds."""
         outside = self.triage + self.redrive_rounds * self.archive
         return self.before_send + self.passes * self.pass_seconds + outside + self.audit
 
     @property
     def days(self) -> int:
-        """The sum in whole days, rounded up: what a lifecycle rule and the inbox's TTL are given."""
+        """The total retention, rounded up to whole days. Lifecycle rules and the inbox TTL use this value."""
         return -(-self.seconds // DAY)
 
     def terms(self) -> tuple[Term, ...]:
-        """The lines of the sum, in the formula's order."""
+        """Return the terms that make up the total, in the order of the formula."""
         archive = Term(
             "archive",
             self.archive,
-            "in the archive of dead-lettered messages, before each redrive",
+            "time in the dead-letter archive before each redrive",
             self.redrive_rounds,
         )
         return (
-            Term("before_send", self.before_send, "outbox or upload grant, and the longest upload"),
-            Term("delivery", self.delivery, "SNS or EventBridge retrying the queue", self.passes),
+            Term("before_send", self.before_send, "longest upload, plus any outbox or upload grant"),
+            Term("delivery", self.delivery, "delivery retries by SNS or EventBridge", self.passes),
             Term("source", self.source, "retention of the queue", self.passes),
             Term("dlq", self.dlq, "retention of the dead-letter queue", self.passes),
-            Term("processing", self.processing, "a message received in its last second", self.passes),
-            Term("triage", self.triage, "outside any queue and archive, before the redrive"),
+            Term("processing", self.processing, "a message received just before it expires", self.passes),
+            Term("triage", self.triage, "time outside any queue or archive before a redrive"),
             *((archive,) if self.archive and self.redrive_rounds else ()),
-            Term("audit", self.audit, "still wanted after that"),
+            Term("audit", self.audit, "extra retention after the last redrive"),
         )
 
     def table(self) -> str:
-        """The sum as a table, one term a line."""
+        """Return the calculation as a plain-text table, with one term per line."""
         rounds = f"{self.redrive_rounds} redrive round{'s'[: self.redrive_rounds != 1]}"
         passes = f"{self.passes} passes: the first and {rounds}" if self.redrive_rounds else "one pass, never redriven"
         lines = [f"Retention plan of {self.name} ({passes}):"]
@@ -128,17 +130,18 @@ class RetentionPlan:
         return "\n".join(lines)
 
     def refusal(self, *, argument: str, given: int) -> str | None:
-        """Why a retention of ``given`` seconds is too short, with the table of terms; None if it is long enough.
+        """Return an error message that shows the plan if ``given`` is too short, or None if it's long enough.
 
         Args:
-            argument: Name of the setting, for the text.
-            given: Seconds.
+            argument: The name of the setting, to use in the message.
+            given: The retention to check, in seconds.
         """
         if given >= self.days * DAY:
             return None
         return (
-            f"{argument} = {format_seconds(given)}: must be at least {self.days} d, or a message could outlive what it "
-            f"points at. Fix: leave {argument} out (it is computed), or shorten the terms below.\n{self.table()}"
+            f"{argument} = {format_seconds(given)}: must be at least {self.days} d, or a message could outlive the "
+            f"data it refers to. Fix: leave {argument} out to have it computed, or shorten the terms "
+            f"below.\n{self.table()}"
         )
 
 

@@ -65,7 +65,9 @@ class RetryNeeds:
         count = _receive_count_of(queue)
         if count is not None and count < self.receives:
             limit = f"needs a maxReceiveCount of at least {self.receives}, and the queue has {count}"
-            mistakes.add("retry_for", value, limit, f"give the queue max_receive_count={self.receives}, or shorten it")
+            mistakes.add(
+                "retry_for", value, limit, f"give the queue max_receive_count={self.receives}, or shorten retry_for"
+            )
         retention = queue.retention_plan().source
         least = retention_for_retries(self.seconds, fifo=self.fifo)
         if retention < least:
@@ -82,9 +84,10 @@ class RetryNeeds:
         if self._receives(None) <= SQS_MAX_RECEIVE_COUNT < self._receives(self.crash_seconds):
             Annotations.of(scope).add_warning_v2(
                 "claim-check:retry-for",
-                f"retry_for = {format_seconds(self.seconds)} holds for errors. If the consumer keeps crashing instead, "
-                f"a message can return every {format_seconds(self.crash_seconds)}, and SQS dead-letters it earlier, "
-                f"after {SQS_MAX_RECEIVE_COUNT} receives. Fix: shorten retry_for, or acknowledge this warning.",
+                f"retry_for = {format_seconds(self.seconds)} is guaranteed only for errors. If the consumer keeps "
+                f"crashing instead, a message can return every {format_seconds(self.crash_seconds)}, and SQS "
+                f"dead-letters it earlier, after {SQS_MAX_RECEIVE_COUNT} receives. Fix: shorten retry_for, or "
+                "acknowledge this warning.",
             )
 
 

@@ -59,8 +59,8 @@ class SenderBucket(RetainedForQueues):
         if is_imported(self.bucket):
             Annotations.of(self).add_warning_v2(
                 "claim-check:imported-bucket",
-                f"'{self.bucket.node.path}' is imported, so its lifecycle cannot be checked here. It must keep the "
-                f"objects {self._pattern} for at least {plan.days} days.",
+                f"'{self.bucket.node.path}' is imported, so this app can't check its lifecycle rules. It must keep "
+                f"objects that match {self._pattern} for at least {plan.days} days.",
             )
         return []
 
@@ -78,8 +78,8 @@ def check_prefix(mistakes: Mistakes, argument: str, prefix: str) -> None:
         is_foreign_prefix(prefix) and "," not in prefix,
         argument,
         repr(prefix),
-        f"must be no pattern, and must have a slash after {TENANT_PLACEHOLDER}",
-        f"name how keys begin, such as exports/ or exports/{TENANT_PLACEHOLDER}/",
+        f"must not contain wildcards or commas, and must have a slash after {TENANT_PLACEHOLDER}",
+        f"pass a literal prefix, such as exports/ or exports/{TENANT_PLACEHOLDER}/",
     )
 
 

@@ -28,13 +28,13 @@ _STEP_MIB: Final = 64
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Sizing:
-    """What a function needs.
+    """Calculates how much memory and temporary storage a consumer function needs.
 
     Attributes:
-        access: What the handler does with payloads.
-        max_payload: Largest payload, bytes.
-        concurrent_records: Records that one invocation processes concurrently.
-        expansion: How much larger a payload becomes in the handler's memory (1.0: as large as it is).
+        access: How the handler reads payloads. See the pipeline's ``payload_access``.
+        max_payload: The largest payload, in bytes.
+        concurrent_records: How many messages one invocation processes at the same time.
+        expansion: How many times its own size a payload takes up in the handler.
     """
 
     access: PayloadAccess
@@ -44,7 +44,7 @@ class Sizing:
 
     @property
     def payload_memory(self) -> int:
-        """Memory for payloads, bytes."""
+        """The memory needed for payloads, in bytes."""
         if self.access == "none":
             return 0
         if self.access == "memory":
@@ -53,22 +53,22 @@ class Sizing:
 
     @property
     def payload_temp(self) -> int:
-        """Temporary storage for payloads, bytes."""
+        """The temporary storage needed for payloads, in bytes."""
         return self._expanded if self.access == "file" else 0
 
     @property
     def memory_mib(self) -> int:
-        """Least memory of the function, MiB."""
+        """The minimum memory for the function, in MiB."""
         return FUNCTION_BASE_MEMORY_MIB + _mib(self.payload_memory)
 
     @property
     def temp_mib(self) -> int:
-        """Least temporary storage of the function, MiB; Lambda gives 512 in any case."""
+        """The minimum temporary storage for the function, in MiB. Lambda always provides at least 512."""
         return max(LAMBDA_MIN_TEMP_MIB, _mib(self.payload_temp))
 
     @property
     def computed_memory_mib(self) -> int:
-        """Memory to configure by default, MiB: a multiple of 64, at least 512."""
+        """The default memory for the function, in MiB: a multiple of 64, and at least 512."""
         return max(COMFORTABLE_MEMORY_MIB, math.ceil(self.memory_mib / _STEP_MIB) * _STEP_MIB)
 
     @property
@@ -76,16 +76,16 @@ class Sizing:
         return math.ceil(self.concurrent_records * self.max_payload * self.expansion)
 
     def memory_sum(self) -> str:
-        """The sum behind `memory_mib`."""
+        """Return the calculation of `memory_mib` as a string."""
         if self.access == "none":
             return f"{FUNCTION_BASE_MEMORY_MIB} MiB for interpreter, clients and library = {self.memory_mib} MiB"
         each = self._product if self.access == "memory" else self._streams
         return f"{FUNCTION_BASE_MEMORY_MIB} MiB for interpreter, clients and library + {each} = {self.memory_mib} MiB"
 
     def temp_sum(self) -> str:
-        """The sum behind `temp_mib`."""
+        """Return the calculation of `temp_mib` as a string."""
         if self.access != "file":
-            return f"Lambda's least, {LAMBDA_MIN_TEMP_MIB} MiB"
+            return f"Lambda's minimum, {LAMBDA_MIN_TEMP_MIB} MiB"
         return f"{self._product} = {_mib(self.payload_temp)} MiB, at least {LAMBDA_MIN_TEMP_MIB} MiB"
 
     @property
@@ -100,12 +100,12 @@ class Sizing:
     def refusals(
         self, *, memory_mib: int | None, temp_mib: int | None, in_lambda: bool = True
     ) -> list[tuple[str, str, str]]:
-        """What is too little, or more than Lambda has: (argument, value, limit with the sum) of each.
+        """Return an ``(argument, value, limit)`` tuple for each size that is too small or exceeds Lambda's limit.
 
         Args:
-            memory_mib: The function's memory; None if it is computed.
-            temp_mib: The function's temporary storage; None if it is computed.
-            in_lambda: Whether the limits of Lambda apply. They do not for a worker.
+            memory_mib: The function's memory in MiB, or None to use the computed value.
+            temp_mib: The function's temporary storage in MiB, or None to use the computed value.
+            in_lambda: Whether Lambda's limits apply. Pass False for a worker.
         """
         memory = self.computed_memory_mib if memory_mib is None else memory_mib
         temp = self.temp_mib if temp_mib is None else temp_mib
@@ -117,7 +117,7 @@ class Sizing:
         for argument, given, least, most, what, how in needs:
             needed = f"payload_access {self.access!r} needs {least} MiB of {what} ({how})"
             if in_lambda and not least <= given <= most:
-                refusals.append((argument, f"{given} MiB", f"{needed}, and Lambda has at most {most} MiB"))
+                refusals.append((argument, f"{given} MiB", f"{needed}, and Lambda allows at most {most} MiB"))
             elif given < least:
                 refusals.append((argument, f"{given} MiB", needed))
         return refusals

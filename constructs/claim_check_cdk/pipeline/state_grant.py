@@ -28,12 +28,12 @@ def grant_read_state(
     if not isinstance(table, PostgresStore):
         check_names(mistakes, "tenants", tenants)
     elif tenants is not None:
-        fix = "leave it out, and limit the user of the database with row security"
+        fix = "leave it out, and restrict the database user with row-level security"
         mistakes.add("tenants", repr(tenants), "cannot be enforced by IAM in PostgreSQL", fix)
     mistakes.raise_all()
     if isinstance(table, PostgresStore):
         return table.grant_connect(grantee)
-    refuse_foreign(grantee, table, "the table is read by its name")
+    refuse_foreign(grantee, table, "the table is accessed by name")
     keys = [inbox_key_of_hash(consumer=consumer, tenant_id=tenant, id_hash="*") for tenant in sorted(tenants or ["*"])]
     grant = iam.Grant.add_to_principal(
         grantee=grantee,

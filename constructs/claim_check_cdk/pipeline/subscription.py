@@ -160,7 +160,7 @@ def subscription_name(pipeline: Construct, topic: Topic) -> str:
         all(subscription.topic is not topic for subscription in subscriptions),
         "topic",
         f"'{topic.node.path}'",
-        "the pipeline has subscribed to it already",
+        "the pipeline already subscribes to it",
         "subscribe once, with filters that match all events that you need",
     )
     mistakes.raise_all()

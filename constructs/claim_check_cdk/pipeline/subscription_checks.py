@@ -23,14 +23,14 @@ _OR: Final = "$or"
 
 def check_order(mistakes: Mistakes, topic: IResource, queue: sqs.IQueue, *, fifo: bool) -> None:
     """Note a FIFO topic with a standard queue, and the reverse."""
-    kind = "a FIFO topic" if fifo else "which has no order"
-    needed = "a FIFO topic" if queue.fifo else "no FIFO topic"
+    kind = "a FIFO topic" if fifo else "which is unordered"
+    needed = "a FIFO topic" if queue.fifo else "a standard topic or an event bus"
     mistakes.require(
         queue.fifo == fifo,
         "topic",
         f"'{topic.node.path}', {kind}",
-        f"must be {needed}, like the queue of the pipeline",
-        "pass another topic, or fifo to the pipeline",
+        f"must be {needed}, to match the pipeline's queue",
+        "pass another topic, or change the pipeline's fifo argument",
     )
 
 
@@ -65,7 +65,9 @@ def check_bus(mistakes: Mistakes, bus: events.IEventBus, queue: sqs.IQueue, stac
             f"must be in {stack.region}, because a rule sends only to queues of its own Region",
             forward,
         )
-    check_rule_target(mistakes, queue, stack, other_fix="subscribe to an SNS topic that is created beside the queue")
+    check_rule_target(
+        mistakes, queue, stack, other_fix="subscribe to an SNS topic that is created in the queue's stack"
+    )
 
 
 def check_rule_target(mistakes: Mistakes, queue: sqs.IQueue, stack: Stack, *, other_fix: str) -> None:
@@ -82,7 +84,7 @@ def check_filter_policy(mistakes: Mistakes, policy: Mapping[str, Any]) -> None:
         combinations <= _MAX_COMBINATIONS,
         arguments,
         f"{combinations} combinations of values",
-        f"must be at most {_MAX_COMBINATIONS} for an SNS topic, which multiplies the numbers of their values",
+        f"must be at most {_MAX_COMBINATIONS} for an SNS topic, which multiplies the number of values in each list",
         "list fewer values, divide them among several pipelines, or subscribe to an event bus",
     )
     attributes = len(policy.keys() - {_OR})

@@ -67,22 +67,24 @@ _API_ALARMS: Final = {
 
 @checks_arguments(tokens=("burst_limit", "rate_limit"))
 class UploadApi(Construct):
-    """``POST /uploads`` grants a presigned PUT, ``POST /events`` verifies what was uploaded and publishes it.
+    """An HTTP API that lets clients upload payloads directly to S3 and then publish them.
 
-    Nothing large passes through the API or Lambda. Callers sign their requests with IAM credentials, unless another
-    authorizer is given. Uploads that are not confirmed expire by the bucket's own rule for them; the retention plan of
-    the pipeline counts how long a client may take.
+    ``POST /uploads`` returns an upload grant, which is a presigned PUT request. ``POST /events`` confirms the upload:
+    it verifies the object and publishes the event. Payloads never pass through API Gateway or Lambda.
+
+    Callers sign their requests with IAM credentials unless you pass an authorizer. A lifecycle rule on the bucket
+    expires unconfirmed uploads, and the pipeline's retention plan includes the time that a client may take.
 
     Attributes:
-        api: The HTTP API.
-        stage: Its only stage.
-        url: Its address, without a slash at the end.
-        uploads: The function construct that answers.
-        function: Its Lambda function.
-        access_logs: The log group of the API's access logs.
-        confirm_within: How old an upload may be when it is confirmed.
-        service: Its name in logs, metrics and traces.
-        alarms: Its alarms by their ids.
+        api: The API Gateway HTTP API.
+        stage: The API's only stage.
+        url: The API's base URL, without a trailing slash.
+        uploads: The `ClaimCheckFunction` that handles the requests.
+        function: The underlying Lambda function.
+        access_logs: The log group for the API's access logs.
+        confirm_within: The maximum age of an upload when it's confirmed.
+        service: The name used in logs, metrics, and traces.
+        alarms: The CloudWatch alarms, keyed by ID.
     """
 
     def __init__(
@@ -111,36 +113,41 @@ class UploadApi(Construct):
         """Create the API and its function.
 
         Args:
-            scope: Parent construct.
-            construct_id: Id within the parent.
-            pipeline: What uploads are published to.
-            topic: Publish to this topic or event bus instead, for all pipelines that subscribe to it.
-            authorizer: Who may call the API. By default principals with an IAM permission (`grant_invoke`).
-            tenant_claim: Claim of the caller's token, or of a Lambda authorizer's context, that names the only tenant
-                it may act for, or ``*`` if each may act for every tenant. Required with an ``authorizer``; callers with
-                IAM credentials are trusted with every tenant, as producers are.
-            event_types: Event types that callers may publish. Required with an ``authorizer``; callers with IAM
-                credentials may publish any by default.
-            allowed_origins: Origins whose pages may call the API and upload, such as ``https://app.example.com``; the
-                bucket gets the same rule. By default none: no CORS at all.
-            grant_expiry: How long after its grant an upload may begin, up to 1 hour. By default 15 minutes.
-            longest_upload: How long the slowest upload takes. By default 6 hours.
-            confirm_within: How old an upload may be when it is confirmed. By default an hour less than the bucket's
-                ``unconfirmed_expiration``; required for a bucket made elsewhere.
-            rate_limit: Requests a second that the API takes in all; more are answered with 429.
-            burst_limit: Requests at once that it takes.
-            tenant_quota: Requests an hour that are answered for one tenant; more are refused with 429. An upload takes
-                two. By default one tenant may use all of ``rate_limit``.
-            handler_package: The package of the pipeline's handler, so that the functions share one asset. By default
-                the asset holds the library alone.
-            encryption_key: Customer managed key of the access logs; its policy must allow CloudWatch Logs. By default
-                the service's own.
-            alarm_topic: Notified when an alarm goes into ALARM and when it returns to OK. By default there is none.
-            log_retention: How long logs are kept. By default one month.
-            function_options: More arguments of ``aws_lambda.Function``, such as ``vpc`` or ``layers``. By default none.
+            scope: The parent construct, usually your stack.
+            construct_id: An ID that is unique within ``scope``.
+            pipeline: The pipeline to publish confirmed uploads to.
+            topic: A topic or event bus to publish to instead of the queue, so that every subscribed pipeline receives
+                the events.
+            authorizer: A JWT or Lambda authorizer that decides who can call the API. By default, callers need IAM
+                permission; see `grant_invoke`.
+            tenant_claim: The token claim, or Lambda authorizer context key, that holds the one tenant a caller may act
+                for. Pass ``*`` to let any caller act for any tenant. Required with ``authorizer``. Like producers, IAM
+                callers can act for any tenant.
+            event_types: The event types that callers can publish. Required with ``authorizer``. By default, IAM callers
+                can publish any type.
+            allowed_origins: The origins from which browsers can call the API and upload, such as
+                ``https://app.example.com``. The bucket gets a matching CORS rule. By default, CORS is off.
+            grant_expiry: How long a client has to start an upload after receiving its grant, up to 1 hour. Defaults to
+                15 minutes.
+            longest_upload: How long you expect the slowest upload to take. Defaults to 6 hours.
+            confirm_within: The maximum age of an upload when it's confirmed. Defaults to an hour less than the bucket's
+                ``unconfirmed_expiration``. Required if the pipeline uses an existing bucket.
+            rate_limit: The requests per second that the API accepts across all callers. Requests over the limit get a
+                429 response.
+            burst_limit: The number of requests that the API accepts in a burst.
+            tenant_quota: The requests per hour that one tenant can make. Each upload takes two, and requests over the
+                quota get a 429 response. By default, one tenant can use all of ``rate_limit``.
+            handler_package: Pass the pipeline's ``handler_package`` to have the functions share one asset. By default,
+                the asset contains only the library.
+            encryption_key: A customer managed KMS key for the access logs. Its policy must allow CloudWatch Logs to use
+                it. By default, CloudWatch Logs uses its own keys.
+            alarm_topic: An SNS topic to notify when an alarm goes into ALARM and when it returns to OK. By default,
+                alarms notify no one.
+            log_retention: How long CloudWatch Logs keeps the logs. Defaults to one month.
+            function_options: Additional arguments for ``aws_lambda.Function``, such as ``vpc`` or ``layers``.
 
         Raises:
-            InvalidSettingsError: Settings are wrong; the message lists all of them.
+            InvalidSettingsError: One or more arguments are invalid. The message lists each one with its fix.
         """
         super().__init__(scope, construct_id)
         unconfirmed = known_seconds(getattr(pipeline.bucket, "unconfirmed_expiration", None))
@@ -153,7 +160,13 @@ class UploadApi(Construct):
         _check_times(mistakes, grant_seconds, longest_seconds, confirm_seconds, latest)
         _check_callers(mistakes, authorizer, tenant_claim, event_types)
         _check_origins(mistakes, allowed_origins)
-        mistakes.require_range("tenant_quota", tenant_quota, low=2, high=10**9, fix="an upload takes two requests")
+        mistakes.require_range(
+            "tenant_quota",
+            tenant_quota,
+            low=2,
+            high=10**9,
+            fix="choose a number in that range; each upload takes two requests",
+        )
         mistakes.raise_all()
 
         self.service = f"{pipeline.service}-uploads"
@@ -226,7 +239,7 @@ class UploadApi(Construct):
         self.alarms = self._alarms(alarm_topic)
 
     def grant_invoke(self, grantee: iam.IGrantable) -> iam.Grant:
-        """Allow a principal to call both operations, where callers sign with IAM credentials."""
+        """Grant permission to call both routes, if the API uses IAM authorization."""
         refuse_foreign(grantee, self.api, "an HTTP API has no resource policy")
         arns = [
             Stack.of(self).format_arn(
@@ -293,8 +306,8 @@ class UploadApi(Construct):
         if not isinstance(bucket, s3.Bucket):
             Annotations.of(self).add_warning_v2(
                 "claim-check:cors",
-                "The bucket is imported, so its CORS rules could not be changed here. They must allow PUT with all "
-                f"headers from {', '.join(origins)}, or pages cannot upload.",
+                "The bucket is imported, so this app can't change its CORS rules. They must allow PUT with all "
+                f"headers from {', '.join(origins)}, or browsers can't upload.",
             )
             return
         bucket.add_cors_rule(
@@ -325,14 +338,19 @@ def _check_times(
     mistakes: Mistakes, grant: int | None, longest: int | None, confirm: int | None, latest: int | None
 ) -> None:
     mistakes.require_range(
-        "grant_expiry", grant, low=1, high=UPLOAD_GRANT_MAX_SECONDS, unit="s", fix="leave it out for 15 minutes"
+        "grant_expiry",
+        grant,
+        low=1,
+        high=UPLOAD_GRANT_MAX_SECONDS,
+        unit="s",
+        fix="leave it out to use the default of 15 minutes",
     )
     mistakes.require(
         confirm is not None,
         "confirm_within",
         None,
-        "must be given for a bucket made elsewhere: it is unknown here when that deletes what is not confirmed",
-        "pass confirm_within, at least an hour less than its lifecycle rule for the tag state=unconfirmed",
+        "is required for an existing bucket, because this construct doesn't know when it deletes unconfirmed uploads",
+        "pass a confirm_within at least an hour shorter than the bucket's lifecycle rule for the tag state=unconfirmed",
     )
     if confirm is None:
         return
@@ -340,8 +358,8 @@ def _check_times(
         latest is None or confirm <= latest,
         "confirm_within",
         f"{confirm} s",
-        f"must be at most {latest} s, an hour less than the bucket's unconfirmed_expiration: S3 deletes some time "
-        "after it decided to",
+        f"must be at most {latest} s, an hour less than the bucket's unconfirmed_expiration, because S3 deletes an "
+        "object some time after marking it as expired",
         "leave it out, or raise unconfirmed_expiration",
     )
     needed = (grant or 0) + (longest or 0)
@@ -374,14 +392,14 @@ def _check_callers(
         bool(tenant_claim),
         "tenant_claim",
         repr(tenant_claim),
-        "must be given with an authorizer: without it, every caller could act for every tenant",
-        'name the claim that holds the caller\'s tenant; "*" if all callers may act for all tenants',
+        "is required with an authorizer: without it, any caller could act for any tenant",
+        "pass the name of the claim that holds the caller's tenant, or '*' to let any caller act for any tenant",
     )
     mistakes.require(
         event_types is not None,
         "event_types",
         None,
-        "must be given with an authorizer: without it, callers could publish events that only your systems should",
+        "is required with an authorizer: without it, callers could publish events that only your own systems should",
         'name what they may publish, such as event_types=["DocumentUploaded"]',
     )
 
@@ -391,6 +409,6 @@ def _check_origins(mistakes: Mistakes, origins: Sequence[str]) -> None:
         all(known(origin) is None or _ORIGIN.fullmatch(origin) for origin in origins),
         "allowed_origins",
         repr(origins),
-        "must be a list of origins: scheme and host, without path or wildcard",
-        "name each, such as https://app.example.com",
+        "must be a list of origins, each with a scheme and a host but no path or wildcard",
+        "list each origin, such as https://app.example.com",
     )

@@ -50,12 +50,12 @@ _TIMEOUT_SECONDS: Final = 60
 
 _OWN_QUEUE: Final = "leave it out: the construct creates a standard queue and a DLQ that fit its retries"
 _FIXES: Final = {
-    "handler": "leave it out; to run code of your own, subscribe another pipeline to the same topic",
+    "handler": "leave it out; to run your own code, subscribe another pipeline to the same topic",
     "payload_access": "leave it out: endpoints receive links to payloads, and the function reads none",
     "isolate_tenants": "leave it out: endpoints receive links to payloads, and the function reads none",
     "timeout": "leave it out: an endpoint has 10 seconds to respond",
     "max_attempts": "pass retry_delays, with one delay for each attempt after the first",
-    "retry_for": "pass retry_delays: their sum is the time for which an event is retried",
+    "retry_for": "pass retry_delays; their sum determines how long an event is retried",
     "max_batching_window": _OWN_QUEUE,
     "queue": _OWN_QUEUE,
     "dead_letter_queue": _OWN_QUEUE,
@@ -110,13 +110,13 @@ class WebhookPipelineOptions(TypedDict, total=False):
 class WebhookDelivery(Construct):
     """Delivers each event to the HTTPS endpoints that are registered for its tenant.
 
-    Each endpoint has its own attempts and a circuit breaker. Events that an endpoint did not accept are in the
+    Each endpoint has its own retries and its own circuit breaker. Events that an endpoint never accepts go to the
     dead-letter queue. Register endpoints with ``claim-check webhooks add``.
 
     Attributes:
-        pipeline: The pipeline to which you publish.
-        endpoints: The table of the endpoints, and of their answers to events that failed.
-        secret: The secret from which the signing secrets of the endpoints are derived.
+        pipeline: The pipeline to publish your events to.
+        endpoints: The table that stores the endpoints, and their responses to failed deliveries.
+        secret: The secret from which each endpoint's signing secret is derived.
     """
 
     def __init__(
@@ -131,18 +131,18 @@ class WebhookDelivery(Construct):
         """Create the pipeline and the table.
 
         Args:
-            scope: Parent construct.
-            construct_id: Id within the parent.
-            retry_delays: Time before the second and each later attempt, up to 60 hours in total. Retries end when their
-                sum has passed, even if the breaker has held attempts back. By default up to 51 attempts in 38 minutes,
-                as SNS delivers to HTTPS endpoints.
-            allow_private: Whether endpoints can have private addresses. By default they cannot.
-            pipeline: More arguments of `ClaimCheckPipeline`, such as ``bucket`` and ``alarm_topic``, except
-                ``handler``, ``timeout``, ``max_attempts``, ``retry_for``, ``payload_access``, ``isolate_tenants``, and
-                those that describe the queue. By default ``max_concurrency`` is 20.
+            scope: The parent construct, usually your stack.
+            construct_id: An ID that is unique within ``scope``.
+            retry_delays: The delay before each retry, up to 60 hours in total. Retries stop once the total has elapsed,
+                even if the circuit breaker held some back. The default is up to 51 attempts in 38 minutes, like SNS
+                delivery to HTTPS endpoints.
+            allow_private: Whether to allow endpoints with private IP addresses.
+            pipeline: Additional arguments for `ClaimCheckPipeline`, such as ``bucket`` or ``alarm_topic``. You can't
+                pass ``handler``, ``timeout``, ``max_attempts``, ``retry_for``, ``payload_access``, ``isolate_tenants``,
+                or arguments that configure the queue. Here, ``max_concurrency`` defaults to 20.
 
         Raises:
-            InvalidSettingsError: Settings are wrong; the message lists all of them.
+            InvalidSettingsError: One or more arguments are invalid. The message lists each one with its fix.
         """
         super().__init__(scope, construct_id)
         delays: Sequence[int] = WEBHOOK_DELAYS
@@ -204,7 +204,7 @@ class WebhookDelivery(Construct):
         self.pipeline.bucket.retain_for(self)  # it links to payloads whose events are completed
 
     def retention_plan(self, terms: RetentionTerms | None = None) -> RetentionPlan:
-        """The plan of its queue."""
+        """Return the retention plan for the delivery queue."""
         return replace(self.pipeline.queue.retention_plan(terms), name=describe(self))
 
 
@@ -214,8 +214,9 @@ def _check_delays(mistakes: Mistakes, delays: Sequence[int]) -> None:
         0 < longest <= _MAX_DELAYS,
         "retry_delays",
         f"{len(delays)} delays, up to {format_seconds(longest)} in total",
-        f"must be at least one, and at most {format_seconds(_MAX_DELAYS)}, counting 30 min or more for each",
-        "leave it out for 51 attempts in 38 minutes",
+        f"must have at least one delay and total at most {format_seconds(_MAX_DELAYS)}, where each delay counts as at "
+        "least 30 min",
+        "leave it out to use the default of 51 attempts in 38 minutes",
     )
 
 

@@ -52,7 +52,8 @@ class WantedSize:
             "memory_limit_mib",
             memory_mib,
             f"must be at least {least_memory} MiB ({'memory_size_mib' if self.memory_mib else least.memory_sum()})",
-            "give the task definition more, or lower max_payload, concurrent_records or expansion_factor, or stream",
+            "give the task definition more memory, lower max_payload, concurrent_records, or expansion_factor, or "
+            "use payload_access='stream'",
         )
         least_gib = math.ceil((self.temp_bytes or least.payload_temp) / GIB) + IMAGE_GIB
         mistakes.require(
@@ -61,7 +62,8 @@ class WantedSize:
             storage_gib,
             f"must be at least {least_gib} GiB ({IMAGE_GIB} GiB for the image + "
             f"{'ephemeral_storage' if self.temp_bytes else least.temp_sum()}), and Fargate has {MAX_STORAGE_GIB}",
-            "leave it out of the task definition, or lower max_payload or concurrent_records, or stream",
+            "leave it out of the task definition, lower max_payload or concurrent_records, or use "
+            "payload_access='stream'",
         )
         memory = self.memory_mib or memory_mib
         temp = (self.temp_bytes or (storage_gib - IMAGE_GIB) * GIB) // MIB

@@ -30,7 +30,7 @@ def check_lifecycle(
             return
         own_prefix = _prefix_of(bucket, lifecycle_rule)
         if prefix.startswith(own_prefix) or own_prefix.startswith(prefix):
-            name = repr(lifecycle_rule["Id"]) if "Id" in lifecycle_rule else "without id"
+            name = repr(lifecycle_rule["Id"]) if "Id" in lifecycle_rule else "without an ID"
             limit = f"must be at least {plan.days} d, or a message could outlive its payload"
             fix = f"lengthen or remove the rule; if it is the construct's own, {RETENTION_FIX}"
             value = f"lifecycle rule {name} = {min(ends)} d"
@@ -82,7 +82,7 @@ def check_expiry(bucket: Resource, *, prefix: str) -> Iterator[Finding]:
     """Some lifecycle rule removes the payloads below a prefix."""
     expiring = (lifecycle_rule for lifecycle_rule in _untagged_rules(bucket) if "ExpirationInDays" in lifecycle_rule)
     if not any(prefix.startswith(_prefix_of(bucket, lifecycle_rule)) for lifecycle_rule in expiring):
-        limit = "must have one, or payloads are kept for ever"
+        limit = "must have one, or payloads are kept forever"
         fix = "add rules with add_lifecycle_rule() instead of replacing them; to keep payloads longer, pass expiration"
         yield Finding("payload-expiry", bucket, f"no lifecycle rule expires {prefix}", limit, fix)
 
@@ -98,7 +98,10 @@ def check_archive(bucket: Resource, *, prefix: str, days: int) -> Iterator[Findi
     ]
     if min(ends, default=None) != days:
         value = f"the lifetime of archived messages = {f'{min(ends)} d' if ends else 'unlimited'}"
-        limit = f"must be {days} d: less deletes messages early, and more keeps them longer than their payloads"
+        limit = (
+            f"must be {days} d: a shorter time deletes messages early, and a longer one lets them outlive their "
+            "payloads"
+        )
         yield Finding("archive-retention", bucket, value, limit, "set it with ArchiveOptions(keep=…)")
 
 
@@ -134,6 +137,6 @@ def check_public_access(bucket: Resource) -> Iterator[Finding]:
 @rule
 def _check_unversioned(bucket: Resource) -> Iterator[Finding]:
     if bucket.get("VersioningConfiguration.Status", "") == "Enabled":
-        limit = "must be off, since consumers are not allowed to read versions, and old versions would never expire"
+        limit = "must be off, because consumers are not allowed to read versions, and old versions would never expire"
         fix = "pass versioned=True to a PayloadBucket"
         yield Finding("versioning", bucket, "VersioningConfiguration = Enabled", limit, fix)

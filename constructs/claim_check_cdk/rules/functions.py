@@ -58,13 +58,13 @@ def check_settings(function: Resource, kinds: Collection[type[Settings]], *, is_
         except InvalidSetting as error:
             is_about_a_token = any(f"= {text!r}:" in str(error) for text in stand_ins.values())
             if not is_about_a_token:
-                fix = "correct the argument of that name"
+                fix = "correct the corresponding argument"
                 yield Finding("settings", function, "The function would not start", str(error), fix)
     size = sum(len(f"{name}{value}".encode()) for name, value in variables.items())
     if size > LAMBDA_MAX_ENV_BYTES:
         largest = max(variables, key=lambda name: len(variables[name]))
         value = f"The environment variables have at least {size} bytes"
-        limit = f"Lambda takes {LAMBDA_MAX_ENV_BYTES}. The largest is {largest}"
+        limit = f"Lambda allows {LAMBDA_MAX_ENV_BYTES}. The largest is {largest}"
         fix = "shorten it, for example by listing fewer tenants, event types or destinations"
         yield Finding("settings", function, value, limit, fix)
 
@@ -164,4 +164,6 @@ def _check_modes(function: Resource, *, consumes: bool) -> Iterator[Finding]:
         )
     for name, reason in reasons.items():
         if function.raw(name) is not None:
-            yield Finding("function-options", function, f"{name} is set", f"must not be: {reason}", "leave it out")
+            yield Finding(
+                "function-options", function, f"{name} is set", f"must not be set, because {reason}", "leave it out"
+            )

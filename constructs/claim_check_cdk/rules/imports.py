@@ -64,12 +64,12 @@ def check_imports(function: Resource, entry_point: str, asset: Bundle, requireme
     missing = [absent for module in modules for absent in scan.missing(module)]
 
     other_sources = {
-        "one of its layers has it": function.properties.get("Layers"),
-        "its file system has it": function.properties.get("FileSystemConfigs"),
+        "one of its layers provides it": function.properties.get("Layers"),
+        "its file system provides it": function.properties.get("FileSystemConfigs"),
         "its environment adds it": any(name in (variables or {}) for name in _PATH_VARIABLES),
         "its code adds it to the import path": scan.changes_imports,
         "an override replaced its handler": function.properties.get("Handler") != entry_point,
-        "its Python has it": int(minor) > NEWEST_KNOWN_MINOR,
+        "its Python version includes it": int(minor) > NEWEST_KNOWN_MINOR,
     }
     doubt = next((reason for reason, applies in other_sources.items() if applies), None)
     limit = "the function's asset has no such module, so every invocation would fail"
@@ -89,13 +89,15 @@ def _syntax_error(function: Resource, error: str, *, minor: int, may_be_unused: 
     limit = "the module cannot be imported, so every invocation would fail"
     may_be_newer_syntax = minor > sys.version_info.minor
     if may_be_newer_syntax:
-        limit += f" unless Python 3.{minor} reads what 3.{sys.version_info.minor} does not"
-    return Finding(_RULE, function, error, limit, "correct it", is_error=not (may_be_newer_syntax or may_be_unused))
+        limit += f" unless the syntax is valid in Python 3.{minor} but not in 3.{sys.version_info.minor}"
+    return Finding(
+        _RULE, function, error, limit, "correct the syntax error", is_error=not (may_be_newer_syntax or may_be_unused)
+    )
 
 
 def _fix_in_code(module: str, folders: Mapping[Path, str]) -> str | None:  # noqa: PLR0911 - one fix for each mistake
     if module.startswith("."):
-        return f"import {module.lstrip('.')} without dots, because this file is not that deep in a package"
+        return f"import {module.lstrip('.')} without the leading dots, which point outside this file's package"
     if "." in module:
         return "correct the name, or add the file"
     for folder, place in folders.items():
@@ -112,7 +114,10 @@ def _fix_in_code(module: str, folders: Mapping[Path, str]) -> str | None:  # noq
 
 def _fix_in_requirements(module: str, folders: Mapping[Path, str], requirements: Path | None) -> str:
     if removed_in(module) is not None:
-        return f"replace it, or add a package that provides it: Lambda lacks it since Python 3.{removed_in(module)}"
+        return (
+            "replace it, or add a package that provides it: Lambda hasn't included it since Python "
+            f"3.{removed_in(module)}"
+        )
     package = _DISTRIBUTIONS.get(module, f"the package that provides {module}")
     if requirements is not None:
         how = ", with uv add" if requirements.name == "uv.lock" else ""

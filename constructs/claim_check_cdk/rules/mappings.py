@@ -88,7 +88,7 @@ def _check_partial_failures(mapping: Resource) -> Iterator[Finding]:
 @rule
 def _check_filter(mapping: Resource) -> Iterator[Finding]:
     if mapping.objects("FilterCriteria.Filters"):
-        limit = "must not be: Lambda deletes the messages that do not match, without a record"
+        limit = "must not be set, because Lambda deletes messages that don't match and keeps no record of them"
         fix = "pass event_types or tenants to the pipeline, or filters to subscribe()"
         yield Finding("event-filter", mapping, "FilterCriteria is set", limit, fix)
 

@@ -47,8 +47,11 @@ def check_permissions(deployment: Deployment) -> Iterator[Finding]:
             raise UnknownValueError(role, f"permission for {action}")
         else:
             state = "not allowed"
-        limit = f"must be allowed, since '{resource.construct.node.path}' is in the settings of its function or task"
-        fix = "keep the grants of the construct; pass a KMS key as encryption_key, so that it is granted"
+        limit = f"must be allowed, because its function or task is configured to use '{resource.construct.node.path}'"
+        fix = (
+            "keep the construct's grants; if you use a KMS key, pass it as encryption_key so that access to it is "
+            "granted"
+        )
         yield Finding("permissions", role, f"{action} = {state}", limit, fix)
 
 

@@ -59,10 +59,10 @@ def _check_dead_letter_retention(queue: Resource, dead_letter_queue: Resource) -
     kept = number_of(dead_letter_queue, name)
     if kept < SQS_MAX_RETENTION_SECONDS and kept < number_of(queue, name):
         limit = (
-            f"must not be below that of its source, {format_seconds(number_of(queue, name))}: SQS could delete a "
-            "message the moment it arrives"
+            f"must not be below its source queue's retention of {format_seconds(number_of(queue, name))}, or SQS "
+            "could delete a message the moment it arrives"
         )
-        fix = "keep dead-lettered messages for 14 d, or shorten the retention of the source"
+        fix = "keep dead-lettered messages for 14 d, or shorten the source queue's retention"
         yield Finding("dead-letter-queue", dead_letter_queue, f"{name} = {format_seconds(kept)}", limit, fix)
 
 
@@ -85,7 +85,7 @@ def _check_redrive_permission(templates: Templates, queue: Resource, dead_letter
     if any(PLACEHOLDER.match(str(arn).rpartition(":")[2]) and not templates.referenced(arn, QUEUE) for arn in sources):
         raise UnknownValueError(dead_letter_queue, "RedriveAllowPolicy")
     limit = f"must allow '{queue.construct.node.path}', or SQS rejects its redrive policy"
-    fix = "leave the policy as it is, and rename the source only with queue_name"
+    fix = "leave the policy unchanged, and use queue_name to rename the source queue"
     yield Finding("dead-letter-queue", dead_letter_queue, f"RedriveAllowPolicy = {permission}", limit, fix)
 
 
@@ -104,7 +104,7 @@ def check_type(queue: Resource, *, fifo: bool) -> Iterator[Finding]:
     """The queue is of the type that its producers and consumers were configured for."""
     if queue.get("FifoQueue", default=False) != fifo:
         limit = f"must be {fifo}, as its producers, consumers and dead-letter queue assume"
-        yield Finding("queue-type", queue, f"FifoQueue = {not fifo}", limit, "choose the type with the argument fifo")
+        yield Finding("queue-type", queue, f"FifoQueue = {not fifo}", limit, "choose the type with the fifo argument")
 
 
 @rule

@@ -64,7 +64,7 @@ def check_single_policy(templates: Templates, resource: Resource) -> Iterator[Fi
     """One resource sets the policy of a bucket or a queue."""
     count = len(list(_policies_of(templates, resource)))
     if count > 1:
-        limit = "must have one, because each replaces the statements of the others"
+        limit = "must have only one, because each replaces the statements of the others"
         fix = "add statements with add_to_resource_policy()"
         yield Finding("permissions", resource, f"{count} policy resources", limit, fix)
 

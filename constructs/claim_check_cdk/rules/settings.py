@@ -74,12 +74,15 @@ def _check_receive_count(deployment: Deployment, queue: Resource, kind: type[Set
     assumed = deployment.number(ConsumerSettings, "max_receive_count")
     if assumed and assumed != count:
         variable = ConsumerSettings.variable("max_receive_count")
-        limit = f"must equal {variable} = {assumed}, by which the consumer recognizes the last receive"
+        limit = f"must equal {variable} = {assumed}, which the consumer uses to recognize the last receive"
         fix = "pass max_receive_count to a MessageQueue instead"
         yield Finding("receive-count", queue, f"maxReceiveCount = {count}", limit, fix)
     attempts = deployment.number(kind, "max_attempts") or 0
     if count <= attempts:
-        limit = f"must be more than the consumer's {attempts} attempts, or SQS dead-letters messages without a reason"
+        limit = (
+            f"must be more than the consumer's {attempts} attempts, or SQS dead-letters messages without recording a "
+            "reason"
+        )
         yield Finding("receive-count", queue, f"maxReceiveCount = {count}", limit, "raise it, or lower max_attempts")
 
 

@@ -34,7 +34,7 @@ def check_tables(deployment: Deployment) -> Iterator[Finding]:
             yield from _check_index(table)
     if outbox is not None and outbox.raw("StreamSpecification") is None:
         limit = "must be set, since the stream invokes the relay"
-        yield Finding("table-schema", outbox, "StreamSpecification = none", limit, "keep the stream of the table")
+        yield Finding("table-schema", outbox, "StreamSpecification = none", limit, "keep the table's stream")
 
 
 def _keys(table: Resource, schema: Any) -> list[str]:  # noqa: ANN401 - JSON
@@ -50,8 +50,8 @@ def _check_keys(table: Resource, names: list[str]) -> Iterator[Finding]:
     keys = _keys(table, table.raw("KeySchema"))
     expected = [f"{name} (S)" for name in names]
     if keys != expected:
-        limit = f"must be {', '.join(expected)}, or each write fails"
-        yield Finding("table-schema", table, f"KeySchema = {', '.join(keys)}", limit, "keep the keys of the table")
+        limit = f"must be {', '.join(expected)}, or every write fails"
+        yield Finding("table-schema", table, f"KeySchema = {', '.join(keys)}", limit, "keep the table's keys")
 
 
 @rule
@@ -60,7 +60,7 @@ def _check_expiry(table: Resource) -> Iterator[Finding]:
     attribute = table.get("TimeToLiveSpecification.AttributeName", "") if is_enabled else "disabled"
     if attribute != TTL:
         limit = f"must be enabled on the attribute {TTL}, or rows expire too early or never"
-        fix = "leave it as it is; to keep rows longer, pass their retention to the table's construct"
+        fix = "leave it unchanged; to keep rows longer, pass the retention to the table's construct"
         yield Finding("row-retention", table, f"TimeToLiveSpecification = {attribute}", limit, fix)
 
 

@@ -30,7 +30,7 @@ _LIBRARIES: Final = sys.stdlib_module_names - {"__main__"} | {
 """Packages whose classes are no forks of ours."""
 
 _WORDS: Final[Mapping[object, str]] = {
-    str: "a text",
+    str: "a string",
     int: "a whole number",
     float: "a number",
     bool: "True or False",
@@ -133,8 +133,10 @@ def _collection(value: object, member_type: object) -> object:
     if isinstance(value, str | bytes) or not isinstance(value, Iterable):
         raise _OtherType
     if is_list_token(value):
-        raise Refused("a token", "must be known at synth, where each member is used", "give a literal list")
-    members = [_member(member, member_type, "among its members") for member in value]
+        raise Refused(
+            "a token", "must be known at synthesis, because each item is used separately", "pass a literal list"
+        )
+    members = [_member(member, member_type, "among its items") for member in value]
     return value if isinstance(value, Collection) else members  # an iterator is used up now
 
 
@@ -160,7 +162,7 @@ def _quantity(value: Any, kind: type, token_unit: str | None) -> object:  # noqa
 
 def _check_token(value: object, unit: str | None) -> None:
     if unit is None:
-        raise Refused("a token", "must be known at synth", "give a literal, such as a value of the context")
+        raise Refused("a token", "must be known at synthesis", "pass a literal value, for example from the CDK context")
     if isinstance(value, Duration | Size):
         unit = unit if isinstance(value, Duration) else "mebibytes"
         try:
@@ -243,5 +245,5 @@ def _fix(value: object, kinds: list[Any]) -> str:
     if hasattr(value, "queue_arn") and any(kind.__name__ == "PipelineQueue" for kind in classes):
         return "pass MessageQueue(scope, id, queue=…)"
     if get_origin(kinds[0]) not in {None, Literal, Mapping}:
-        return "put it into a list"
-    return _FIXES.get(kinds[0], "pass such a value")
+        return "wrap it in a list"
+    return _FIXES.get(kinds[0], "pass a value of that type")

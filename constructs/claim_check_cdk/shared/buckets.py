@@ -20,22 +20,22 @@ from claim_check_cdk.shared.service_access import needs_resource_policy, with_ke
 
 @checks_arguments(tokens_in_days=("expiration",))
 class AccessLogBucket(Construct):
-    """A bucket that receives the server access logs of other buckets.
+    """A bucket that receives server access logs from other buckets.
 
-    Encrypted with S3's own keys, the only ones the log service may use without a grant; no public access, TLS only.
-    Each bucket that logs here adds the statement that allows it; no ACL is involved.
+    It blocks public access, requires TLS, and uses S3 managed keys, the only kind that the logging service can use
+    without a grant. Each bucket that logs to it adds a statement to its policy, so no ACLs are needed.
 
     Attributes:
-        bucket: The bucket.
+        bucket: The underlying S3 bucket. Pass it as ``access_logs_bucket`` to other constructs.
     """
 
     def __init__(self, scope: Construct, construct_id: str, *, expiration: Duration | None = None) -> None:
         """Create the bucket.
 
         Args:
-            scope: Parent construct.
-            construct_id: Id within the parent.
-            expiration: How long a log file is kept. By default 90 days.
+            scope: The parent construct, usually your stack.
+            construct_id: An ID that is unique within ``scope``.
+            expiration: How long to keep each log file. Defaults to 90 days.
         """
         super().__init__(scope, construct_id)
         expire = s3.LifecycleRule(id="expire-logs", expiration=expiration or Duration.days(90))
@@ -126,8 +126,8 @@ def log_access(scope: Construct, bucket: s3.Bucket, target: s3.IBucket, prefix: 
     if not result.statement_added:
         Annotations.of(scope).add_warning_v2(
             "claim-check:access-logs",
-            f"access_logs_bucket '{target.node.path}' is imported, so its policy could not be changed here. It "
-            f"must allow logging.s3.amazonaws.com to s3:PutObject on {prefix}*, or no access log is delivered.",
+            f"access_logs_bucket '{target.node.path}' is imported, so this app can't change its policy. The policy "
+            f"must allow logging.s3.amazonaws.com to call s3:PutObject on {prefix}*, or no access logs are delivered.",
         )
 
 

@@ -185,8 +185,8 @@ def package_folder(name: str) -> Path:
     folders = [Path(entry) for entry in (spec and spec.submodule_search_locations) or []]
     if not folders or not folders[0].is_dir():
         raise BundlingError(
-            f"The package {name!r} was not found as a folder on sys.path. It comes with the distribution "
-            f"claim-check-sqs. Fix: run pip install . in its clone, or copy the folder lambda_src/{name} beside app.py."
+            f"The package {name!r} was not found as a folder on sys.path. It is part of claim-check-sqs. Fix: run pip "
+            f"install . in a clone of the repository, or copy the folder lambda_src/{name} next to app.py."
         )
     return folders[0]
 

@@ -64,7 +64,9 @@ _OWN_OPTIONS: Final = {
     "handler": "pass handler",
     "log_group": "pass log_retention",
     "memory_size": "pass memory_size_mib",
-    "role": "grant to its own role, or make the function yourself and pass it to add_consumer()",
+    "role": (
+        "grant permissions to the construct's own role, or create the function yourself and pass it to add_consumer()"
+    ),
     "timeout": "pass timeout",
 }
 """Arguments of the CDK's function that this construct sets, with what to do instead."""
@@ -75,16 +77,16 @@ _PYTHON: Final = re.compile(r"python(3\.(?:1[1-9]|[2-9][0-9]))")
 @checks_arguments(tokens=("ephemeral_storage", "memory_size_mib", "timeout"))
 @jsii.implements(iam.IGrantable)
 class ClaimCheckFunction(Construct):
-    """A Python function with least privileges. All functions share one asset.
+    """A Python Lambda function that includes the library, with a least-privilege role and its own log group.
 
-    Its role may write to its own log group and, when traced, send trace segments; grants add everything else. Logs are
-    JSON. The asset is built without Docker: see `claim_check_cdk.shared.bundling`.
+    The role can only write to that log group and, with tracing, send trace segments. Use grants for everything else.
+    Logs are in JSON. The asset is built without Docker, and functions with the same code and dependencies share it.
 
     Attributes:
-        function: The function itself.
-        role: Its role; statements added to it are in place before the function and its event sources.
-        log_group: Its log group.
-        bundle: The asset that it runs; a placeholder if ``aws:cdk:bundling-stacks`` leaves its stack out.
+        function: The underlying Lambda function.
+        role: The execution role. Statements that you add to it are deployed before the function and its event sources.
+        log_group: The log group that the function writes to.
+        bundle: The built asset, or a placeholder if ``aws:cdk:bundling-stacks`` excludes this stack.
     """
 
     def __init__(
@@ -108,29 +110,33 @@ class ClaimCheckFunction(Construct):
         """Create the function.
 
         Args:
-            scope: Parent construct.
-            construct_id: Id within the parent.
-            handler: Lambda entry point, ``package.module.function``. By default the consumer of an SQS queue.
-            handler_package: Folder of your code: a package, or a folder whose contents go to the root of the asset, as
-                with ``Code.from_asset``. By default there is none.
-            requirements_lock: The dependencies of that code: a requirements file, ``pyproject.toml`` or ``uv.lock``.
-                By default the one in ``handler_package``, or beside a folder ``src``; for a package, none.
-            environment: Environment variables. By default there are none.
-            timeout: Whole seconds, as many as Lambda allows. By default 60 seconds.
-            memory_size_mib: Memory, MiB.
-            ephemeral_storage: Size of ``/tmp``. By default the 512 MiB that cost nothing.
-            tracing: Whether X-Ray samples invocations. Costs no import: the service does it.
-            dead_letter_queue: Receives the events of *asynchronous* invocations that failed. A function that a queue
-                invokes has none: its queue has one.
-            store: A PostgreSQL database that it uses: it runs in its VPC, and its asset has psycopg. By default none.
-            log_retention: How long logs are kept.
-            function_options: More arguments of ``aws_cdk.aws_lambda.Function``, such as ``vpc``, ``layers``,
-                ``architecture`` or ``runtime`` (Python 3.11 or newer). By default the function runs Python 3.14 on
+            scope: The parent construct, usually your stack.
+            construct_id: An ID that is unique within ``scope``.
+            handler: The Lambda entry point, as ``package.module.function``. Defaults to the library's SQS consumer.
+            handler_package: The folder with your code: either a Python package, or a folder whose contents go in the
+                root of the asset, as with ``Code.from_asset``. By default, the asset contains only the library.
+            requirements_lock: The file that lists your code's dependencies: a requirements file, ``pyproject.toml``, or
+                ``uv.lock``. By default, the construct looks in ``handler_package``, and next to it if that folder is
+                named ``src``. It doesn't look for one if ``handler_package`` is a Python package.
+            environment: Environment variables for the function.
+            timeout: The function's timeout, in whole seconds, up to Lambda's limit. Defaults to 60 seconds.
+            memory_size_mib: The function's memory, in MiB.
+            ephemeral_storage: The size of the function's ``/tmp``. Defaults to the 512 MiB that Lambda includes for
+                free.
+            tracing: Whether to turn on X-Ray active tracing. Lambda does the sampling, so your function imports nothing
+                extra.
+            dead_letter_queue: A queue for the events of failed *asynchronous* invocations. A function that reads from
+                SQS doesn't need one, because its queue has its own DLQ.
+            store: A PostgreSQL database that the function uses. The function then runs in the database's VPC, and its
+                asset includes psycopg.
+            log_retention: How long CloudWatch Logs keeps the logs. Defaults to one month.
+            function_options: Additional arguments for ``aws_lambda.Function``, such as ``vpc``, ``layers``,
+                ``architecture``, or ``runtime`` (Python 3.11 or newer). By default, the function runs Python 3.14 on
                 arm64, outside a VPC.
 
         Raises:
-            InvalidSettingsError: Arguments are wrong; the message lists all of them.
-            BundlingError: The asset cannot be built.
+            InvalidSettingsError: One or more arguments are invalid. The message lists each one with its fix.
+            BundlingError: The function's code or dependencies can't be packaged.
         """
         super().__init__(scope, construct_id)
         mistakes = Mistakes(describe(self))
@@ -194,15 +200,15 @@ class ClaimCheckFunction(Construct):
 
     @property
     def grant_principal(self) -> iam.IPrincipal:
-        """The role, so that the function itself can be passed to any ``grant_*`` method."""
+        """The execution role, which lets you pass this construct to any ``grant_*`` method."""
         return self.role
 
     def add_to_role_policy(self, statement: iam.PolicyStatement) -> None:
-        """Allow the function something more; in place before the function and its event sources are made."""
+        """Add a statement to the role's policy. It's deployed before the function and its event sources."""
         self.role.add_to_policy(statement)
 
     def grant_invoke(self, grantee: iam.IGrantable) -> iam.Grant:
-        """Allow a principal to invoke this function, unqualified: versions and aliases are not included."""
+        """Grant permission to invoke this function. Versions and aliases aren't included."""
         if needs_resource_policy(grantee, self.function):
             return self.function.grant_invoke(grantee)
         return iam.Grant.add_to_principal(
@@ -210,7 +216,7 @@ class ClaimCheckFunction(Construct):
         )
 
     def acknowledge_no_dead_letter_queue(self, reason: str) -> None:
-        """Give cdk-nag the reason why this function needs no dead-letter queue, such as that a queue invokes it."""
+        """Tell cdk-nag why this function needs no dead-letter queue, for example because SQS invokes it."""
         acknowledge(self._cfn_function, "Serverless-LambdaDLQ", reason=reason)
 
     @property
@@ -241,7 +247,7 @@ class ClaimCheckFunction(Construct):
         mistake = Mistake(
             argument,
             f"{size // MIB} MiB with the library",
-            f"must be at most {LAMBDA_MAX_CODE_BYTES // MIB} MiB, or AWS refuses the function",
+            f"must be at most {LAMBDA_MAX_CODE_BYTES // MIB} MiB, or Lambda rejects the function",
             "remove packages or files (for Parquet, use pyarrow without pandas), or pass a function with a container "
             "image to add_consumer()",
         )
@@ -343,8 +349,8 @@ def check_environment(mistakes: Mistakes, argument: str, environment: Mapping[st
             not name.startswith(SETTING_PREFIX) or name.startswith(OutboxSettings.prefix),
             argument,
             repr(name),
-            f"must not begin with {SETTING_PREFIX}: those are the library's, except Outbox.stage_environment()",
-            "rename it, or use this construct's argument for it",
+            f"must not begin with {SETTING_PREFIX}, which is reserved for the library and Outbox.stage_environment()",
+            "rename it, or use the corresponding argument of this construct",
         )
 
 
@@ -362,7 +368,7 @@ def _check(
         has_function(*module_and_function(handler), folder, lock),
         "handler",
         repr(handler),
-        "the asset holds no such module or function",
+        "the function's asset has no such module or function",
         how_to_find(handler, folder),
     )
     if folder is not None:
@@ -373,7 +379,9 @@ def _check(
 
 def _check_folder(mistakes: Mistakes, folder: Path, *, as_root: bool) -> None:
     if not folder.is_dir():
-        mistakes.add("handler_package", folder, f"is no folder, seen from {Path.cwd()}", "correct the path")
+        mistakes.add(
+            "handler_package", folder, f"is not a folder (the current directory is {Path.cwd()})", "correct the path"
+        )
         return
     has_own_boto3 = as_root and any(folder.glob("*.dist-info"))
     reserved = sys.stdlib_module_names if has_own_boto3 else sys.stdlib_module_names | BOTO3
@@ -381,7 +389,7 @@ def _check_folder(mistakes: Mistakes, folder: Path, *, as_root: bool) -> None:
         mistakes.add(
             "handler_package",
             folder / name if as_root else folder,
-            "has the name of a module of Python or boto3, which the function would no longer find",
+            "has the same name as a Python or boto3 module, and would shadow it",
             "rename it",
         )
 
@@ -392,7 +400,9 @@ def _check_options(mistakes: Mistakes, options: Mapping[str, Any]) -> None:
         if name in _OWN_OPTIONS:
             mistakes.add("function_options", repr(name), "is set by the construct", _OWN_OPTIONS[name])
         elif name not in known_options:
-            mistakes.add("function_options", repr(name), "is no argument of aws_lambda.Function", "correct its name")
+            mistakes.add(
+                "function_options", repr(name), "is not an argument of aws_lambda.Function", "correct its name"
+            )
     mistakes.require(
         isinstance(options["architecture"], lambda_.Architecture),
         "architecture",

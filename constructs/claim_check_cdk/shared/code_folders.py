@@ -50,7 +50,7 @@ def how_to_find(reference: str, folder: Path | None) -> str:
     child = folder and child_with(folder, module)
     if child:
         return f"pass handler_package={str(child)!r}"
-    return "correct the name, or pass handler_package, the folder that contains the module or is its package"
+    return "correct the name, or set handler_package to the module's package or the folder that contains it"
 
 
 def child_with(folder: Path, module: str) -> Path | None:
@@ -107,5 +107,8 @@ def _is_folder(entry: Path) -> bool:
     if not entry.is_dir():
         raise BundlingError(f"{entry} is a broken link or a special file. Fix: remove it.")
     if entry.is_symlink():
-        raise BundlingError(f"{entry} is a link to a folder, which an asset cannot hold. Fix: copy the files there.")
+        raise BundlingError(
+            f"{entry} is a link to a folder, which an asset can't contain. Fix: replace the link with a copy of the "
+            "folder."
+        )
     return True

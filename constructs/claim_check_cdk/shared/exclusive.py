@@ -47,7 +47,7 @@ def use_alone(
 def consume_alone(consumer: Construct, queue: sqs.IQueue, *, fix: str) -> None:
     """Reserve the messages of a queue, as `use_alone` does."""
     path = f"'{queue.node.path}'"
-    limit = "receives its messages already, and each message goes to one of them only"
+    limit = "already receives its messages, and each message goes to only one consumer"
     use_alone(consumer, "messages", queue, argument="queue", value=path, limit=limit, fix=fix)
 
 

@@ -12,9 +12,11 @@ from claim_check_cdk.shared.validation import Mistakes
 def check_takes_layer(mistakes: Mistakes, function: lambda_.IFunction) -> None:
     """Note a function that cannot get the layer."""
     if not isinstance(function, lambda_.Function):
-        limit = "needs a function that this app creates, and this one is imported"
+        limit = "requires a function that this app creates, but this one is imported"
     elif not is_supported_python(function.runtime):
-        limit = f"needs a zip function with Python 3.11 or newer, and this one has the runtime {function.runtime.name}"
+        limit = (
+            f"requires a zip function with Python 3.11 or newer, but this one has the runtime {function.runtime.name}"
+        )
     else:
         return
     mistakes.add("library_layer", True, limit, "leave it out, and package claim-check-sqs[runtime] with the function")  # noqa: FBT003 - the value of the argument

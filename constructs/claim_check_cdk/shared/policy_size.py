@@ -48,7 +48,7 @@ def _oversized_policies(role: Construct) -> list[str]:
         return []
     size, limit = max(excess)
     refusal = (
-        f"A policy of this role has about {size} characters, and IAM takes {limit}. It has one ARN for each "
+        f"A policy of this role has about {size} characters, but IAM allows {limit}. It has one ARN for each "
         "combination of tenants and event_types. Fix: leave one of the two out, or list fewer of them."
     )
     return [refusal]

@@ -36,17 +36,19 @@ _MAX_CONNECTIONS: Final = 100
 
 @checks_arguments()
 class PostgresStore:
-    """A PostgreSQL database that keeps inbox and outbox rows, which commit together with your own tables.
+    """A PostgreSQL database for inbox and outbox rows, so that they commit in the same transaction as your data.
 
-    Several pipelines and outboxes can share it. Their functions run in its VPC, and have the permission to connect.
-    Create its tables with `PostgresMigration`, or with ``claim-check db migrate``.
+    Several pipelines and outboxes can share one store. Their functions run in its VPC and get permission to connect.
+    Create its tables with `PostgresMigration` or ``claim-check db migrate``.
 
     Attributes:
-        table_name: The URL of the database, without a password. Settings contain it in place of a table's name.
-        vpc: Where the functions run; None if they run outside of a VPC.
-        identity: Server and database, which stores of several users can share.
-        database_name: The name of the database, if this app knows it.
-        servers: The constructs that a connection needs: the database, and its proxy.
+        table_name: The database URL, without a password. Settings use it in place of a DynamoDB table name.
+        vpc: The VPC that the functions run in, or None if they run outside a VPC.
+        identity: A string that identifies the server and database. It's the same for stores that differ only in their
+            user.
+        database_name: The name of the database, if your app knows it.
+        servers: The constructs that must exist before a function can connect: the database, and its proxy if there is
+            one.
     """
 
     def __init__(
@@ -62,22 +64,23 @@ class PostgresStore:
         database_name: str | None = None,
         max_connections: int | None = None,
     ) -> None:
-        """Describe the database.
+        """Describe how to connect to the database.
 
         Args:
-            database: A cluster or an instance of RDS or Aurora, an RDS Proxy, or a cluster of Aurora DSQL; or only a
-                secret in the format of RDS, which has the host, too.
-            vpc: The VPC from which the database is reached. By default that of a cluster or instance of this app.
-            user: The name of a database user that connects with IAM tokens, or the secret of one with a password. By
-                default the secret that the CDK made for the cluster or instance.
-            database_name: The database on this server. By default the one that the secret names, or else the one with
-                which this app creates the cluster or instance, or else the one with the name of the user.
-            max_connections: Connections that the constructs of this app may open to the database; the synthesis fails
-                if they could open more. By default 100; with RDS Proxy more are a warning, and Aurora DSQL has no
-                limit.
+            database: An RDS or Aurora cluster or instance, an RDS Proxy, or an Aurora DSQL cluster. You can also pass
+                just a secret in the RDS format, which includes the host.
+            vpc: The VPC from which functions can reach the database. Defaults to the VPC of a cluster or instance that
+                your app creates.
+            user: The database user: either a user name, to connect with IAM tokens, or a secret with a password.
+                Defaults to the secret that the CDK created for the cluster or instance.
+            database_name: The database to use on the server. Defaults to the one named in the secret, then the one that
+                your app creates with the cluster or instance, then the one named after the user.
+            max_connections: How many connections your app's constructs may open in total. Synthesis fails if they could
+                open more. The default is 100, except that exceeding it is only a warning with RDS Proxy, and there is
+                no limit with Aurora DSQL.
 
         Raises:
-            InvalidSettingsError: ``user`` or ``vpc`` is missing or has no effect.
+            InvalidSettingsError: ``user`` or ``vpc`` is missing, or would have no effect.
         """
         self.vpc: ec2.IVpc | None = vpc or getattr(database, "vpc", None)
         local_secret = database.node.try_get_context(DATABASE_CONTEXT)
@@ -110,10 +113,11 @@ class PostgresStore:
             self._warn_of_implied_database(target)
 
     def grant_connect(self, grantee: iam.IGrantable) -> iam.Grant:
-        """Allow connecting. What a user may do with the tables is decided by the database.
+        """Grant permission to connect. The database user's privileges determine what the grantee can do with tables.
 
         Args:
-            grantee: The principal. If it is a function, the database also accepts its connections.
+            grantee: The principal that connects. For a function, the database's security group also allows its
+                connections.
         """
         grant = self.grant_migrate(grantee)
         # The policy of a role stands for the services and imported functions that have this role.
@@ -123,10 +127,10 @@ class PostgresStore:
         return grant
 
     def grant_migrate(self, grantee: iam.IGrantable) -> iam.Grant:
-        """Allow connecting like `grant_connect`, for a principal that does not wait for a `PostgresMigration`.
+        """Grant permission to connect, like `grant_connect`, without making the grantee wait for `PostgresMigration`.
 
         Args:
-            grantee: The principal.
+            grantee: The role, function, or other principal that gets the permissions.
         """
         function = _function_of(grantee)
         if getattr(function, "is_bound_to_vpc", False) and not self._is_replaced:
@@ -135,7 +139,7 @@ class PostgresStore:
             self.check_network(function.node.default_child)
         if self._secret is None:
             return self._grant_login(grantee)
-        refuse_foreign(grantee, self._secret, "functions and secret are in one account")
+        refuse_foreign(grantee, self._secret, "the functions and the secret must be in the same account")
         # Secrets Manager chooses the end of an ARN, which is not known of a secret that is imported by name.
         arn = self._secret.secret_full_arn or f"{self._secret.secret_arn}-??????"
         action = "secretsmanager:GetSecretValue"
@@ -143,9 +147,10 @@ class PostgresStore:
         return with_key(grant, grantee, self._secret.encryption_key, "kms:Decrypt")
 
     def accept_service(self, scope: Construct, service: ec2.IConnectable) -> None:
-        """Let the database accept the connections of an ECS service, by rules in ``scope``.
+        """Allow an ECS service to connect to the database, with security group rules created in ``scope``.
 
-        As parts of the database they would form a cycle: the migration waits for it, and the service for the migration.
+        Attaching the rules to the database would create a cycle, because the migration waits for the database and the
+        service waits for the migration.
         """
         if self._is_replaced or self.vpc is None:
             return
@@ -155,14 +160,14 @@ class PostgresStore:
             own.add_ingress_rule(source, ec2.Port.tcp(self._port), "Inbox or outbox")
 
     def start_users_after(self, migration: IConstruct) -> None:
-        """Deploy a construct before all that `grant_connect` allows to connect to this database, earlier or later."""
+        """Deploy ``migration`` before every principal passed to `grant_connect`, before or after this call."""
         self._order(migrations=[migration])
 
     def reserve(self, user: Construct, connections: int) -> None:
-        """Count connections that a construct opens at most.
+        """Count a construct's maximum number of connections toward ``max_connections``.
 
         Raises:
-            InvalidSettingsError: All constructs together could open more than the database allows.
+            InvalidSettingsError: Together, the constructs could open more connections than the database allows.
         """
         reserved = Registry.of(user).connections[self._address]
         reserved.append((user.node.path, connections))
@@ -172,12 +177,13 @@ class PostgresStore:
         if has_no_limit or total <= limit:
             return
         summed = f"{total} connections ({' + '.join(f'{count:.15g} {path}' for path, count in reserved)})"
-        fix = "lower max_concurrency or concurrent_records, whose product counts"
+        fix = "lower max_concurrency or concurrent_records (a function opens their product)"
         if self._max_connections is None and rds_servers.is_proxy(self._database):
             Annotations.of(user).add_warning_v2(
                 "claim-check:proxy-connections",
-                f"Functions can open {summed} to the proxy, and each open transaction needs one of the database. If "
-                f"it has only {limit}, the others wait. Fix: {fix}; or pass max_connections to PostgresStore.",
+                f"Functions can open {summed} to the proxy, and each open transaction needs a database connection. If "
+                f"the database allows only {limit}, the others wait. Fix: {fix}, or pass max_connections to "
+                "PostgresStore.",
             )
             return
         mistakes = Mistakes(describe(user))
@@ -185,12 +191,12 @@ class PostgresStore:
             "store",
             summed,
             f"must be at most max_connections = {limit}",
-            f"{fix}; use an RDS Proxy; or pass what the database allows to PostgresStore",
+            f"{fix}, use an RDS Proxy, or pass the database's actual max_connections to PostgresStore",
         )
         mistakes.raise_all()
 
     def check_network(self, function: lambda_.CfnFunction) -> None:
-        """Add a warning at synthesis if this app shows that a function cannot reach a service that it calls."""
+        """Warn at synthesis if the app's VPC setup keeps a function from reaching a service that it calls."""
         construct = function.node.scope
         if self.vpc is None or not isinstance(construct, lambda_.Function):
             return
@@ -208,7 +214,7 @@ class PostgresStore:
             not (is_secret and user),
             "user",
             user,
-            "has no effect beside a secret",
+            "has no effect when database is a secret",
             "leave it out, or pass the cluster, instance or proxy instead of the secret",
         )
         mistakes.require(
@@ -216,10 +222,14 @@ class PostgresStore:
             "user",
             user,
             "must be a user that this database accepts",
-            "pass the name of one that connects with IAM tokens, or, except for Aurora DSQL, the secret of one",
+            "pass the name of a user that connects with IAM tokens or, except on Aurora DSQL, a user's secret",
         )
         mistakes.require(
-            self.vpc is not None or is_secret or is_dsql, "vpc", None, "must be that of the database", "pass it"
+            self.vpc is not None or is_secret or is_dsql,
+            "vpc",
+            None,
+            "is required, because the database's VPC is unknown",
+            "pass the VPC that the database is in",
         )
         mistakes.require(
             self._user is None or rds_servers.accepts_tokens(self._database),
@@ -234,18 +244,18 @@ class PostgresStore:
         """Another database has another inbox, which does not know the completed events."""
         if self._user and not self.database_name:
             text = (
-                f"No database of this server is known here, so functions connect to the database '{self._user}', which "
-                "is named like their user. Fix: pass database_name to PostgresStore."
+                "This app doesn't know which database to use on this server, so functions connect to the database "
+                f"'{self._user}', which is named after their user. Fix: pass database_name to PostgresStore."
             )
         elif self._user and self._user != self.database_name:
             text = (
                 f"Functions connect to the database '{self.database_name}'. With version 0.2 they connected to "
-                f"'{self._user}', which has another inbox. Fix: pass database_name to PostgresStore."
+                f"'{self._user}', which has a different inbox. Fix: pass database_name to PostgresStore."
             )
         elif self._secret is not None and self.database_name and not rds_servers.is_attached(self._secret, target):
             text = (
                 f"Unless their secret has a dbname, functions connect to the database '{self.database_name}'. With "
-                "version 0.2 they connected to the one that is named like their user, which has another inbox. Fix: "
+                "version 0.2 they connected to the one named after their user, which has a different inbox. Fix: "
                 "pass database_name to PostgresStore."
             )
         else:
@@ -304,8 +314,8 @@ class PostgresStore:
         if connections is None:
             Annotations.of(user).add_warning_v2(
                 "claim-check:database-network",
-                "The security group of the database is not known here. It must accept the connections of this function "
-                "or service on the port of PostgreSQL.",
+                "This app doesn't know the database's security group. Make sure that it accepts connections from "
+                "this function or service on the PostgreSQL port.",
             )
             return []
         return list(connections.security_groups)

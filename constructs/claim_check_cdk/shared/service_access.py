@@ -38,8 +38,8 @@ def needs_resource_policy(grantee: iam.IGrantable, resource: IResource, *actions
     account = known(getattr(grantee.grant_principal, "principal_account", None)) or "of the grantee"
     Annotations.of(resource).add_warning_v2(
         "claim-check:resource-policy",
-        f"'{resource.node.path}' is imported, so its policy could not be changed here. It must allow account {account} "
-        f"to {', '.join(actions)}.",
+        f"'{resource.node.path}' is imported, so this app can't change its policy. The policy must allow account "
+        f"{account} to call {', '.join(actions)}.",
     )
     return False
 
@@ -64,7 +64,7 @@ def refuse_foreign(grantee: iam.IGrantable, resource: IResource, reason: str) ->
         "grantee",
         type(grantee.grant_principal).__name__,
         f"must be a role or user of account {known(resource.env.account) or 'AWS::AccountId'}: {reason}",
-        "let the principal assume a role of that account, and pass this role",
+        "let the principal assume a role in that account, and pass that role",
     )
     mistakes.raise_all()
 
@@ -88,8 +88,9 @@ def let_service_send(queue: sqs.IQueue, *, service: str, source_arn: str, accoun
     if not queue.add_to_resource_policy(statement).statement_added:
         Annotations.of(queue).add_warning_v2(
             f"claim-check:queue-policy:{service}",
-            f"'{queue.node.path}' is imported, so its policy could not be changed here. It must allow {service} to "
-            f"sqs:SendMessage, or nothing arrives: {Stack.of(queue).to_json_string(statement.to_statement_json())}",
+            f"'{queue.node.path}' is imported, so this app can't change its policy. The policy must allow {service} "
+            "to call sqs:SendMessage, or no messages arrive: "
+            f"{Stack.of(queue).to_json_string(statement.to_statement_json())}",
         )
 
     def check(templates: Templates) -> Iterator[Finding]:
@@ -106,7 +107,7 @@ def refuse_managed_key(mistakes: Mistakes, argument: str, key: str) -> None:
         AWS_MANAGED_SQS_KEY not in key,
         argument,
         f"encrypted with {AWS_MANAGED_SQS_KEY}",
-        "must not use the AWS-managed key: its policy, which cannot be changed, lets no service send",
+        "must not use the AWS managed key, whose policy doesn't let other services send and can't be changed",
         "leave the key out (SSE-SQS), or pass a customer managed key",
     )
 
@@ -135,8 +136,8 @@ def let_service_encrypt(
     if not key.add_to_resource_policy(statement).statement_added:
         Annotations.of(scope).add_warning_v2(
             f"claim-check:key-policy:{service}",
-            f"encryption_key '{key.node.path}' is imported, so its policy could not be changed here. It must allow "
-            f"{service} to kms:Decrypt and kms:GenerateDataKey, or nothing arrives: "
+            f"encryption_key '{key.node.path}' is imported, so this app can't change its policy. The policy must "
+            f"allow {service} to call kms:Decrypt and kms:GenerateDataKey, or no messages arrive: "
             f"{Stack.of(scope).to_json_string(statement.to_statement_json())}",
         )
 

@@ -31,13 +31,13 @@ _ACTIONS: Final[Mapping[TableAction, str]] = {
 
 @checks_arguments()
 class DomainTable(Construct):
-    """A DynamoDB table for what handlers write in the consumer's transaction.
+    """A DynamoDB table for the data that your handler writes through ``tx``.
 
-    Billed per request, with point-in-time recovery; it stays when it leaves the stack. Any other table serves as well:
-    `ClaimCheckPipeline.grant_handler_table` takes every ``ITable``.
+    The table uses on-demand billing and point-in-time recovery, and is retained when you remove it from the stack. It's
+    only a convenience: `ClaimCheckPipeline.grant_handler_table` accepts any ``ITable``.
 
     Attributes:
-        table: The table.
+        table: The underlying DynamoDB table.
     """
 
     def __init__(
@@ -52,11 +52,11 @@ class DomainTable(Construct):
         """Create the table.
 
         Args:
-            scope: Parent construct.
-            construct_id: Id within the parent.
-            partition_key: Name of the partition key, a string.
-            sort_key: Name of the sort key, a string. By default there is none.
-            encryption_key: Customer managed key. By default DynamoDB uses an AWS owned key.
+            scope: The parent construct, usually your stack.
+            construct_id: An ID that is unique within ``scope``.
+            partition_key: The name of the partition key attribute, which is a string.
+            sort_key: The name of the sort key attribute, which is a string. By default, the table has no sort key.
+            encryption_key: A customer managed KMS key for the table. By default, DynamoDB uses an AWS owned key.
         """
         super().__init__(scope, construct_id)
         self.table = make_table(
@@ -123,7 +123,7 @@ def grant_actions(
     """
     if isinstance(table, PostgresStore):
         return table.grant_connect(grantee)
-    refuse_foreign(grantee, table, "a transaction does not cross accounts")
+    refuse_foreign(grantee, table, "transactions can't span accounts")
     arn = arn or (f"{table.table_arn}/index/{index}" if index else table.table_arn)
     named = [f"dynamodb:{action}" for action in actions]
     grant = iam.Grant.add_to_principal(grantee=grantee, actions=named, resource_arns=[arn])
@@ -140,7 +140,7 @@ def grant_table(
         "actions",
         repr(actions),
         f"must be a collection of {', '.join(_ACTIONS)}",
-        "name what the handler does",
+        "list the actions that the handler uses",
     )
     mistakes.raise_all()
     granted = set(actions)

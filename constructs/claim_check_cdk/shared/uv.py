@@ -14,14 +14,16 @@ _REPORT_CHARACTERS: Final = 2000
 
 
 class BundlingError(Exception):
-    """The asset cannot be built; the message says what is missing, and the fix."""
+    """Raised when a function's asset can't be built. The message gives the cause and the fix."""
 
 
 def find_uv() -> str:
     """The path of the uv beside this Python, or else of the one on PATH."""
     uv = shutil.which("uv", path=sysconfig.get_path("scripts")) or shutil.which("uv")
     if uv is None:
-        raise BundlingError("uv was not found, which installs the wheels of the Lambda asset. Fix: pip install uv.")
+        raise BundlingError(
+            "uv was not found. It is needed to install the wheels for the Lambda asset. Fix: pip install uv."
+        )
     return uv
 
 

@@ -15,13 +15,13 @@ from claim_check_cdk.shared.tokens import known
 
 @dataclass(frozen=True, slots=True)
 class Mistake:
-    """One refused setting.
+    """One invalid setting in an `InvalidSettingsError`.
 
     Attributes:
-        argument: Name of the argument.
-        value: What was given.
-        limit: What is allowed.
-        fix: What to do about it.
+        argument: The name of the invalid argument.
+        value: The value that was passed.
+        limit: The rule that the value breaks.
+        fix: How to correct it.
     """
 
     argument: str
@@ -35,7 +35,7 @@ class Mistake:
 
 
 class InvalidSettingsError(ValueError):
-    """Settings of a construct are invalid; `mistakes` lists all of them."""
+    """Raised when a construct's arguments are invalid. Its ``mistakes`` attribute has a `Mistake` for each one."""
 
     def __init__(self, where: str, mistakes: Sequence[Mistake]) -> None:
         """Describe all ``mistakes`` of the construct ``where``."""
@@ -72,13 +72,15 @@ class Mistakes:
     def require_name(self, argument: str, name: str, fix: str) -> None:
         """Note a name that object keys and rows cannot contain; a token passes."""
         ok = known(name) is None or is_name(name)
-        self.require(ok, argument, repr(name), "must be 1 to 128 of A-Z a-z 0-9 . _ -, and not . or ..", fix)
+        self.require(
+            ok, argument, repr(name), "must be 1 to 128 characters from A-Z a-z 0-9 . _ -, and not . or ..", fix
+        )
 
     def refuse_unused(self, part: str, settings: Mapping[str, object]) -> None:
         """Note settings that have no effect, because ``part`` was passed."""
         for argument, value in settings.items():
             fix = f"set it on your own {part}, or leave {part} out"
-            self.require(not value, argument, value, f"has no effect beside {part}", fix)
+            self.require(not value, argument, value, f"has no effect when you pass {part}", fix)
 
     def raise_all(self) -> None:
         """Raise `InvalidSettingsError` if there is at least one mistake."""

@@ -28,8 +28,8 @@ def check_endpoints(function: lambda_.Function, vpc: ec2.IVpc) -> None:
         if _has_no_route(function, vpc) and (missing := _called_services(function) - _served_services(vpc)):
             Annotations.of(function).add_warning_v2(
                 "claim-check:vpc-endpoints",
-                f"'{function.node.path}' is in subnets without a route to the internet, and this app gives its VPC no "
-                f"endpoint for {', '.join(sorted(missing))}. Fix: add the endpoints, or use subnets with a NAT "
+                f"'{function.node.path}' is in subnets without a route to the internet, and this app doesn't give its "
+                f"VPC an endpoint for {', '.join(sorted(missing))}. Fix: add the endpoints, or use subnets with a NAT "
                 "gateway.",
             )
         return []

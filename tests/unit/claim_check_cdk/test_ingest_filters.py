@@ -104,7 +104,7 @@ def test_filters_that_s3_takes(filters: tuple[KeyFilter, ...]) -> None:
     [
         ((KeyFilter(prefix="a/"), KeyFilter(prefix="a/b/")), ["filters[1]", "overlaps filters[0]"]),
         ((KeyFilter(suffix=".csv"), KeyFilter(prefix="in/")), ["overlaps filters[0]"]),
-        ((KeyFilter(prefix="in/*"),), ["filters[0].prefix = 'in/*'", "S3 has no wildcards there"]),
+        ((KeyFilter(prefix="in/*"),), ["filters[0].prefix = 'in/*'", "S3 takes literally"]),
         ((KeyFilter(suffix="?.csv"),), ["filters[0].suffix"]),
         ((KeyFilter(prefix="${aws:username}/"),), ["filters[0].prefix"]),
         ((KeyFilter(prefix=Aws.STACK_NAME),), ["filters[0].prefix", "must be known at synth"]),

@@ -62,16 +62,13 @@ def test_dlq_of_14_days_with_expiration_of_3_days_prints_the_sum() -> None:
 def test_an_archive_counts_before_each_redrive_and_is_a_line_of_its_own() -> None:
     plan = RetentionPlan(source=4 * DAY, dlq=14 * DAY, before_send=DAY, archive=31 * DAY, redrive_rounds=2)
     assert plan.seconds == DAY + 3 * 18 * DAY + DAY + 2 * 31 * DAY
-    assert (
-        "  + 2 x archive               31 d   in the archive of dead-lettered messages, before each redrive"
-        in plan.table()
-    )
+    assert "  + 2 x archive               31 d   time in the dead-letter archive before each redrive" in plan.table()
 
 
 @pytest.mark.parametrize("archive, rounds", [(0, 1), (31 * DAY, 0)], ids=["no archive", "no redrive"])
 def test_without_an_archive_or_a_redrive_there_is_no_such_line(archive: int, rounds: int) -> None:
     plan = RetentionPlan(source=4 * DAY, dlq=14 * DAY, archive=archive, redrive_rounds=rounds)
-    assert "archive of dead-lettered messages" not in plan.table()
+    assert "dead-letter archive" not in plan.table()
     assert plan.seconds == replace(plan, archive=0).seconds
 
 
@@ -99,13 +96,13 @@ def test_the_table_shows_every_term_and_the_days() -> None:
     )
     assert plan.table().splitlines() == [
         "Retention plan of MessageQueue 'Stack/Queue' (2 passes: the first and 1 redrive round):",
-        "        before_send            2 h   outbox or upload grant, and the longest upload",
-        "  + 2 x delivery               0 s   SNS or EventBridge retrying the queue",
+        "        before_send            2 h   longest upload, plus any outbox or upload grant",
+        "  + 2 x delivery               0 s   delivery retries by SNS or EventBridge",
         "  + 2 x source                 4 d   retention of the queue",
         "  + 2 x dlq                   14 d   retention of the dead-letter queue",
-        "  + 2 x processing          18 min   a message received in its last second",
-        "  +     triage                 1 d   outside any queue and archive, before the redrive",
-        "  +     audit                  7 d   still wanted after that",
+        "  + 2 x processing          18 min   a message received just before it expires",
+        "  +     triage                 1 d   time outside any queue or archive before a redrive",
+        "  +     audit                  7 d   extra retention after the last redrive",
         "  =     sum         44 d 2 h 36 min   in whole days, rounded up: 45 d",
     ]
 

@@ -98,7 +98,7 @@ def tracer(call: Call, argument: Argument, value: object) -> None:
 def rename(call: Call, argument: Argument, value: object) -> None:
     """Pass the value under today's name."""
     if call.arguments.get(argument.target) is not None:
-        raise Refused("given", f"is the former name of {argument.target}, which is given too", "leave it out")
+        raise Refused("given", f"is the former name of {argument.target}, which was also passed", "leave it out")
     call.arguments[argument.target] = value
 
 
@@ -106,7 +106,7 @@ def function_option(call: Call, argument: Argument, value: object) -> None:
     """Pass the value in ``function_options``."""
     options = call.arguments.get("function_options") or {}
     if argument.target in options:
-        raise Refused("given", "is in function_options too", "leave it out")
+        raise Refused("given", "is also set in function_options", "leave it out")
     call.arguments["function_options"] = {**options, argument.target: value}
 
 
@@ -165,7 +165,7 @@ def max_message_size(call: Call, _argument: Argument, size: Size) -> None:
     accept(size, Size)
     largest = int(size.to_bytes())
     if call.arguments.get("queue") is not None:
-        raise Refused(f"{largest} bytes", "has no effect beside queue", "set it on your own queue")
+        raise Refused(f"{largest} bytes", "has no effect when you pass queue", "set it on your own queue")
     if not _LEAST_NOTIFICATION_BYTES <= largest <= SQS_MAX_MESSAGE_BYTES:
         raise Refused(f"{largest} bytes", "must be from 64 KiB to 1 MiB", "leave it out for 1 MiB")
 
@@ -196,7 +196,7 @@ def state_term(call: Call, argument: Argument, duration: Duration) -> None:
     queue = call.arguments["queue"]
     if not isinstance(queue, _StatedQueue):
         if isinstance(queue, PlannedQueue):
-            raise Refused("given", "is known by the queue itself", "leave it out")
+            raise Refused("given", "is already known from the queue", "leave it out")
         queue = _StatedQueue(queue, {"processing": _SQS_VISIBILITY_SECONDS} if is_imported(queue) else {})
         call.arguments["queue"] = queue
     seconds = known_seconds(duration)
