@@ -44,17 +44,17 @@ GROUPED: Final = {"ClaimCheckPipeline", "S3Ingest"}
 """Constructs with so many arguments that the reference groups them."""
 
 ARGUMENT_GROUPS: Final = {
-    "What most stacks need": "scope construct_id handler apply_put apply_delete handler_package handler_environment "
+    "Common arguments": "scope construct_id handler apply_put apply_delete handler_package handler_environment "
     "requirements_lock timeout alarm_topic",
-    "Order and database": "fifo fair_queues store consumer_name ingest_name",
-    "What is accepted": "filters event_types tenants isolate_tenants content_types max_payload max_object foreign",
-    "Resources that you have": "bucket queue dead_letter_queue inbox ledger encryption_key access_logs_bucket",
+    "Ordering, database, and naming": "fifo fair_queues store consumer_name ingest_name",
+    "What to accept": "filters event_types tenants isolate_tenants content_types max_payload max_object foreign",
+    "Existing resources": "bucket queue dead_letter_queue inbox ledger encryption_key access_logs_bucket",
     "Bucket and notifications": "bucket_name versioned through manage_notifications sequencer_pad",
     "Retries and retention": "max_attempts retry_for keep_messages retention dead_letter_retention retention_terms",
     "Throughput": "max_concurrency batch_size max_batching_window concurrent_records provisioned_pollers "
     "event_source_options",
-    "Memory and function": "payload_access expansion_factor memory_size_mib ephemeral_storage function_options",
-    "How payloads travel": "inline inline_limit compression",
+    "Function size and options": "payload_access expansion_factor memory_size_mib ephemeral_storage function_options",
+    "Inline payloads and compression": "inline inline_limit compression",
     "Reconciliation": "reconcile reconcile_every reconcile_grace reconcile_rate",
     "Monitoring": "alarms max_age tracing log_tracebacks log_retention",
 }
@@ -142,7 +142,7 @@ def api(name: str) -> str:
     attributes = {} if has_fields else described(documented)
     attributes |= {name: summary(value) for name, value in public.items() if isinstance(value, property)}
     if attributes:
-        parts.append(table(("attribute", "meaning"), [(f"`{name}`", text) for name, text in attributes.items()]))
+        parts.append(table(("Attribute", "Description"), [(f"`{name}`", text) for name, text in attributes.items()]))
     methods = {name: value for name, value in public.items() if inspect.isroutine(value)}
     parts += [_call(name, value, described(value), f": {summary(value)}") for name, value in methods.items()]
     return "\n\n".join(parts)
@@ -167,7 +167,7 @@ def _call(name: str, function: Callable[..., object], texts: Mapping[str, str], 
     if name in GROUPED:
         parts += _grouped(rows)
     elif rows:
-        parts.append(table(("argument", "meaning"), rows.values()))
+        parts.append(table(("Argument", "Description"), rows.values()))
     if errors := [f"- Raises `{error}`: {text}" for error, text in texts.items() if error not in labels]:
         parts.append("\n".join(errors))
     return "\n\n".join(parts).replace("Ellipsis", "…")
@@ -185,14 +185,14 @@ def _grouped(rows: Mapping[str, tuple[str, str]]) -> Iterator[str]:
     for title, names in groups.items():
         if members := [rows[name] for name in names if name in rows]:
             yield f"*{title}*"
-            yield table(("argument", "meaning"), members)
+            yield table(("Argument", "Description"), members)
 
 
 def error_codes() -> str:
     """Every error code of a consumer."""
     kinds = [kind for name, kind in vars(errors).items() if getattr(kind, "code", None) == name]
     return table(
-        ("code", "meaning", "the consumer"),
+        ("Code", "Meaning", "What the consumer does"),
         [
             (f"[{kind.code}](../runbook.md#{kind.code.lower()})", summary(kind), _treatment(kind))
             for kind in sorted(kinds, key=lambda kind: str(kind.code))
@@ -202,12 +202,12 @@ def error_codes() -> str:
 
 def _treatment(kind: type[errors.ConsumeError]) -> str:
     if kind is errors.LostLease:
-        return "does nothing: another worker has the message"
+        return "Nothing, because another worker now has the message"
     if kind.permanent:
-        return "dead-letters the message"
+        return "Dead-letters the message"
     if kind.refunded:
-        return "retries, and does not count the attempt"
-    return f"retries; dead-letters after attempt {kind.attempt_limit}" if kind.attempt_limit else "retries"
+        return "Retries without counting the attempt"
+    return f"Retries, then dead-letters after attempt {kind.attempt_limit}" if kind.attempt_limit else "Retries"
 
 
 def error_classes() -> str:
@@ -225,7 +225,7 @@ def variables(*names: str) -> str:
         for field in dataclasses.fields(kind)
         if field.name in texts
     ]
-    return table(("variable", "default", "meaning"), rows)
+    return table(("Variable", "Default", "Description"), rows)
 
 
 def _settings_class(name: str) -> Any:  # noqa: ANN401 - a dataclass
@@ -236,7 +236,7 @@ def _settings_class(name: str) -> Any:  # noqa: ANN401 - a dataclass
 
 def _default(kind: type[environment.Settings], field: "dataclasses.Field[Any]") -> str:
     if field.default is dataclasses.MISSING:
-        return "" if callable(field.default_factory) else "required"
+        return "" if callable(field.default_factory) else "Required"
     return "".join(f"`{text}`" for text in kind.to_environment(**{field.name: field.default}).values() if text)
 
 
@@ -282,15 +282,15 @@ def alarms() -> str:
         section = (resource.alarm_description or "").rpartition("#")[2]
         link = f"[{alarm.node.id}](../runbook.md#{section})"
         rows.setdefault((owner, alarm.node.id), (link, f"`{owner}`", _condition(resource)))
-    return table(("alarm", "construct", "goes into ALARM when"), sorted(rows.values()))
+    return table(("Alarm", "Construct", "Goes into ALARM when"), sorted(rows.values()))
 
 
 def _condition(alarm: cloudwatch.CfnAlarm) -> str:
     side = "or less" if str(alarm.comparison_operator).startswith("Less") else "or more"
     unit = {60: "minutes", 3600: "hours"}[int(alarm.period or 0)]
     missing = ", or data is missing" if alarm.treat_missing_data == "breaching" else ""
-    metric = f"{(alarm.statistic or '').lower()} of `{alarm.namespace}/{alarm.metric_name}`"
-    periods = f"{alarm.datapoints_to_alarm:g} of {alarm.evaluation_periods:g} {unit}"
+    metric = f"The {(alarm.statistic or '').lower()} of `{alarm.namespace}/{alarm.metric_name}`"
+    periods = f"{alarm.datapoints_to_alarm:g} of the last {alarm.evaluation_periods:g} {unit}"
     return f"{metric} is {round(alarm.threshold or 0):,} {side} in {periods}{missing}"
 
 
@@ -305,7 +305,7 @@ def retries() -> str:
         latest += longest
         rows.append((str(failures + 1), _between(shortest, longest), _between(earliest, latest)))
         if longest == DEFAULT_BACKOFF.cap:
-            rows.append(("Each later one", _between(shortest, longest), ""))
+            rows.append(("Later attempts", _between(shortest, longest), ""))
             break
     return table(("Attempt", "Delay before it", "Time since the first failure"), rows)
 
