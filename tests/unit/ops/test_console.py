@@ -214,6 +214,7 @@ def test_giving_up_a_paused_load_says_what_stays(console):
     paused = row("FAILED", "a", fingerprint=LOAD, last_code=PAUSED)
     console.command.rows(paused)
     shown = text(console.get("/message", id="a"))
+    assert "saves a copy in the inbox row before it deletes the message" in shown
     assert "The committed items (4200) stay in your tables." in shown
     assert "failed" not in shown.lower()
 
