@@ -116,6 +116,19 @@ def summary(documented: object) -> str:
     return " ".join((inspect.getdoc(documented) or "").partition("\n\n")[0].replace("``", "`").split())
 
 
+def explanation(documented: object) -> list[str]:
+    """The paragraphs of a docstring after the first, without examples and without sections such as ``Args``."""
+    paragraphs = (inspect.getdoc(documented) or "").replace("``", "`").split("\n\n")[1:]
+    prose = [text for text in paragraphs if not re.match(r" |\w+:\n", text) and not text.endswith(":")]
+    return [" ".join(text.split()) for text in prose]
+
+
+def returned(documented: object) -> list[str]:
+    """The ``Returns`` or ``Yields`` section of a docstring, as a list item."""
+    found = re.findall(r"^(Returns|Yields):\n((?: .+\n?)+)", inspect.getdoc(documented) or "", re.MULTILINE)
+    return [f"- {verb}: {' '.join(text.replace('``', '`').split())}" for verb, text in found]
+
+
 def described(documented: object) -> dict[str, str]:
     """The names that a docstring describes, such as arguments, with their texts."""
     found = re.findall(r"^    (\w+(?:, \w+)*): (.+(?:\n {5,}.+)*)", inspect.getdoc(documented) or "", re.MULTILINE)
@@ -133,6 +146,7 @@ def api(name: str) -> str:
     parts = [f"{summary(documented)} [Source]({os.path.relpath(source, REFERENCE)})"]
     if not inspect.isclass(documented):
         return "\n\n".join((*parts, _call(member, documented, described(documented))))
+    parts += explanation(documented)
     constructor = vars(documented).get("__init__")
     has_fields = dataclasses.is_dataclass(documented)
     if constructor and (arguments := described(documented if has_fields else constructor)):
@@ -149,7 +163,7 @@ def api(name: str) -> str:
 
 
 def _call(name: str, function: Callable[..., object], texts: Mapping[str, str], purpose: str = "") -> str:
-    """How a function is called, a table of its arguments, and its errors."""
+    """How a function is called, a table of its arguments, its result, and its errors."""
     signature = inspect.signature(function)
     shown = []
     labels = {}
@@ -163,13 +177,15 @@ def _call(name: str, function: Callable[..., object], texts: Mapping[str, str], 
     call = textwrap.shorten(f"{name}{inspect.Signature(shown)}", 160, placeholder=" …)")
     result = signature.return_annotation
     parts = [f"**`{call}{'' if result in {signature.empty, None, 'None'} else f' -> {result}'}`**{purpose}"]
+    parts += explanation(function)
     rows = {argument: (labels[argument], text) for argument, text in texts.items() if argument in labels}
     if name in GROUPED:
         parts += _grouped(rows)
     elif rows:
         parts.append(table(("Argument", "Description"), rows.values()))
-    if errors := [f"- Raises `{error}`: {text}" for error, text in texts.items() if error not in labels]:
-        parts.append("\n".join(errors))
+    raised = [f"- Raises `{error}`: {text}" for error, text in texts.items() if error not in labels]
+    if outcomes := [*returned(function), *raised]:
+        parts.append("\n".join(outcomes))
     return "\n\n".join(parts).replace("Ellipsis", "…")
 
 

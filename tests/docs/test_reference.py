@@ -65,6 +65,12 @@ def test_arguments_are_listed_with_type_default_and_meaning() -> None:
     assert "\n| `max_attempts: int = 5` | How many times a message" in (REFERENCE / "constructs.md").read_text()
 
 
+def test_methods_are_explained_beyond_their_summary() -> None:
+    page = (REFERENCE / "library.md").read_text()
+    assert "\n- Returns: A copy of the item" in page
+    assert "\nA failed event doesn't raise an exception" in page
+
+
 def test_every_setting_is_named() -> None:
     ours = [kind for kind in subclasses(settings.Settings) if kind.__module__.startswith("claim_check.")]
     assert settings.ConsumerSettings in ours
