@@ -48,9 +48,10 @@ ALARMED_CODES: Final[Mapping[str, Rule]] = {
         "of bucket, DLQ and keys, then redrive the DLQ.",
         ErrorCode.MISSING_PAYLOAD: "A message points at an object that does not exist. Find out what deleted it (a "
         "lifecycle rule, a person, another job), and whether a queue is missing from PayloadBucket.retain_for. Restore "
-        "the object, or publish the event again.",
+        "the object, or supply a copy with `claim-check dlq replace`.",
         ErrorCode.CHECKSUM_MISMATCH: "A payload differs from what was published. Treat it as tampering until proven "
-        "otherwise: find the writer in the access logs, keep the object, and publish the event again.",
+        "otherwise: find the writer in the access logs, keep the object, and supply the correct file with "
+        "`claim-check dlq replace`.",
         ErrorCode.CLAIM_MISMATCH: "A message names another payload than the domain's own record. Treat it as tampering "
         "until proven otherwise: compare the two, find the sender, and do not redrive the message.",
         ErrorCode.UNTRUSTED_REFERENCE: "A message points outside the bucket, tenant or event type that it may point "
