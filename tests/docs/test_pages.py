@@ -17,25 +17,11 @@ from botocore import xform_name
 
 from claim_check import errors, telemetry
 from claim_check.errors import ERROR_CODES
-from tests.support.pages import DOCS, ROOT, Block, blocks, pages, prose
+from tests.support.pages import DOCS, ROOT, Block, anchors, blocks, pages, prose
 
 # --- Links ----------------------------------------------------------------------------------------------------------
 
 _LINK = re.compile(r"\[[^\]]*\]\(([^)\s]+)\)")
-
-
-def anchors(page: Path) -> set[str]:
-    """The anchors of a page's headings, as GitHub makes them."""
-    found: set[str] = set()
-    for heading in re.findall(r"^#+ (.+)$", prose(page), re.MULTILINE):
-        text = re.sub(r"\[([^\]]*)\]\([^)]*\)", r"\1", heading).lower()
-        slug = re.sub(r"[^\w\- ]", "", text).replace(" ", "-")
-        number, name = 0, slug
-        while name in found:
-            number += 1
-            name = f"{slug}-{number}"
-        found.add(name)
-    return found
 
 
 def broken(page: Path) -> Iterator[str]:

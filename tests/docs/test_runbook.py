@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 import shlex
-from collections.abc import Iterator
+from pathlib import Path
 from typing import Any
 
 import pytest
@@ -12,21 +12,23 @@ import typer
 from typer.main import get_command
 
 from claim_check_ops.cli import app
-from tests.support.runbook import RUNBOOK, commands, section
+from tests.support.pages import DOCS, anchors
+from tests.support.runbook import DAY_TO_DAY, RUNBOOK, commands, commands_in, section
 
 COMMAND = get_command(app)
-STEPS = 9
 USAGE_ERROR: Any = typer.BadParameter.__base__
 """The mistake of whoever typed; its module is typer's own."""
 
-
-def typed(text: str) -> Iterator[str]:
-    """Everything that begins with the command's name, in blocks and in the prose."""
-    blocks = re.findall(r"^```\n(.*?)^```$", text, re.DOTALL | re.MULTILINE)
-    for block in blocks:
-        lines = block.replace("\\\n", " ").splitlines()
-        yield from (line.strip() for line in lines if line.strip().startswith("claim-check "))
-    yield from re.findall(r"`(claim-check [^`\n]+)`", re.sub(r"^```.*?^```$", "", text, flags=re.DOTALL | re.MULTILINE))
+RELEASED_ALARMS = """
+    AccessDenied ApiErrors ArchiveBehind ArchiveFailed ArchiveNotRunning ChecksumMismatch ClaimMismatch CommitFailed
+    Conflict DeadLetterRetention DeadLetters DeadPointers FunctionErrors FunctionThrottles GroupBlocked
+    HalfOfRetention HandlerCrashed InFlight InboxThrottles IngestAccessDenied IngestAge IngestDeadLetters
+    IngestDifferences InvalidEnvelope LedgerConflicts LedgerThrottles LongRetries MissingPayload OutboxFailed
+    OutboxLag OutboxStreamAge PayloadRetention PublishFailed QueueAge ReconciliationOverdue RedriveRunning Stale
+    StuckWork Unavailable UndeliveredEvents UndeliveredRuns UnknownEvents UnknownPayloads UnsupportedVersion
+    UntrustedReference WorkAge
+"""
+"""Deployed alarms link to their sections, so a name stays here even if its alarm is renamed or removed."""
 
 
 def parse(line: str) -> None:
@@ -46,11 +48,19 @@ def parse(line: str) -> None:
         _, command, words = command.resolve_command(context, words)
 
 
-COMMANDS = sorted({line for line in typed(RUNBOOK) if "…" not in line})
+COMMANDS = sorted({line for line in commands_in(RUNBOOK + DAY_TO_DAY) if line.startswith("claim-check ")})
+
+
+@pytest.fixture
+def _files_to_pass(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.chdir(tmp_path)
+    for name in ("FILE", "orders.csv"):
+        Path(name).touch()
 
 
 @pytest.mark.parametrize("line", COMMANDS)
-def test_every_command_of_the_runbook_parses(line: str) -> None:
+@pytest.mark.usefixtures("_files_to_pass")
+def test_every_command_parses(line: str) -> None:
     parse(line)
 
 
@@ -70,30 +80,47 @@ def test_a_command_that_is_not_there_does_not_parse(line: str) -> None:
         parse(line)
 
 
-def test_the_procedure_has_its_nine_steps_in_order() -> None:
-    procedure = section("Send messages back")
-    assert re.findall(r"^\*\*(\d)\. ", procedure, re.MULTILINE) == [str(number) for number in range(1, STEPS + 1)]
-    without = [text for text in re.split(r"^\*\*\d\. ", procedure, flags=re.MULTILINE)[1:] if "claim-check" not in text]
-    assert [text[:20] for text in without] == ["Group by reason.** T"], "every step says with which command"
+@pytest.mark.parametrize(
+    "symptom, expected",
+    [
+        ("A file never arrived", ["find", "catch-up"]),
+        ("A file is partly loaded", ["dlq list", "dlq export", "dlq replace", "dlq redrive", "find"]),
+        ("A worker is not running", ["status", "worker"]),
+        ("A FIFO group is blocked", ["inbox list", "dlq export", "inbox skip", "inbox rerun"]),
+    ],
+)
+def test_a_symptom_has_its_commands_in_order(symptom: str, expected: list[str]) -> None:
+    """The order matters: a message is exported before it is replaced or skipped."""
+    lines = [line for line in commands_in(section(symptom)) if line in COMMANDS]
+    assert [re.split(r" (?:--|[A-Z])", line)[0].removeprefix("claim-check ") for line in lines] == expected
 
 
-def test_nothing_is_sent_before_the_sixth_step() -> None:
-    before, _, after = section("Send messages back").partition("**6. ")
-    assert "--go" not in before
-    assert "--go" in after
+def test_the_links_of_deployed_alarms_work() -> None:
+    links = {f"alarm-{name.lower()}" for name in RELEASED_ALARMS.split()}
+    assert links - anchors(DOCS / "runbook.md") == set()
 
 
-@pytest.mark.parametrize("part", ["Alarms", "Error codes"])
-def test_the_index_names_every_section(part: str) -> None:
-    sections = re.findall(r"^## (.+)$", RUNBOOK.partition(f"\n# {part}\n")[2].partition("\n# ")[0], re.MULTILINE)
-    index = RUNBOOK.partition("\n# ")[0]
-    assert sections
-    assert [name for name in sections if f"](#{name.lower().replace(' ', '-')})" not in index] == []
+def test_a_second_anchor_stands_before_the_section_that_it_names() -> None:
+    headings = dict(re.findall(r'^<a id="alarm-(\w+)"></a>\n\n#+ (.+)$', RUNBOOK, re.MULTILINE))
+    assert len(headings) == RUNBOOK.count('<a id="alarm-')
+    others = {alarm: heading for alarm, heading in headings.items() if alarm != heading.lower()}
+    assert others == {"groupblocked": "A FIFO group is blocked"}
 
 
-def test_each_section_has_a_meaning_one_command_to_check_and_one_to_fix() -> None:
-    names = re.findall(r"^## (.+)$", RUNBOOK.partition("\n# Tasks\n")[2], re.MULTILINE)
-    described = [name for name in names if not section(name).startswith("\nSee ")]
-    assert all(section(name).startswith("\n**Meaning:** ") for name in described)
-    counts = {name: (len(commands(name, "Check")), len(commands(name, "Fix"))) for name in described}
-    assert {name: found for name, found in counts.items() if found != (1, 1)} == {"LostLease": (1, 0)}
+def test_each_alarm_and_code_says_what_to_check_and_how_to_fix_it() -> None:
+    headings = re.findall(r"^### (.+)$", RUNBOOK, re.MULTILINE)
+    assert len(headings) > len(RELEASED_ALARMS.split())
+    assert [name for name in headings if not commands(name, "Check") or "\n**Fix:** " not in section(name)] == []
+
+
+def test_advice_to_send_an_event_again_warns_that_a_load_can_be_doubled() -> None:
+    again = re.compile(r"new (ID|event|key)|(publish|upload|send)\w*( \w+){1,3} again", re.IGNORECASE)
+    sections = [text for page in (RUNBOOK, DAY_TO_DAY) for text in re.split(r"^##+ ", page, flags=re.MULTILINE)]
+    advising = [text for text in sections if again.search(text)]
+    assert advising
+    assert [text.partition("\n")[0] for text in advising if not re.search(r"twice|double a", text)] == []
+
+
+def test_a_large_redrive_is_previewed_and_starts_small() -> None:
+    redrives = [line for line in commands_in(section("Redrive a large backlog", DAY_TO_DAY)) if "redrive" in line]
+    assert [("--go" in line, "--limit" in line) for line in redrives] == [(False, False), (True, True), (True, False)]

@@ -26,18 +26,23 @@ from claim_check_ops.local.monitoring import QueueMetrics
 from demo.waiting import wait_until
 from tests.support.deployed import run_command
 from tests.support.effort import effort
-from tests.support.runbook import commands
+from tests.support.runbook import DAY_TO_DAY, commands, commands_in, section
 from tests.support.shop import Shop, order
 
 pytestmark = pytest.mark.integration
 
 
 def follow(shop: Shop, heading: str, part: str, consumer: str = "orders", **names: str) -> str:
-    """Run the command in a part of a section, with its words in capitals replaced; returns its output.
+    """Run the one command in a part of a runbook section; returns its output."""
+    (line,) = commands(heading, part)
+    return run(shop, line, consumer, **names)
+
+
+def run(shop: Shop, line: str, consumer: str = "orders", **names: str) -> str:
+    """Run a command with its words in capitals replaced; returns its output.
 
     Commands of the AWS CLI and of the CDK are translated to the calls that they make.
     """
-    (line,) = commands(heading, part)
     match [names.get(word, word) for word in shlex.split(line)]:
         case ["claim-check", *words]:
             chosen = ["--consumer", consumer] if words[0] in {"dlq", "inbox"} else []
@@ -88,10 +93,12 @@ def test_many_dead_lettered_messages_with_four_causes(shop: Shop) -> None:
     assert f"and {counts['bad date']} more" in status
     assert ("/min in" in status, "/min out" in status) == (True, False)
 
-    follow(shop, "Delete a dead-lettered message", "Fix", CODE="Cancelled")
+    for line in commands_in(section("Delete dead-lettered messages", DAY_TO_DAY)):
+        run(shop, line, CODE="Cancelled")
     shop.deploy("handle")
-    follow(shop, "Send messages back", "6.", CODE="HandlerFailed")
-    follow(shop, "Send messages back", "8.", CODE="HandlerFailed")
+    for line in commands_in(section("Redrive a large backlog", DAY_TO_DAY)):
+        if "--go" in line:
+            run(shop, line, CODE="HandlerFailed")
     shop.settle()
     assert shop.applied() == {f"o-{at}": 1 for at in range(total - counts["cancelled"])}
     assert shop.status()["healthy"]
@@ -101,9 +108,9 @@ def test_a_blocked_group(shop: Shop) -> None:
     shop.publish(order("head", "cancelled", group_id="ann"), order("behind", group_id="ann"), to="payments")
     named(shop, "shop/payments", "1 message group is blocked")
     with shop.between_attempts("payments"):
-        assert "head" in follow(shop, "Alarm GroupBlocked", "Check", "payments")
+        assert "head" in follow(shop, "A FIFO group is blocked", "Check", "payments")
         assert shop.applied() == {}
-        follow(shop, "Alarm GroupBlocked", "Fix", "payments", ID="head")
+        follow(shop, "A FIFO group is blocked", "Fix", "payments", ID="head")
     shop.settle("payments")
     assert shop.applied() == {"behind": 1}
     assert shop.status()["healthy"]

@@ -30,7 +30,7 @@ from demo.deployment import variables_of
 from demo.waiting import wait_until
 from tests.incidents.shop import Cancelled, handle, refuse
 from tests.support.deployed import deploy, run_command
-from tests.support.runbook import RUNBOOK
+from tests.support.runbook import DAY_TO_DAY, RUNBOOK, commands_in, section
 from tests.support.shop import Shop, order
 
 pytestmark = pytest.mark.integration
@@ -159,7 +159,10 @@ def test_the_commands_of_the_browser(broken_shop):
 
 
 def test_the_commands_of_the_runbook(broken_shop):
-    """With the names that its introduction asks for. The drills run those that change something with ``--go``."""
+    """With its placeholders filled in. The drills run those that change something with ``--go``.
+
+    Only the drills start a worker, have dropped files to catch up on, and have a skipped event to rerun.
+    """
     ingest = IngestSettings.from_environment(broken_shop.variables("files1Ingester"))
     notification = json.loads(run(broken_shop, "claim-check dlq list --ingest Shop/files1 --json"))["messages"][0]
     names = {
@@ -176,6 +179,8 @@ def test_the_commands_of_the_runbook(broken_shop):
         r"\b(EVENT_)?ID\b": "o-1",
         r"--reason \w+": "--reason Cancelled",
         "TENANT": "acme",
+        r"\bFILE\b": "corrected.json",
+        "FOLDER": "exported",
         "TYPE": "OrderPlaced",
         "ENDPOINT": "erp",
         "INGEST": "Shop/files1",
@@ -185,11 +190,19 @@ def test_the_commands_of_the_runbook(broken_shop):
         "--after [^ ]+": "--after 2020-01-01T00:00Z",
         " (--go|--watch)": "",
     }
-    text = RUNBOOK
+    tasks = (
+        "Look at dead letters",
+        "Redrive a large backlog",
+        "Rerun completed events",
+        "Delete dead-lettered messages",
+    )
+    text = RUNBOOK + "".join(section(task, DAY_TO_DAY) for task in tasks)
+    Path("corrected.json").write_text('"fine"')
     for placeholder, value in values.items():
         text = re.sub(placeholder, value, text)
     run(broken_shop, "claim-check webhooks add acme https://example.com/hooks --id erp --consumer Shop/hooks2")
-    lines = sorted(set(re.findall(r"`(claim-check [^`]+)`", text)))
+    runs_here = re.compile(r"claim-check (?!worker|catch-up|inbox rerun --id)")
+    lines = sorted(set(filter(runs_here.match, commands_in(text))))
     assert len(lines) > 30
     with broken_shop.between_attempts("InvoicesPipeline"):
         for line in lines:

@@ -59,6 +59,20 @@ def prose(page: Path) -> str:
     return re.sub(r"^```.*?^```$", "", page.read_text(encoding="utf-8"), flags=re.DOTALL | re.MULTILINE)
 
 
+def anchors(page: Path) -> set[str]:
+    """The anchors of a page's headings, as GitHub makes them, and those that it sets with ``<a id=…>``."""
+    found: set[str] = set()
+    for heading in re.findall(r"^#+ (.+)$", prose(page), re.MULTILINE):
+        text = re.sub(r"\[([^\]]*)\]\([^)]*\)", r"\1", heading).lower()
+        slug = re.sub(r"[^\w\- ]", "", text).replace(" ", "-")
+        number, name = 0, slug
+        while name in found:
+            number += 1
+            name = f"{slug}-{number}"
+        found.add(name)
+    return found | set(re.findall(r'<a id="([^"]+)"></a>', prose(page)))
+
+
 def run_app(app: Path, output: Path, context: Mapping[str, object] | None = None) -> dict[str, Any]:
     """The global names of a CDK app. It runs in this process, whose CDK is warm; only its output is redirected."""
     with pytest.MonkeyPatch.context() as patch:

@@ -1,19 +1,29 @@
-"""The commands that the runbook gives."""
+"""The commands in the runbook and in the page on day-to-day operations."""
 
 from __future__ import annotations
 
 import re
 from pathlib import Path
 
-RUNBOOK = (Path(__file__).parents[2] / "docs" / "runbook.md").read_text(encoding="utf-8")
+_DOCS = Path(__file__).parents[2] / "docs"
+RUNBOOK = (_DOCS / "runbook.md").read_text(encoding="utf-8")
+DAY_TO_DAY = (_DOCS / "operate" / "day-to-day.md").read_text(encoding="utf-8")
+
+_COMMAND = re.compile(r"`((?:claim-check|aws|cdk) [^`\n]+)`|^((?:claim-check|aws|cdk) .+)$", re.MULTILINE)
+_SCRIPT = re.compile(r"^<!-- include: [^\n]*\n```.*?^```$", re.DOTALL | re.MULTILINE)
 
 
-def commands(name: str, part: str) -> list[str]:
-    """The commands in one part of a section, such as ``Check`` or the step ``6.``."""
-    text = section(name).partition(f"\n**{part}")[2].partition("\n**")[0]
-    return re.findall(r"`((?:claim-check|aws|cdk) [^`]+)`", text)
+def commands_in(text: str) -> list[str]:
+    """The commands in prose and in fenced blocks. Included scripts have tests of their own."""
+    return [inline or line for inline, line in _COMMAND.findall(_SCRIPT.sub("", text))]
 
 
-def section(name: str) -> str:
-    """A section's text."""
-    return RUNBOOK.partition(f"\n## {name}\n")[2].partition("\n# ")[0].partition("\n## ")[0]
+def commands(heading: str, part: str) -> list[str]:
+    """The commands in one part of a runbook section, such as ``Check`` or ``Fix``."""
+    return commands_in(section(heading).partition(f"\n**{part}:**")[2].partition("\n**")[0])
+
+
+def section(heading: str, page: str = RUNBOOK) -> str:
+    """The text between a heading and the next one."""
+    (text,) = re.findall(rf"^##+ {re.escape(heading)}\n(.*?)(?=^##+ |\Z)", page, re.DOTALL | re.MULTILINE)
+    return str(text)
