@@ -26,6 +26,7 @@ COMMANDS = {
     "dlq export": "1 exported",
     "dlq list": "",
     "dlq redrive": "",
+    "dlq replace": "1 file.txt",
     "dlq show": "1",
     "dlq stop": "",
     "erase": "--tenant t",
