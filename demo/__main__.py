@@ -47,16 +47,16 @@ def run(
     *,
     enforce_iam: Annotated[bool, typer.Option("--enforce-iam", help="Enforce the IAM policies of all roles.")] = False,
     as_json: AsJson = False,
-    show_all: Annotated[bool, typer.Option("--all", help="Print all tables, not only the first.")] = False,
+    show_all: Annotated[bool, typer.Option("--all", help="Print every scenario's table, not just the first.")] = False,
     only: Annotated[
         str | None,
         typer.Option(help="Run one scenario: documents, wallet, orders, evidence, sales, ingest or verification."),
     ] = None,
     sabotage: Annotated[
-        str | None, typer.Option(help="Delete the payload of this document before it is read: the run must then fail.")
+        str | None, typer.Option(help="Delete this document's payload before it is read, to make the run fail.")
     ] = None,
 ) -> None:
-    """Send real files, movements, orders, reports and objects through the application, and report the outcome of each.
+    """Send sample files, payments, orders, and reports through the example app, and report each outcome.
 
     Exits with 0 only if every message ended as expected.
     """
@@ -75,7 +75,7 @@ def run(
         typer.echo(json.dumps({scenario.title.lower(): scenario.document() for scenario in scenarios}, indent=2))
     else:
         console.print(*(scenario.table() for scenario in (scenarios if show_all else scenarios[:1])))
-    _finish(console, problems, f"Report for your browser: {REPORT}", summary)
+    _finish(console, problems, f"Full report: {REPORT}", summary)
 
 
 def _scenarios(
@@ -107,28 +107,30 @@ def summarize(scenarios: Sequence[Scenario]) -> str:
     rows = [row for scenario in scenarios for row in scenario.rows]
     counted = f"{sum(not row.problems for row in rows)} of {len(rows)} outcomes are as expected."
     if any(scenario.problems for scenario in scenarios):
-        return f"FAILED: {counted} Next: see in the report where each message stopped, then docs/reference/errors.md"
-    return f"{counted} Next: build a pipeline of your own with docs/tutorial.md"
+        return f"FAILED: {counted} The report shows where each message stopped; see also docs/reference/errors.md"
+    return f"{counted} Next: build your own pipeline with docs/tutorial.md"
 
 
 @app.command()
 def drill(
     *,
-    claims: Annotated[int, typer.Option(min=1, help="Claims of 5 to 16 MiB whose handler fails.")] = 200,
-    rate: Annotated[float, typer.Option(min=0.1, help="Messages per second of the redrive.")] = 20.0,
-    max_mib_per_second: Annotated[float, typer.Option(min=1, help="Payload MiB per second of the redrive.")] = 32.0,
+    claims: Annotated[int, typer.Option(min=1, help="Number of failing messages with payloads of 5 to 16 MiB.")] = 200,
+    rate: Annotated[float, typer.Option(min=0.1, help="Redrive limit in messages per second.")] = 20.0,
+    max_mib_per_second: Annotated[float, typer.Option(min=1, help="Redrive limit in MiB per second.")] = 32.0,
     as_json: AsJson = False,
 ) -> None:
-    """Fill a dead-letter queue, fix the cause, redrive under limits, and count every read of S3.
+    """Fill a dead-letter queue, fix the cause, redrive with rate limits, and count every S3 read.
 
-    The emulator keeps all payloads in memory: about 2.5 GB.
-    Exits with 0 only if each effect was applied exactly once, the rest stayed in the queue, and the limits held.
+    The emulator keeps all payloads in memory, which takes about 2.5 GB.
+
+    Exits with 0 only if every repairable event took effect exactly once, the rest stayed in the dead-letter queue, and
+    the redrive kept to its limits.
     """
     console = _console(as_json=as_json)
     limit = Limit(rate=rate, bytes_per_second=max_mib_per_second * MIB)
     with _deployed(console) as (aws, stacks):
         drilled = DrillRun(find_deployment(aws, stacks.values(), table=DOCUMENTS_TABLE), Mix(claims=claims), limit)
-        with progress(console, "Replay drill") as show:
+        with progress(console, "Redrive drill") as show:
             drilled.execute(show)
     if as_json:
         typer.echo(json.dumps(drilled.document(), indent=2))

@@ -37,7 +37,7 @@ class Documents(Scenario):
     """
 
     title: ClassVar[str] = "Documents"
-    about: ClassVar[str] = "Files on a standard queue: each has one effect, and what is wrong is dead-lettered."
+    about: ClassVar[str] = "Files on a standard queue. Valid ones are processed once; invalid ones are dead-lettered."
     columns: ClassVar[tuple[str, ...]] = ("!message", "sent by", "as", ">size", "!outcome", ">seconds")
 
     def __init__(self, deployment: Deployment, *, sabotage: str | None = None) -> None:
@@ -93,7 +93,7 @@ class Documents(Scenario):
             return all(steps and steps[-1].step == "delete" for steps in found.values())
 
         with suppress(TimeoutError):
-            wait_until(complete, what="the end of all invocations", timeout=PATH_SECONDS, interval=0.5)
+            wait_until(complete, what="all invocations to finish", timeout=PATH_SECONDS, interval=0.5)
         return found
 
     def _check_totals(self) -> None:

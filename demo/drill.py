@@ -127,17 +127,17 @@ class DrillRun:
     def _await_dead(self, show: Show, total: int) -> None:
         def all_dead() -> bool:
             dead = self._dead()
-            show("waiting until all failed", dead, total)
+            show("waiting for the messages to fail", dead, total)
             return dead >= total and self._source_is_empty()
 
-        wait_until(all_dead, what="all to fail", timeout=SETTLE_SECONDS, interval=0.5)
+        wait_until(all_dead, what="the messages to fail", timeout=SETTLE_SECONDS, interval=0.5)
 
     def _redo(self, filler: Filler, show: Show) -> None:
         """Let some be done before the redrive, as a producer that publishes again does."""
         again = filler.again()
-        show("waiting for what was published again", 0, len(again))
+        show("waiting for the republished events", 0, len(again))
         ids = [published.message_id for published in again]
-        wait_until(lambda: self._documents(ids) == len(ids), what="what was published again", timeout=SETTLE_SECONDS)
+        wait_until(lambda: self._documents(ids) == len(ids), what="the republished events", timeout=SETTLE_SECONDS)
 
     def _redrive(self, put: Sequence[Put], show: Show) -> None:
         """All that can go, then what was moved by hand, to the queue that is named."""
@@ -270,9 +270,9 @@ class DrillRun:
 
     def table(self) -> Table:
         """One row per kind of message."""
-        headings = ("messages", ">put", ">processed", ">in the DLQ", "as expected")
+        headings = ("kind of message", ">sent", ">processed", ">in the DLQ", "as expected")
         rows = ((*values, "yes" if right else "no") for *values, right in self._rows)
-        return terminal.table("Replay drill", headings, rows)
+        return terminal.table("Redrive drill", headings, rows)
 
     def document(self) -> dict[str, object]:
         """The same for machines."""

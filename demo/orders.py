@@ -67,7 +67,7 @@ class Orders(Scenario):
     """One run of all orders."""
 
     title: ClassVar[str] = "Orders"
-    about: ClassVar[str] = "An order and its message are stored together by an outbox, or not at all."
+    about: ClassVar[str] = "An outbox stores an order and its message together, or not at all."
     columns: ClassVar[tuple[str, ...]] = (
         "order",
         "answers",

@@ -12,12 +12,12 @@ from demo.timeline import Segment
 _LEGEND: Final = {
     "put": "The payload is stored in S3.",
     "send": "The message goes to SQS.",
-    "queue": "It waits in the queue; for the first messages also until Lambda has started the function.",
+    "queue": "The message waits in the queue. For the first messages, this includes the cold start.",
     "gate": "The consumer checks the message and takes a lease in its inbox table.",
-    "download": "The payload is requested from S3, until its first byte arrives. An inline payload is there already.",
-    "handler": "Your code reads the payload, which is verified on the way.",
+    "download": "The consumer waits for the payload's first byte from S3. Inline payloads skip this step.",
+    "handler": "Your code reads the payload, which is verified as it streams.",
     "commit": "The handler's writes and the inbox record are stored in one transaction.",
-    "delete": "The batch ends, and Lambda deletes the message. If it failed for good, it is dead-lettered first.",
+    "delete": "The batch ends, and Lambda deletes the message. If it failed permanently, it is dead-lettered first.",
 }
 
 _THEME: Final = files("claim_check_ops").joinpath("ui/static/theme.css").read_text(encoding="utf-8")
@@ -49,7 +49,7 @@ def render(scenarios: Sequence[Scenario], *, summary: str, problems: Sequence[st
 <html lang="en"><meta charset="utf-8"><meta name="viewport" content="width=device-width">
 <title>What happened to each message</title><style>{_THEME}{_STYLE}</style>
 <main><h1>What happened to each message</h1>
-<p>The example application of claim-check-sqs on an emulator, {iso(now).replace("T", " ").replace("Z", " UTC")}</p>
+<p>The claim-check-sqs example app on an emulator, {iso(now).replace("T", " ").replace("Z", " UTC")}</p>
 <div class="summary {"bad" if problems else "good"}">{escape(summary)}{f"<ul>{listed}</ul>" if listed else ""}</div>
 {"".join(parts)}</main></html>
 """
@@ -62,8 +62,8 @@ def _paths(scenario: Scenario) -> str:
         return ""
     legend = "".join(f"<div><dt>{_dot(name)}{name}</dt><dd>{text}</dd></div>" for name, text in _LEGEND.items())
     return f"""<h2>The path of each message</h2>
-<p>Each bar shows the whole time of its message. A step whose time is not known is left out. The other scenarios have no
-bars: each of their rows stands for an account, an order or an object, and so for several messages or for none.</p>
+<p>Each bar shows one message from start to finish, without any steps that weren't timed. The other scenarios have no
+bars, because their rows are accounts, orders, or objects, which can involve several messages or none.</p>
 <dl class="card">{legend}</dl>
 <div class="card">{"".join(_message(scenario, row, paths.get(row.name, ())) for row in scenario.rows)}</div>"""
 

@@ -32,9 +32,9 @@ class Sales(Scenario):
 
     title: ClassVar[str] = "Sales"
     about: ClassVar[str] = (
-        "Reports of shops in PostgreSQL: each is stored once with all its lines, or not at all. "
-        "A gzipped history with bad rows is dropped into a bucket and loaded in batches: it loses its connection, "
-        "resumes, and has exact totals and rejects."
+        "Sales reports in PostgreSQL. Each is stored once with all its lines, or not at all. "
+        "A gzipped history with bad rows is dropped into a bucket and loaded in batches. The load loses its "
+        "connection, resumes, and ends with the exact totals and rejected rows."
     )
     columns: ClassVar[tuple[str, ...]] = (
         "report",

@@ -79,7 +79,7 @@ class Scenario(ABC):
         """Send, wait, and judge."""
         for steps in self.phases():
             for number, (name, send) in enumerate(steps):
-                show(f"sending: {name}", number, len(steps))
+                show(f"sending {name}", number, len(steps))
                 send()
             self._settle(show)
         self.rows = self.look()
@@ -112,12 +112,12 @@ class Scenario(ABC):
         def settled() -> bool:
             self.rows = self.look()
             waiting = [row.name for row in self.rows if not row.settled]
-            text = f"waiting for: {', '.join(waiting[:3])}{', …' if waiting[3:] else ''}" if waiting else "settled"
+            text = f"waiting for {', '.join(waiting[:3])}{', …' if waiting[3:] else ''}" if waiting else "settled"
             show(text, len(self.rows) - len(waiting), len(self.rows))
             return not waiting
 
         try:
-            wait_until(settled, what=f"everything of {self.title}", timeout=self.settle_seconds, interval=0.25)
+            wait_until(settled, what=f"the {self.title} scenario to finish", timeout=self.settle_seconds, interval=0.25)
         except TimeoutError as error:
             self.fail(str(error))
 
@@ -130,4 +130,4 @@ def _text(value: object) -> object:
 def progress(console: Console, title: str) -> Iterator[Show]:
     """Show what is being done until the block ends."""
     with terminal.progress(console, title) as show:
-        yield lambda text, done, total: show(f"{title}, {done}/{total} {text}")
+        yield lambda text, done, total: show(f"{title} ({done}/{total}): {text}")

@@ -17,7 +17,7 @@ class Verification(Scenario):
     """Runs the command for some stacks."""
 
     title: ClassVar[str] = "Verification"
-    about: ClassVar[str] = "What claim-check verify finds, which you can also run after a deployment to your account."
+    about: ClassVar[str] = "The results of claim-check verify, which you can also run against your own AWS account."
     columns: ClassVar[tuple[str, ...]] = ("test event", "of", "expected", "found", ">seconds")
 
     def __init__(self, aws: EmbeddedAws, stacks: Iterable[str]) -> None:

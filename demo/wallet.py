@@ -25,7 +25,7 @@ class Wallet(Scenario):
     """One run of all movements."""
 
     title: ClassVar[str] = "Wallet"
-    about: ClassVar[str] = "Movements of money on a FIFO queue: in order for each account, and each counts once."
+    about: ClassVar[str] = "Deposits and withdrawals on a FIFO queue. Each is applied once, in order per account."
     columns: ClassVar[tuple[str, ...]] = (
         "account",
         ">sent",

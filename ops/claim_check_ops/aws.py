@@ -125,8 +125,8 @@ def get_queue(sqs: SQSClient, url: str) -> Queue:
 
 def _failure(error: ClientError | BotoCoreError, queue: str) -> ReadRefused | Unavailable:
     if kind_of(error) in {"transient", "conflict"}:
-        return Unavailable(f"SQS did not describe the queue {queue}: {code_of(error)}")
+        return Unavailable(f"SQS could not describe the queue {queue}: {code_of(error)}")
     return ReadRefused(
-        f"SQS refuses to describe the queue {queue}: {code_of(error)}. Fix: check its name, and that you have "
-        "sqs:GetQueueUrl and sqs:GetQueueAttributes"
+        f"SQS rejected the request to describe the queue {queue}: {code_of(error)}. Fix: check its name, and that "
+        "you have sqs:GetQueueUrl and sqs:GetQueueAttributes"
     )

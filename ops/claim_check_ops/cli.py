@@ -3,7 +3,7 @@
 import os
 from functools import cached_property
 from importlib.metadata import version
-from typing import Annotated, Any
+from typing import Annotated, Any, Final
 
 import typer
 
@@ -29,9 +29,46 @@ from claim_check_ops.verify import verify
 from claim_check_ops.webhooks import app as webhooks_app
 from claim_check_ops.worker import worker
 
+_SECTIONS: Final = {
+    "Build": {
+        "init": "Create a project with a pipeline, a handler, and tests.",
+        "local": "Run your CDK app on a local emulator.",
+        "plan": "Estimate monthly cost and throughput.",
+        "db": "Create or upgrade the PostgreSQL tables.",
+        "verify": "Check a deployed stack with test events.",
+    },
+    "Send and receive": {
+        "send": "Publish files as events.",
+        "worker": "Process a queue outside Lambda.",
+        "webhooks": "Manage the HTTPS endpoints that receive events.",
+    },
+    "Operate": {
+        "status": "Show what needs attention, and what to run next.",
+        "find": "Find events by tenant, time, type, or ID.",
+        "dlq": "Inspect, repair, and redrive failed messages.",
+        "ui": "Open the web console.",
+        "inbox": "Inspect, skip, or rerun a consumer's events.",
+        "outbox": "Inspect, retry, or discard unsent messages.",
+        "catch-up": "Enqueue files in S3 that a consumer never received.",
+        "ingest": "Compare an ingest's bucket with its ledger.",
+        "reconcile": "Report orphaned and missing payloads.",
+        "erase": "Delete the data of a tenant or of single events.",
+    },
+}
+"""The command list in ``--help``: a summary of each command, with the most used ones first in each section."""
+
 
 class _Commands(SharedNames, FormerOptions, CheckedNames):
     """``claim-check`` itself."""
+
+    def __init__(self, **settings: Any) -> None:  # noqa: ANN401 - passed on to typer
+        super().__init__(**settings)
+        for section, summaries in _SECTIONS.items():
+            for name, summary in summaries.items():
+                command: Any = self.commands.pop(name)
+                command.rich_help_panel = section
+                command.short_help = summary
+                self.commands[name] = command  # typer lists commands in the order of this mapping
 
 
 class _LocalCommands(FormerCommands):
@@ -62,7 +99,7 @@ app.add_typer(ingest_app, name="ingest")
 app.add_typer(
     typer.Typer(cls=_LocalCommands),
     name="local",
-    help="Run a CDK application against an emulator on this machine.",
+    help="Run your CDK app on a local emulator, without an AWS account.",
     no_args_is_help=True,
 )
 app.add_typer(inbox_app, name="inbox")
@@ -98,7 +135,7 @@ def options(
         bool, typer.Option("--version", callback=_show_version, is_eager=True, help="Print the version.")
     ] = False,
 ) -> None:
-    """Send events through claim-check pipelines, see what became of them, and repair what failed."""
+    """Build claim-check pipelines, send events through them, and find and repair failures."""
     context.with_resource(new_inventory())
     if not local:
         return

@@ -12,21 +12,21 @@ from claim_check_ops import terminal
 from claim_check_ops.deployments import database_url
 from claim_check_ops.inventory import current_inventory
 
-app = typer.Typer(no_args_is_help=True, help="Create and update the tables of inboxes and outboxes in PostgreSQL.")
+app = typer.Typer(no_args_is_help=True, help="Create and upgrade the inbox and outbox tables in PostgreSQL.")
 
 
 DatabaseUrl = Annotated[
     str | None,
     typer.Option(
         metavar="URL",
-        help="postgresql://owner@host/name, as in CLAIM_CHECK_INBOX_TABLE. Default: the database of the deployed "
-        "inboxes and outboxes.",
+        help="Database URL, such as postgresql://owner@host/name, in the format of CLAIM_CHECK_INBOX_TABLE. "
+        "Default: the database that your deployed inboxes and outboxes use.",
     ),
 ]
 Component = Annotated[
-    str | None, typer.Option(help="Name of the consumer or outbox whose database is meant: Shop/orders.")
+    str | None, typer.Option(help="Use the database of this consumer or outbox, such as Shop/orders.")
 ]
-Function = Annotated[str | None, typer.Option(help="Lambda function whose database is meant.")]
+Function = Annotated[str | None, typer.Option(help="Use the database of this Lambda function.")]
 
 
 @app.command()
@@ -36,16 +36,16 @@ def migrate(
     component: Component = None,
     function: Function = None,
     sql: Annotated[
-        bool, typer.Option("--sql", help="Print the SQL, for Alembic or Flyway. It can be applied again.")
+        bool, typer.Option("--sql", help="Only print the SQL, for Alembic or Flyway. It is safe to apply twice.")
     ] = False,
 ) -> None:
-    """Create the tables, or update them to this version of claim-check.
+    """Create the tables, or upgrade them to this version of claim-check.
 
-    Run it before you deploy a new version. Functions of the previous version work with the new tables. It is safe to
-    repeat it, and to run it twice at the same time. It adds indexes without blocking writes, for which it waits until
-    the open transactions of the database have ended.
+    Run this before you deploy a new version; functions on the previous version keep working with the new tables. It's
+    safe to run repeatedly, even concurrently. Indexes are built without blocking writes, so the command waits for the
+    database's open transactions to finish.
 
-    Exits with 0, with 1 if the database refuses or does not answer, with 2 if the command is used wrongly.
+    Exits with 0 on success, 1 on a database error, and 2 on a usage error.
     """
     from claim_check.aws import postgres  # noqa: PLC0415 - other commands need not wait for its imports
     from claim_check.sql import migrations  # noqa: PLC0415 - as above
@@ -62,15 +62,14 @@ def migrate(
             else database
         )
         version = migrations.migrate(postgres.database(url))
-    terminal.echo(f"The tables have version {version}.")
+    terminal.echo(f"The tables are at version {version}.")
 
 
 @app.command()
 def status(*, database: DatabaseUrl = None, component: Component = None, function: Function = None) -> None:
-    """Show whether a migration is pending. Nothing is changed.
+    """Check whether a migration is pending, without changing anything.
 
-    Exits with 0 if the tables are up to date, with 1 if a migration is pending, with 2 if the database refuses or does
-    not answer, or if the command is used wrongly.
+    Exits with 0 if the tables are up to date, 1 if a migration is pending, and 2 on a database or usage error.
     """
     from claim_check.aws import postgres  # noqa: PLC0415 - other commands need not wait for its imports
     from claim_check.sql import migrations  # noqa: PLC0415 - as above
@@ -83,6 +82,7 @@ def status(*, database: DatabaseUrl = None, component: Component = None, functio
         )
         pending = migrations.is_pending(postgres.database(url))
     if pending:
-        terminal.echo("A migration is pending. Fix: run claim-check db migrate")
+        same_options = "" if (database, component, function) == (None, None, None) else " with the same options"
+        terminal.echo(f"A migration is pending. Fix: run claim-check db migrate{same_options}")
         raise typer.Exit(terminal.FAILED)
     terminal.echo("The tables are up to date.")

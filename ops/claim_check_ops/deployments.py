@@ -45,6 +45,9 @@ _SERVICE: Final = ConsumerSettings.variable("service")
 
 _CONSUMER_NAME: Final = ConsumerSettings.variable("consumer")
 
+CHECK_ACCOUNT: Final = "check your Region and credentials"
+"""The fix when nothing is found."""
+
 BY_HAND: Final = "by-hand"
 """Name of a reconciliation of consumers for which no `Reconciler` is deployed."""
 
@@ -252,7 +255,7 @@ def deployed(
     if function is None and consumer is None and not _CONSUMER.describes(environment):
         if deployments := _deployments(inventory.functions_and_workers()):
             return deployments
-        raise NoDeployment(f"Nothing is deployed in {inventory.location}. Fix: check Region and credentials")
+        raise NoDeployment(f"Nothing is deployed in {inventory.location}. Fix: {CHECK_ACCOUNT}")
     try:
         consumers = _find(inventory, _CONSUMER, environment, function=function, name=consumer)
     except NoDeployment:
@@ -442,8 +445,8 @@ def _inboxes(inventory: Inventory, bucket: str | None) -> dict[str, str]:
     inboxes = dict(pairs)
     if ambiguous := sorted({consumer for consumer, table in pairs if table != inboxes[consumer]}):
         raise DeploymentNotFound(
-            f"Several consumers of bucket {buckets[0]} have one name and different inboxes: {', '.join(ambiguous)}. "
-            "Fix: give them different names, or the payloads of one would seem to be unknown"
+            f"Several consumers of bucket {buckets[0]} share a name but have different inboxes: "
+            f"{', '.join(ambiguous)}. Fix: give them different names, or their payloads would be reported as unknown"
         )
     return ReconcilerSettings.to_environment(name=BY_HAND, bucket=buckets[0], inboxes=inboxes)
 
@@ -490,14 +493,14 @@ def _report_passed_over(inventory: Inventory, kind: _Kind, name: str | None, mat
     ]
     if others:
         names = ", ".join(kind.choices(others))
-        inventory.report_left_out(f"Workers are left out. To select one, pass {kind.option}: {names}")
+        inventory.report_left_out(f"Workers are not included. To select one, pass {kind.option}: {names}")
 
 
 def _one_name(**options: str | None) -> str | None:
     """The value of whichever was given of options that select the same deployment."""
     given = {f"--{option.replace('_', '-')}": value for option, value in options.items() if value is not None}
     if len(given) > 1:
-        raise InvalidSetting(f"{' and '.join(given)} both select what to work on. Fix: leave one out")
+        raise InvalidSetting(f"{' and '.join(given)} cannot be used together. Fix: pass only one of them")
     return next(iter(given.values()), None)
 
 
@@ -537,11 +540,12 @@ def _find(
     candidates = [candidate for candidate in found if kind.describes(candidate.variables)]
     if not candidates and function is not None:
         raise NoDeployment(
-            f"Function {function} belongs to no {kind.noun}: it has no variable {kind.name}. Fix: name another function"
+            f"Function {function} is not part of any {kind.noun}: it has no {kind.name} environment variable. "
+            "Fix: pass a different function"
         )
     matches = [candidate for candidate in candidates if kind.is_named(name, candidate.variables)]
     if not matches and not candidates:
-        raise NoDeployment(f"No {kind.noun} is deployed in {inventory.location}. Fix: check Region and credentials")
+        raise NoDeployment(f"No {kind.noun} is deployed in {inventory.location}. Fix: {CHECK_ACCOUNT}")
     if not matches:
         choices = ", ".join(kind.choices(candidates))
         raise NoDeployment(

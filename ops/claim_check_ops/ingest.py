@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import shlex
 from dataclasses import asdict
 from typing import Annotated, Final
 
@@ -19,13 +20,14 @@ from claim_check_ops.deployments import ingest_settings
 from claim_check_ops.inventory import current_inventory
 from claim_check_ops.options import parse_whole_seconds
 from claim_check_ops.signals import exit_on_sigterm
+from claim_check_ops.terminal import counted
 
-app = typer.Typer(no_args_is_help=True, help="Compare the objects of a bucket with the ledger of its ingest.")
+app = typer.Typer(no_args_is_help=True, help="Compare an ingest's bucket with its ledger, or look up one object.")
 
 _TIMES: Final = ("modified_at", "applied_at", "ttl")
 
-_Function = Annotated[str | None, typer.Option(help="A Lambda function of the ingest.")]
-_Ingest = Annotated[str | None, typer.Option(help="Name of the ingest, if you have more than one.")]
+_Function = Annotated[str | None, typer.Option(help="Select the ingest by one of its Lambda functions.")]
+_Ingest = Annotated[str | None, typer.Option(help="Ingest to use if you have several.")]
 
 
 @app.command()
@@ -37,7 +39,7 @@ def reconcile(
         bool, typer.Option("--dry-run/--queue", help="Only count differences, or queue an event for each.")
     ] = True,
     restart: Annotated[
-        bool, typer.Option("--restart", help="Start from the beginning, not where an interrupted run stopped.")
+        bool, typer.Option("--restart", help="Start over instead of resuming an interrupted run.")
     ] = False,
     rate: Annotated[int | None, typer.Option(help="Events to queue per second. Default: the deployed setting.")] = None,
     grace: Annotated[
@@ -45,19 +47,19 @@ def reconcile(
         typer.Option(
             parser=parse_whole_seconds,
             metavar="SECONDS",
-            help="Skip objects that are younger than this: 600, 10m, 1h.",
+            help="Skip objects newer than this, such as 600, 10m, or 1h.",
         ),
     ] = None,
     show_keys: Annotated[bool, typer.Option("--show-keys", help="Print the object key of each difference.")] = False,
     as_json: terminal.AsJson = False,
 ) -> None:
-    """Find objects that are new, changed or deleted according to the ledger.
+    """Find new, changed, and deleted objects that the ledger has missed.
 
-    With --queue, an event for each difference is sent to the queue of the ingest, whose function checks it before it
-    applies it. Objects that seem to be deleted are checked twice, a minute apart.
+    With --queue, the command sends an event for each difference to the ingest's queue, and the ingest checks it again
+    before applying it. Objects that appear to be deleted are checked twice, a minute apart.
 
-    Exits with 0 when the whole bucket was compared, 1 if an AWS service refuses or does not answer, 2 if the command is
-    used wrongly.
+    Exits with 0 if the whole bucket was compared, 1 on an AWS error or if another comparison is running, and 2 on a
+    usage error.
     """
 
     def print_key(difference: Difference) -> None:
@@ -65,7 +67,7 @@ def reconcile(
             terminal.echo(f"{difference.kind}\t{difference.key}", err=True)
 
     with (
-        terminal.exit_codes(hint=". Run the command again: it continues where it stopped."),
+        terminal.exit_codes(hint=". Run the command again to continue where it stopped."),
         exit_on_sigterm(),
         terminal.progress(Console(stderr=True), "") as progress,
     ):
@@ -74,14 +76,16 @@ def reconcile(
         )
         report = ledger_reconciliation(
             settings, clients=shared(), runtime=Runtime(), dry_run=dry_run, on_difference=print_key
-        ).run(restart=restart, on_progress=lambda counts: progress(f"{counts['listed']:,} objects were compared"))
+        ).run(restart=restart, on_progress=lambda counts: progress(f"Compared {counted(counts['listed'], 'object')}"))
     if report.status == "busy":
-        terminal.show(report.to_json(), f"{settings.bucket}: is being compared already. Try later.", as_json=as_json)
+        terminal.show(
+            report.to_json(), f"{settings.bucket} is already being compared. Try again later.", as_json=as_json
+        )
         raise typer.Exit(terminal.FAILED)
     counts = report.counts
-    differences = ", ".join(f"{counts[kind]} {kind}" for kind in ("new", "changed", "gone"))
+    differences = ", ".join(f"{counts[kind]:,} {kind}" for kind in ("new", "changed", "gone"))
     queued = "nothing was queued" if dry_run else f"{counts['queued']} events were queued"
-    text = f"{settings.bucket}: {counts['listed']} objects. {differences}; {queued}."
+    text = f"{settings.bucket}: {counted(counts['listed'], 'object')}. {differences}; {queued}."
     if counts["young"]:
         text += f" {counts['young']} are younger than {settings.grace_seconds} s, and were not compared; see --grace."
     terminal.show(report.to_json(), text, as_json=as_json)
@@ -89,22 +93,25 @@ def reconcile(
 
 @app.command()
 def show(
-    key: Annotated[str, typer.Argument(help="Key of the object, not URL-encoded.")],
+    key: Annotated[str, typer.Argument(help="Object key, not URL-encoded.")],
     *,
     function: _Function = None,
     ingest: _Ingest = None,
 ) -> None:
-    """Print the ledger row of an object as JSON.
+    """Print an object's ledger row as JSON.
 
-    Exits with 0, with 1 if there is no row or DynamoDB refuses or does not answer, with 2 if the command is used
-    wrongly.
+    Exits with 0 on success, 1 if there is no row or DynamoDB fails, and 2 on a usage error.
     """
     with terminal.exit_codes():
         settings = ingest_settings(current_inventory(), os.environ, function=function, ingest=ingest)
         row = DynamoDbLedger(shared().dynamodb, settings.ledger_table).read(bucket=settings.bucket, key=key)
     if row is None:
+        selected = ""
+        if function or ingest:
+            selected = " " + shlex.join(["--function", function] if function else ["--ingest", str(ingest)])
         terminal.echo(
-            f"The ledger has no row for {key}. Fix: check the key; if it is right, `ingest reconcile` finds the object",
+            f"The ledger has no row for {key}. Fix: check the key. If it is correct, "
+            f"`claim-check ingest reconcile --queue{selected}` picks up the object",
             err=True,
         )
         raise typer.Exit(terminal.FAILED)

@@ -13,11 +13,11 @@ PROJECT: Final = Path(__file__).with_name("project")
 
 
 def init(
-    folder: Annotated[Path, typer.Argument(help="The folder of the project; a new or an empty one.")],
+    folder: Annotated[Path, typer.Argument(help="Folder to create the project in. It must be new or empty.")],
 ) -> None:
-    """Create a project: a CDK app with one pipeline, a handler, tests of both, and a workflow that runs them.
+    """Create a project: a CDK app with one pipeline, a handler, tests, and a GitHub Actions workflow.
 
-    The project installs this version of claim-check-sqs from a wheel in its folder `vendor`.
+    The project installs this version of claim-check-sqs from a wheel in its `vendor` folder.
     """
     if folder.exists() and (not folder.is_dir() or any(folder.iterdir())):
         raise typer.BadParameter(f"{folder} is not an empty folder", param_hint="FOLDER")
@@ -29,7 +29,7 @@ def init(
     except NotInstalled as error:
         terminal.echo(str(error), err=True)
         raise typer.Exit(1) from error
-    terminal.echo(f"Created {folder}. Its README.md describes the next steps.")
+    terminal.echo(f"Created {folder}. See its README.md for the next steps.")
 
 
 def _create(folder: Path) -> None:

@@ -130,13 +130,13 @@ class Inventory:
         if named := [worker for worker in self._possible_workers(None) if worker.worker == name]:
             return named
         raise DeploymentNotFound(
-            f"There is no worker {name} in {self.location}. Fix: take a name from `claim-check status`"
+            f"There is no worker {name} in {self.location}. Fix: use a name from `claim-check status`"
         )
 
     def stack_resources(self, stack: str) -> Sequence[Mapping[str, Any]]:
         """CloudFormation's summaries of the resources of a stack."""
         if stack not in self._resources:
-            fix = "check the Region, and pass its name in CloudFormation, which 'cdk ls' prints in parentheses"
+            fix = "check the Region, and use its CloudFormation name, which 'cdk ls' prints in parentheses"
             with self._looking_up(f"Stack {stack}", fix):
                 self._resources[stack] = aws.listed(
                     aws.client("cloudformation"), "list_stack_resources", "StackResourceSummaries", StackName=stack
@@ -162,8 +162,8 @@ class Inventory:
                 descriptions = aws.listed(aws.client("cloudformation"), "describe_stacks", "Stacks", **request)
             except (ClientError, BotoCoreError) as error:
                 raise WorkersUnknown(
-                    f"Workers cannot be found: {code_of(error)}. "
-                    "Fix: if there are any, allow cloudformation:DescribeStacks"
+                    f"Workers cannot be listed: {code_of(error)}. "
+                    "Fix: if you run workers, allow cloudformation:DescribeStacks"
                 ) from error
             self._worker_outputs[stack] = [
                 worker for description in descriptions for worker in _workers_in(description) if worker.is_consumer

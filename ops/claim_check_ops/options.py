@@ -55,7 +55,7 @@ class CheckedNames(TyperGroup):
                     raise typer.BadParameter("must not be empty. Fix: give a value, or leave it out", param_hint=option)
                 if option in _NAMING and len(set(values)) > 1 and not parameter.multiple:
                     raise typer.BadParameter(
-                        "is given more than once. Fix: run the command for each", param_hint=option
+                        "was given more than once. Fix: run the command once for each value", param_hint=option
                     )
         return super().resolve_command(ctx, args)
 
@@ -127,7 +127,7 @@ def parse_stuck_after(text: str | float) -> float:
 
 
 def _not_a_duration(text: str | float) -> typer.BadParameter:
-    return typer.BadParameter(f"{text!r} is not a duration; use a number and a unit: 90s, 15m, 6h, 3d")
+    return typer.BadParameter(f"{text!r} is not a duration; use a number and a unit, such as 90s, 15m, 6h, or 3d")
 
 
 def moment(text: str) -> float:
@@ -135,7 +135,7 @@ def moment(text: str) -> float:
     try:
         parsed = datetime.fromisoformat(text)
     except ValueError:
-        raise typer.BadParameter(f"{text!r} is not a time; write it as 2026-07-06T10:00Z") from None
+        raise typer.BadParameter(f"{text!r} is not a time; use a format like 2026-07-06T10:00Z") from None
     if parsed.tzinfo is None:
         parsed = parsed.replace(tzinfo=UTC)
     return parsed.timestamp()
@@ -145,7 +145,9 @@ def parse_size(text: str) -> float:
     """Parse a size such as ``500kB``, ``67.1 MB`` or ``16MiB``; returns bytes."""
     match = _SIZE.fullmatch(text.strip())
     if match is None or _number(match) == 0:
-        raise typer.BadParameter(f"{text!r} is not a size above zero; use a number and a unit: 500kB, 20MB, 16MiB")
+        raise typer.BadParameter(
+            f"{text!r} is not a size; use a positive number and a unit, such as 500kB, 20MB, or 16MiB"
+        )
     base = 1024 if match["binary"] else 1000
     return float(_number(match) * base ** _PREFIX_POWERS[match["prefix"].lower()])
 
@@ -160,18 +162,18 @@ def _number(match: re.Match[str]) -> Decimal:
     return Decimal(match["number"].replace(",", ""))
 
 
-Function = Annotated[str | None, typer.Option(help="Lambda function of the consumer.")]
-Consumer = Annotated[str | None, typer.Option(help="Name of the consumer, if you have more than one: Shop/orders.")]
-Tenants = Annotated[list[str] | None, typer.Option("--tenant", help="Tenant. Repeatable.")]
-Types = Annotated[list[str] | None, typer.Option("--type", help="Event type. Repeatable.")]
-Go = Annotated[bool, typer.Option("--dry-run/--go", help="Print what would be done, or do it.")]
-Note = Annotated[str, typer.Option(help="Why you do this. It is stored with your name.")]
+Function = Annotated[str | None, typer.Option(help="Select the consumer by its Lambda function.")]
+Consumer = Annotated[str | None, typer.Option(help="Consumer to use if you have several, such as Shop/orders.")]
+Tenants = Annotated[list[str] | None, typer.Option("--tenant", help="Only this tenant. Repeatable.")]
+Types = Annotated[list[str] | None, typer.Option("--type", help="Only this event type. Repeatable.")]
+Go = Annotated[bool, typer.Option("--dry-run/--go", help="Preview the changes, or make them.")]
+Note = Annotated[str, typer.Option(help="Your reason, which is recorded with your name.")]
 Rate = Annotated[float, typer.Option(min=MIN_RATE, help="Messages per second.")]
 BytesPerSecond = Annotated[
     float | None,
     typer.Option(
         parser=parse_bytes_per_second,
         metavar="SIZE",
-        help="Payload bytes per second: 20MiB. Default: no limit.",
+        help="Maximum payload bytes per second, such as 20MiB. Default: no limit.",
     ),
 ]

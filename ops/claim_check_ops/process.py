@@ -66,7 +66,7 @@ def in_processes(
     """
     if not hasattr(os, "fork"):
         raise InvalidSetting(
-            f"--processes {count}: does not work on Windows. Fix: leave it out, and start the command {count} times"
+            f"--processes {count}: not supported on Windows. Fix: omit it, and start the command {count} times"
         )
     context = multiprocessing.get_context("fork")
     closed, keep_running = context.Pipe(duplex=False)

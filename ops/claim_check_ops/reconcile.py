@@ -25,28 +25,29 @@ from claim_check_ops.deployments import reconciler_settings
 from claim_check_ops.inventory import current_inventory
 from claim_check_ops.options import parse_duration
 from claim_check_ops.signals import exit_on_sigterm
+from claim_check_ops.terminal import counted
 
 MAX_SAMPLES: Final = 20
 """Findings of each kind that are shown."""
 
 _MEANINGS: Final = {
-    "open": "a row points at it, and its work is not completed",
-    "completed": "every consumer that received it has completed it",
-    "unknown": "no row points at it: not yet received, or never sent",
-    "foreign": "its key was not written by this library",
+    "open": "its event is not finished yet",
+    "completed": "completed by all consumers that got it",
+    "unknown": "no row: not received yet, or never sent",
+    "foreign": "not written by this library",
     "young": "younger than the grace period",
 }
 
 
 def reconcile(
     *,
-    prefix: Annotated[str | None, typer.Option(help="Only keys with this prefix: payloads/tenants/t-1/.")] = None,
+    prefix: Annotated[str | None, typer.Option(help="Only keys under a prefix, such as payloads/tenants/t-1/.")] = None,
     grace: Annotated[
         float | None,
         typer.Option(
             parser=parse_duration,
             metavar="AGE",
-            help="Skip younger payloads, such as 6h. Default: the deployed setting.",
+            help="Skip payloads newer than this, such as 6h. Default: the deployed setting.",
         ),
     ] = None,
     keep_completed: Annotated[
@@ -58,21 +59,21 @@ def reconcile(
         ),
     ] = None,
     checkpoint: Annotated[
-        Path | None, typer.Option(help="File that keeps the progress, so that the same call resumes a stopped run.")
+        Path | None, typer.Option(help="Save progress to this file, so that running the command again resumes.")
     ] = None,
-    reveal_keys: Annotated[bool, typer.Option("--reveal-keys", help="Show object keys, not their hashes.")] = False,
-    reconciler: Annotated[str | None, typer.Option(help="Name of the reconciler, if you have more than one.")] = None,
-    function: Annotated[str | None, typer.Option(help="Function of the reconciler whose settings are used.")] = None,
-    bucket: Annotated[str | None, typer.Option(help="Bucket of the payloads, if there are several.")] = None,
+    reveal_keys: Annotated[bool, typer.Option("--reveal-keys", help="Show object keys instead of hashes.")] = False,
+    reconciler: Annotated[str | None, typer.Option(help="Reconciler to use if you have several.")] = None,
+    function: Annotated[str | None, typer.Option(help="Select the reconciler by its Lambda function.")] = None,
+    bucket: Annotated[str | None, typer.Option(help="Payload bucket to check if you have several.")] = None,
     as_json: terminal.AsJson = False,
 ) -> None:
-    """Report payloads that no inbox or outbox row points at, and open rows whose payload is gone.
+    """Report orphaned payloads, and unfinished events whose payload is missing. Nothing is deleted.
 
-    The settings are those of the `Reconciler` that --reconciler names, or of the only one there is. Without one,
-    the payloads are compared with the inboxes of all consumers of the bucket. Nothing is deleted.
+    A payload is orphaned if no inbox or outbox row refers to it. The command uses the settings of your deployed
+    `Reconciler`. If you don't have one, it compares the payloads with the inboxes of all consumers that use the bucket.
 
-    Exits with 0, with 1 if there are dead pointers or unchecked ones, with 2 if the command is used wrongly or an
-    AWS service refuses or does not answer, with 130 if it was interrupted.
+    Exits with 0 if no payload is missing, 1 if one is missing or couldn't be checked, 2 on a usage or AWS error, and
+    130 if interrupted.
     """
     samples: dict[str, list[Finding]] = defaultdict(list)
 
@@ -80,9 +81,9 @@ def reconcile(
         if len(samples[finding.kind]) < MAX_SAMPLES:
             samples[finding.kind].append(finding)
 
-    resume = "A run with --checkpoint FILE can be resumed."
+    resume = "To make a run resumable, add --checkpoint FILE."
     if checkpoint:
-        resume = "The same command resumes the run."
+        resume = "Run the same command again to resume."
     try:
         with terminal.exit_codes(failed=terminal.WRONG_USE, hint=f". {resume}"), exit_on_sigterm():
             settings = reconciler_settings(
@@ -98,7 +99,7 @@ def reconcile(
             reconciliation = payload_reconciliation(
                 settings, runtime=Runtime(), checkpoint=_open_checkpoint(checkpoint), dry_run=True, on_finding=keep
             )
-            with terminal.progress(Console(stderr=True), "Checking open rows") as show:
+            with terminal.progress(Console(stderr=True), "Checking unfinished events") as show:
                 counts = reconciliation.run(on_progress=lambda counts: show(_progress(counts))).counts
     except KeyboardInterrupt:
         terminal.echo(f"Interrupted. {resume}", err=True)
@@ -139,7 +140,7 @@ def _payloads_table(counts: Mapping[str, int]) -> Table:
     rows = [
         (name, f"{counts[name]:,}", decimal(counts[f"{name}_bytes"]), meaning) for name, meaning in _MEANINGS.items()
     ]
-    return terminal.table("Payloads", ("class", ">objects", ">bytes", "meaning"), rows)
+    return terminal.table("Payloads", ("class", ">objects", ">size", "meaning"), rows)
 
 
 def _samples_table(findings: Iterable[Finding], *, reveal: bool) -> Table:
@@ -147,15 +148,17 @@ def _samples_table(findings: Iterable[Finding], *, reveal: bool) -> Table:
     for finding in findings:
         key = finding.key if reveal else key_hash(finding.key)
         rows.append((finding.kind, key, finding.consumer, finding.message_id))
-    key_heading = "key" if reveal else "hash of key"
+    key_heading = "key" if reveal else "key hash"
     return terminal.table("Samples", ("finding", key_heading, "consumer", "event"), rows)
 
 
 def _summary(counts: Mapping[str, int]) -> str:
-    pointers = f"{counts['dead_pointers']} dead pointers among {counts['pointers']} open rows."
+    missing = counted(counts["dead_pointers"], "dead pointer")
+    pointers = f"Found {missing} in {counted(counts['pointers'], 'open row')}."
     if "deleted" not in counts:
         return pointers
-    return f"{counts['deleted']:,} payloads, {decimal(counts.get('deleted_bytes', 0))}, would be deleted. {pointers}"
+    size = decimal(counts.get("deleted_bytes", 0))
+    return f"{counted(counts['deleted'], 'payload')} ({size}) would be deleted. {pointers}"
 
 
 def _open_checkpoint(path: Path | None) -> MemoryCheckpoint:
@@ -192,4 +195,5 @@ class CheckpointFile(MemoryCheckpoint):
 
 def _progress(counts: Mapping[str, int]) -> str:
     objects = sum(counts[name] for name in _MEANINGS)
-    return f"{objects:,} objects, {counts['unknown']:,} unknown, {counts['dead_pointers']} dead pointers"
+    missing = counted(counts["dead_pointers"], "dead pointer")
+    return f"{counted(objects, 'object')}, {counts['unknown']:,} unknown, {missing}"

@@ -13,6 +13,7 @@ from claim_check.consume.inbox.rows import is_replaced_record
 from claim_check.errors import InvalidSetting
 from claim_check.object_keys import parse_object_key, tenant_prefix
 from claim_check_ops.inbox.lookup import EventIds, idempotency_keys, tenant_of
+from claim_check_ops.terminal import counted
 
 if TYPE_CHECKING:
     from claim_check.consume.inbox import InboxRow
@@ -125,7 +126,7 @@ class Selection:
         for identity in self.ids:
             if len(tenants[identity]) > 1:
                 names = ", ".join(sorted(tenants[identity]))
-                raise InvalidSetting(f"--id {identity}: several tenants have such an event: {names}. Fix: add --tenant")
+                raise InvalidSetting(f"--id {identity}: several tenants have this ID: {names}. Fix: add --tenant")
 
     def ids_not_among(self, seen: Collection[str]) -> list[str]:
         """The ids that mean none of the selected messages; ``seen`` has all ids of those."""
@@ -134,9 +135,10 @@ class Selection:
     def without_match(self, others: Counter[tuple[str, str, str]], *, unseen: int = 0) -> InvalidSetting:
         """The error if it matches no message, with the kinds that there are."""
         kinds = "; ".join(", ".join(kind) for kind, _ in others.most_common(10))
-        more = f" About {unseen} more could not be received." if unseen else ""
+        more = f" About {unseen:,} more could not be received." if unseen else ""
+        searched = counted(others.total(), "message")
         return InvalidSetting(
-            f"None of {others.total()} messages is selected.{more} Reasons, tenants and types are: {kinds}"
+            f"No message matches your filters ({searched} searched).{more} Found (reason, tenant, type): {kinds}"
         )
 
 

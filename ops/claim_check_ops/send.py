@@ -50,66 +50,68 @@ NO_OUTCOME: Final = 3
 
 
 def send(
-    files: Annotated[list[str], typer.Argument(help="The files. Use - for standard input.", metavar="FILE...")],
+    files: Annotated[list[str], typer.Argument(help="Files to publish. Use - for standard input.", metavar="FILE...")],
     *,
-    tenant: Annotated[str, typer.Option(help="Tenant of the events.")],
-    event_type: Annotated[str, typer.Option("--type", help="Type of the events.")],
+    tenant: Annotated[str, typer.Option(help="Tenant that the events belong to.")],
+    event_type: Annotated[str, typer.Option("--type", help="Event type, such as InvoicesUploaded.")],
     group: Annotated[
-        str | None, typer.Option(help="Message group. Required for FIFO queues, which keep the order of the files.")
+        str | None, typer.Option(help="Message group. Required for FIFO queues, where the files stay in order.")
     ] = None,
     content_type: Annotated[
-        str | None, typer.Option(help="Media type. Default: derived from the extension of each file.")
+        str | None, typer.Option(help="Media type. Default: inferred from each file's extension.")
     ] = None,
     message_id: Annotated[
-        str | None, typer.Option("--id", help="Id of the event, if you send one file. Default: a new id.")
+        str | None, typer.Option("--id", help="Event ID, when you send a single file. Default: a new ID.")
     ] = None,
     idempotency_key: Annotated[
-        str | None, typer.Option(help="Consumers process a key once. For one file. Default: the id of the event.")
+        str | None, typer.Option(help="Key that consumers deduplicate on, for a single file. Default: the event ID.")
     ] = None,
     sensitive: Annotated[
-        bool, typer.Option("--sensitive", help="Always store the payload in S3, even if it fits into the message.")
+        bool, typer.Option("--sensitive", help="Always store the payload in S3, even if it fits in the message.")
     ] = False,
     wire_format: Annotated[
-        WireFormat | None, typer.Option(help="Format of the messages. Default: the setting of the pipeline.")
+        WireFormat | None, typer.Option(help="Message format. Default: the pipeline's setting.")
     ] = None,
     pipeline: Annotated[
-        str | None, typer.Option(help="Name of the pipeline, if you have more than one: Shop/orders.")
+        str | None, typer.Option(help="Pipeline to use if you have several, such as Shop/orders.")
     ] = None,
-    function: Annotated[str | None, typer.Option(help="A Lambda function of the pipeline.")] = None,
+    function: Annotated[str | None, typer.Option(help="Select the pipeline by one of its Lambda functions.")] = None,
     queue_url: Annotated[
         str | None,
-        typer.Option(help="URL of the queue, if you have more than one pipeline; or ARN of a topic or an event bus."),
+        typer.Option(help="Select the destination by its queue URL, or by the ARN of a topic or event bus."),
     ] = None,
     bucket: Annotated[
-        str | None, typer.Option(help="Bucket of the payloads. With --queue-url, Lambda is not called.")
+        str | None, typer.Option(help="Payload bucket. Together with --queue-url, it skips the lookup in Lambda.")
     ] = None,
     wait: Annotated[
-        bool, typer.Option("--wait", help="Wait until each file is completed or dead-lettered, and print which.")
+        bool, typer.Option("--wait", help="Wait until each file is completed or dead-lettered, and print the outcome.")
     ] = False,
     timeout: Annotated[
         float | None,
         typer.Option(
-            parser=parse_duration, metavar="AGE", help="How long --wait waits for all files: 90s, 15m. Default: 5m."
+            parser=parse_duration, metavar="AGE", help="Total time limit for --wait, such as 15m. Default: 5m."
         ),
     ] = None,
     consumer: Annotated[
         str | None,
         typer.Option(
-            help="The same as --pipeline. If you send to a topic or an event bus, the consumer that --wait waits for."
+            help="Same as --pipeline. When you send to a topic or event bus, it names the consumer to --wait for."
         ),
     ] = None,
     as_json: terminal.AsJson = False,
 ) -> None:
-    """Publish files as events, and print the ids of the events.
+    """Publish files as events, and print their event IDs.
 
-    The pipeline is the one of --pipeline, --function or --queue-url, else the one of the environment variables
-    CLAIM_CHECK_BUCKET and CLAIM_CHECK_QUEUE_URL, else the only one in this account and Region.
+    If you have one pipeline in this account and Region, the files go there. Otherwise, choose one with --pipeline,
+    --function, or --queue-url. Without those options, the environment variables CLAIM_CHECK_BUCKET and
+    CLAIM_CHECK_QUEUE_URL take precedence if they're set.
 
-    To correct a dead-lettered file, use `dlq replace`. A new event would repeat what a partial load has committed.
+    To correct a dead-lettered file, use `dlq replace`. Sending it as a new event would repeat whatever a partial load
+    has already committed.
 
-    Exits with 0 if every file was published, 1 if one was not, 2 if the command is used wrongly and nothing was sent,
-    130 if it was interrupted. With --wait, it exits with 0 if every file was completed, 1 also if one was
-    dead-lettered, and 3 if an outcome is not known in time.
+    Exits with 0 if every file was published, 1 if any was not, 2 on a usage error (nothing is sent), and 130 if
+    interrupted. With --wait, 0 means that every file completed, 1 also covers dead-lettered files, and 3 means that an
+    outcome was still unknown when the wait ended.
     """
     _check_files(files, for_one={"--id": message_id, "--idempotency-key": idempotency_key})
     with terminal.exit_codes():
@@ -146,7 +148,7 @@ def send(
     awaited = None
     if wait:
         with terminal.exit_codes(
-            failed=terminal.WRONG_USE, about="Nothing was sent, because --wait cannot read states: "
+            failed=terminal.WRONG_USE, about="Nothing was sent, because --wait cannot read event states: "
         ):
             awaited = awaited_behind(settings.queue_url, os.environ, function=function, consumer=consumer)
             awaited.states.get(str(checked[0].event.message_id), tenant_id=tenant)
@@ -170,7 +172,7 @@ def _is_implied() -> bool:
 def _check_files(files: Sequence[str], *, for_one: Mapping[str, str | None]) -> None:
     for option, value in for_one.items():
         if value is not None and len(files) > 1:
-            raise typer.BadParameter(f"is for one file, and there are {len(files)}", param_hint=option)
+            raise typer.BadParameter(f"applies to a single file, but you passed {len(files)}", param_hint=option)
     if files.count(STDIN) > 1:
         raise typer.BadParameter("standard input can be sent only once", param_hint="FILE")
 
@@ -270,7 +272,9 @@ def _send(producer: Producer, files: Sequence[File], sent: list[Sent], *, as_jso
                 if not as_json:
                     _print(attempt)
     except KeyboardInterrupt:
-        terminal.echo("Interrupted. These files may not have been sent. To send them again, use these ids:", err=True)
+        terminal.echo(
+            "Interrupted. These files may not have been sent. To retry one safely, pass its ID as --id:", err=True
+        )
         for file in files[len(sent) :]:
             terminal.echo(f"{file.event.message_id}  {file.name}", err=True)
         return True
@@ -289,7 +293,7 @@ def _wait(awaited: Awaited, sent: list[Sent], *, seconds: float, as_json: bool) 
                 if state.items and state.status == "dead-lettered":
                     terminal.echo(f"{published[index].message_id} has committed items. {LOADED_TWICE}", err=True)
     except KeyboardInterrupt:
-        terminal.echo("Interrupted. The files that were sent are still processed.", err=True)
+        terminal.echo("Interrupted. Files that were already sent will still be processed.", err=True)
         return True
     except CannotStart as error:
         terminal.echo(str(error), err=True)
@@ -300,7 +304,7 @@ def _wait(awaited: Awaited, sent: list[Sent], *, seconds: float, as_json: bool) 
         return False
     if not all(attempt.state.done for attempt in sent if attempt.state):
         waited = terminal.format_duration(seconds)
-        terminal.echo(f"Not every file is done after {waited}. They stay in the pipeline.", err=True)
+        terminal.echo(f"Stopped waiting after {waited}. Unfinished files stay in the pipeline.", err=True)
     return False
 
 

@@ -19,6 +19,7 @@ from claim_check.states.settings import StateSettings
 from claim_check_ops import deployments
 from claim_check_ops.inventory import Deployment, DeploymentNotFound, Inventory, NoDeployment, current_inventory
 from claim_check_ops.start_check import CannotStart, StartCheck, reading_settings_of
+from claim_check_ops.terminal import counted
 
 _QUEUE_URL = ProducerSettings.variable("queue_url")
 _POLL_SECONDS = 0.25
@@ -71,7 +72,7 @@ def _consumer_behind(
     if consumer is not None:
         named = deployments.consumer_settings(inventory, environment, consumer=consumer)
         if not is_topic and named.queue_url != destination:
-            raise DeploymentNotFound(f"Consumer {consumer} does not read {destination}. Fix: leave --consumer out")
+            raise DeploymentNotFound(f"Consumer {consumer} does not read {destination}. Fix: omit --consumer")
         return named
     if function is not None:
         with suppress(NoDeployment):  # it is the function of a producer
@@ -84,7 +85,7 @@ def _consumer_behind(
     if not consumers:
         raise NoDeployment(
             f"No Lambda function consumes {destination}, and no stack has a worker for it. Fix: set the variables of "
-            "pipeline.state_environment(); or leave --wait out"
+            "pipeline.state_environment(), or omit --wait"
         )
     return consumers[0]
 
@@ -120,7 +121,7 @@ def _wait_until_seen(awaited: Awaited, event: Published, deadline: Deadline) -> 
 def state_text(state: EventState) -> str:
     """A state for a line of output, such as ``dead-lettered (EmptyFile)``."""
     text = f"{state.status} ({state.code})" if state.code else state.status
-    return f"{text}, committed items: {state.items}" if state.items else text
+    return f"{text}, {counted(state.items, 'item')} committed" if state.items else text
 
 
 def state_document(state: EventState | None) -> dict[str, Any] | None:

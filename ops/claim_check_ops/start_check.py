@@ -98,7 +98,7 @@ class StartCheck:
         try:
             return self._find()
         except DeploymentNotFound:
-            _say_unchecked("the consumer", "lambda:ListFunctions, or name its function with --function")
+            _say_unchecked("the consumer", "lambda:ListFunctions or the --function option")
             return None
 
     @cached_property
@@ -198,4 +198,4 @@ def _reason(error: Mapping[str, Any]) -> str:
 
 
 def _say_unchecked(what: str, allow: str) -> None:
-    terminal.echo(f"Still waiting. To have this command check whether {what} can start, allow {allow}.", err=True)
+    terminal.echo(f"Still waiting. To check whether {what} can start, this command needs {allow}.", err=True)

@@ -156,7 +156,7 @@ def show(document: Mapping[str, Any], *tables: Table | str, as_json: bool, in_pl
     if in_place and sys.stdout.isatty():
         Console().clear()
         if len(tables) > (room := shutil.get_terminal_size().lines - 2):
-            tables = (*tables[:room], f"… {len(tables) - room} more lines")
+            tables = (*tables[:room], f"… {counted(len(tables) - room, 'more line')}")
     if as_json:
         typer.echo(json.dumps(_edited(document), indent=2))
         return

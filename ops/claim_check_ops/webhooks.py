@@ -28,13 +28,13 @@ from claim_check_ops.terminal import WRONG_USE, AsJson, exit_codes
 
 app = typer.Typer(no_args_is_help=True, help="List, add, and remove the HTTPS endpoints that receive events.")
 
-_Tenant = Annotated[str, typer.Argument(help="Tenant whose events it receives.")]
+_Tenant = Annotated[str, typer.Argument(help="Tenant that the endpoint belongs to.")]
 _Consumer = Annotated[
     str | None,
-    typer.Option(help="Name of the consumer that delivers the webhooks, if you have more than one: Shop/hooks."),
+    typer.Option(help="Webhook consumer to use if you have several, such as Shop/hooks."),
 ]
-_Table = Annotated[str | None, typer.Option(help="Table of the endpoints, instead of --consumer.")]
-_Function = Annotated[str | None, typer.Option(help="Lambda function that delivers the webhooks.")]
+_Table = Annotated[str | None, typer.Option(help="Select the consumer by its endpoint table.")]
+_Function = Annotated[str | None, typer.Option(help="Select the consumer by its Lambda function.")]
 
 
 @app.command("list")
@@ -46,17 +46,20 @@ def list_endpoints(
     function: _Function = None,
     as_json: AsJson = False,
 ) -> None:
-    """List the endpoints with their last answer. While the breaker of an endpoint is open, its events wait.
+    """List the endpoints and their last responses.
 
-    Exits with 0, or with 2 if the command is used wrongly or an AWS service refuses or does not answer.
+    While an endpoint's circuit breaker is open, its events wait.
+
+    Exits with 0 on success, and 2 on a usage or AWS error.
     """
     with exit_codes(failed=WRONG_USE):
         endpoints, *_ = _open(consumer, table, function)
         documents = [_document(endpoint) for endpoint in endpoints.every(failures=int(failing))]
     if not documents:
-        terminal.show({"endpoints": []}, "There are no such endpoints.", as_json=as_json)
+        text = "No endpoints are failing." if failing else "There are no endpoints."
+        terminal.show({"endpoints": []}, text, as_json=as_json)
         return
-    headings = ("tenant", "id", "url", "event types", "breaker", ">failures", "last answer", "at")
+    headings = ("tenant", "id", "url", "event types", "breaker", ">failures", "last response", "at")
     table_of_endpoints = terminal.table(None, headings, (document.values() for document in documents))
     terminal.show({"endpoints": documents}, table_of_endpoints, as_json=as_json)
 
@@ -64,16 +67,16 @@ def list_endpoints(
 @app.command()
 def show(
     tenant: _Tenant,
-    identity: Annotated[str, typer.Argument(help="Idempotency key of the event: its id, by default.", metavar="ID")],
+    identity: Annotated[str, typer.Argument(help="Event ID, or its idempotency key if it has one.", metavar="ID")],
     *,
     consumer: _Consumer = None,
     table: _Table = None,
     function: _Function = None,
     as_json: AsJson = False,
 ) -> None:
-    """Show what became of an event at each endpoint of its tenant, with the answers of those that did not accept it.
+    """Show an event's delivery to each of its tenant's endpoints, including any error responses.
 
-    Exits with 0, or with 2 if the command is used wrongly or an AWS service refuses or does not answer.
+    Exits with 0 on success, and 2 on a usage or AWS error.
     """
     with exit_codes(failed=WRONG_USE):
         _check_tenant(tenant)
@@ -87,27 +90,30 @@ def show(
         deliveries = [_delivery_document(endpoints, endpoint, rows.get(endpoint.endpoint_id)) for endpoint in of_tenant]
     columns = ("id", "url", "state", "attempts", "answers")
     lines = ([delivery[column] for column in columns] for delivery in deliveries)
-    text = terminal.table(None, ("id", "url", "state", ">attempts", "answers"), lines)
+    text = terminal.table(None, ("id", "url", "state", ">attempts", "responses"), lines)
     terminal.show({"deliveries": deliveries}, text, as_json=as_json)
 
 
 @app.command()
 def add(
     tenant: _Tenant,
-    url: Annotated[str, typer.Argument(help="Its address, with https://.")],
+    url: Annotated[str, typer.Argument(help="Endpoint URL, starting with https://.")],
     *,
-    event_types: Annotated[list[str] | None, typer.Option("--type", help="Event type. Default: all.")] = None,
-    endpoint_id: Annotated[str | None, typer.Option("--id", help="Its ID. Default: a hash of the URL.")] = None,
+    event_types: Annotated[
+        list[str] | None, typer.Option("--type", help="Deliver only this event type. Repeatable. Default: all.")
+    ] = None,
+    endpoint_id: Annotated[str | None, typer.Option("--id", help="Endpoint ID. Default: a hash of the URL.")] = None,
     consumer: _Consumer = None,
     table: _Table = None,
     function: _Function = None,
     as_json: AsJson = False,
 ) -> None:
-    """Add an endpoint, or replace the one with the same ID, and print the secret with which its requests are signed.
+    """Add an endpoint, and print the secret that its requests are signed with.
 
-    During a rotation, the new secret is printed before the old one.
+    An existing endpoint with the same ID is replaced. During a secret rotation, the new secret is printed first, then
+    the old one.
 
-    Exits with 0, with 1 if an AWS service refuses or does not answer, with 2 if the command is used wrongly.
+    Exits with 0 on success, 1 on an AWS error, and 2 on a usage error.
     """
     with exit_codes():
         endpoints, settings, _ = _open(consumer, table, function)
@@ -121,16 +127,15 @@ def add(
 @app.command()
 def remove(
     tenant: _Tenant,
-    endpoint_id: Annotated[str, typer.Argument(help="Its ID, as printed by `list`.", metavar="ID")],
+    endpoint_id: Annotated[str, typer.Argument(help="Endpoint ID, as printed by `list`.", metavar="ID")],
     *,
     consumer: _Consumer = None,
     table: _Table = None,
     function: _Function = None,
 ) -> None:
-    """Remove an endpoint. Events that wait for it are not delivered.
+    """Remove an endpoint. Events still waiting for it are not delivered.
 
-    Exits with 0, with 1 if there is no such endpoint or an AWS service refuses or does not answer, with 2 if the
-    command is used wrongly.
+    Exits with 0 on success, 1 if the endpoint doesn't exist or on an AWS error, and 2 on a usage error.
     """
     with exit_codes():
         _check_tenant(tenant)
@@ -154,7 +159,7 @@ def _open(
 def _check_tenant(tenant: str) -> None:
     """Other texts could name the tombstones and histories in the table."""
     if not is_name(tenant):
-        raise InvalidSetting(f"tenant {tenant!r}: 1 to 128 letters, digits and . _ -")
+        raise InvalidSetting(f"tenant {tenant!r}: must be 1 to 128 letters, digits and . _ -")
 
 
 def _delivery_document(endpoints: DynamoDbEndpoints, endpoint: Endpoint, row: InboxRow | None) -> dict[str, Any]:

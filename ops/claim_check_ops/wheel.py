@@ -62,13 +62,15 @@ def _installation() -> Distribution:
     for candidate in distributions(name="claim-check-sqs"):
         if candidate.read_text("WHEEL"):  # not the .egg-info folder that a build leaves in the clone
             return candidate
-    raise NotInstalled('claim-check-sqs is not installed. Fix: run pip install ".[cli]" in its clone')
+    raise NotInstalled('claim-check-sqs is not installed. Fix: run pip install ".[cli]" in a clone of the repository')
 
 
 def _package_files(package: str) -> dict[str, bytes]:
     spec = find_spec(package)
     if spec is None or spec.origin is None:
-        raise NotInstalled(f'The package {package} is missing. Fix: run pip install ".[cli]" in its clone')
+        raise NotInstalled(
+            f'The package {package} is missing. Fix: run pip install ".[cli]" in a clone of the repository'
+        )
     folder = Path(spec.origin).parent
     return {path.relative_to(folder.parent).as_posix(): path.read_bytes() for path in source_files(folder)}
 

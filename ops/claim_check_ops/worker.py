@@ -21,27 +21,25 @@ from claim_check_ops.terminal import exit_codes
 
 def worker(
     *,
-    handler: Annotated[
-        str, typer.Option(help="The handler, as module:function. The working directory is searched, too.")
-    ],
+    handler: Annotated[str, typer.Option(help="Your handler, as module:function. It can be in the working directory.")],
     consumer: Annotated[
         str | None,
-        typer.Option(help="Read the settings of this deployed pipeline: Shop/scans. Default: from the environment."),
+        typer.Option(help="Deployed pipeline to read settings from, such as Shop/scans. Default: the environment."),
     ] = None,
     concurrency: Annotated[
-        int | None, typer.Option(help="Messages, or on FIFO queues message groups, to handle at once. Default: 10.")
+        int | None, typer.Option(help="Messages to handle at once (message groups on a FIFO queue). Default: 10.")
     ] = None,
-    processes: Annotated[int, typer.Option(min=1, help="Workers to run; one uses one core. Not on Windows.")] = 1,
-    queue_url: Annotated[str | None, typer.Option(help="URL of the queue. Default: CLAIM_CHECK_QUEUE_URL.")] = None,
+    processes: Annotated[int, typer.Option(min=1, help="Worker processes, each using one core. Not on Windows.")] = 1,
+    queue_url: Annotated[str | None, typer.Option(help="Queue URL. Default: CLAIM_CHECK_QUEUE_URL.")] = None,
     health_file: Annotated[
-        Path | None, typer.Option(help="File that the worker touches. If it is older than 2 minutes, restart it.")
+        Path | None, typer.Option(help="Heartbeat file. Restart the worker if the file is over 2 minutes old.")
     ] = None,
     visibility: Annotated[
         int,
         typer.Option(
             parser=parse_whole_seconds,
             metavar="SECONDS",
-            help="Time after which other workers get the messages of a worker that crashed: 90, 2m.",
+            help="How long until other workers receive a crashed worker's messages, such as 90 or 2m.",
         ),
     ] = WORKER_VISIBILITY_SECONDS,
     time_limit: Annotated[
@@ -49,7 +47,7 @@ def worker(
         typer.Option(
             parser=parse_seconds,
             metavar="SECONDS",
-            help="Maximum time for a message: 600, 10m, 1h. Default: almost 12 hours.",
+            help="Maximum time per message, such as 600, 10m, or 1h. Default: just under 12 hours.",
         ),
     ] = None,
     retry_for: Annotated[
@@ -57,7 +55,7 @@ def worker(
         typer.Option(
             parser=parse_whole_seconds,
             metavar="SECONDS",
-            help="Retry a failing message for at least this long: 600, 10m, 1h. Default: as the settings say.",
+            help="Retry a failing message for at least this long, such as 10m or 1h. Default: the pipeline's setting.",
         ),
     ] = None,
     grace: Annotated[
@@ -65,16 +63,18 @@ def worker(
         typer.Option(
             parser=parse_seconds,
             metavar="SECONDS",
-            help="Time that handlers have to finish after SIGTERM or SIGINT. Allow the process 5 seconds more.",
+            help="How long handlers get to finish after SIGTERM or SIGINT. Set the container's stop timeout to this "
+            "plus 5 seconds.",
         ),
     ] = WORKER_GRACE_SECONDS,
 ) -> None:
-    """Handle the messages of a queue until SIGTERM or SIGINT.
+    """Process a queue's messages outside Lambda, until SIGTERM or SIGINT.
 
-    All other settings come from the environment variables that configure the Lambda function, too. Logs and metrics are
+    All other settings come from the same environment variables that configure the Lambda function. Logs and metrics are
     printed as JSON lines.
 
-    Exits with 0 after a signal, 1 if SQS refuses or the process cannot continue, 2 if a setting is wrong.
+    Exits with 0 after a signal, 1 if SQS rejects its requests or the process can't continue, and 2 if a setting is
+    invalid.
     """
     options = ConsumerSettings.to_environment(
         handler=handler, queue_url=queue_url, concurrency=concurrency, retry_for_seconds=retry_for

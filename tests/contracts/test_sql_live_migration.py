@@ -66,7 +66,10 @@ def test_commands_report_a_pending_migration(world: SqlWorld, postgres_server) -
     url = postgres_server.url.replace("@/postgres", f"@/{name}")
     with closing(postgres.database(url)):
         before = CliRunner().invoke(app, ["db", "status", "--database", url])
-        assert (before.exit_code, before.stdout) == (1, "A migration is pending. Fix: run claim-check db migrate\n")
+        assert (before.exit_code, before.stdout) == (
+            1,
+            "A migration is pending. Fix: run claim-check db migrate with the same options\n",
+        )
         (component,) = pending_migrations([url, url])
         assert (component.state, component.findings[0].command) == ("healthy", "claim-check db migrate")
         migrate(world.database)

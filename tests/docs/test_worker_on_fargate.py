@@ -94,7 +94,7 @@ def test_the_container_works_reports_and_stops(embedded_aws, container, tmp_path
         assert EventStates.from_stack("Worker").get(published, wait_seconds=60).status == "completed"
         wait_until(is_healthy, what="the health check to pass")
         wait_until(lambda: '"Processed":' in log.read_text(), what="metrics while the worker runs")
-        assert "5 of 5 checks hold" in printed(embedded_aws, "verify", "Worker")
+        assert "5 of 5 checks passed" in printed(embedded_aws, "verify", "Worker")
         process.terminate()
         assert process.wait() == 0
     assert not is_healthy()

@@ -135,7 +135,7 @@ def test_it_can_be_started_again_but_not_twice() -> None:
     for _ in range(2):
         with aws:
             assert aws.s3.list_buckets()["Buckets"] == []
-            with pytest.raises(EmbeddedAwsError, match="running already"):
+            with pytest.raises(EmbeddedAwsError, match="already running"):
                 aws.start()
 
 

@@ -55,7 +55,7 @@ class Ingest:
         absent = {name: None for name in os.environ if name.startswith("CLAIM_CHECK_")}
         result = CliRunner().invoke(app, ["ingest", *arguments], env={**absent, **self.variables})
         assert result.exception is None or isinstance(result.exception, SystemExit), result.exception
-        return result.exit_code, re.sub(r".* objects were compared\n", "", result.output)
+        return result.exit_code, re.sub(r"Compared [\d,]+ objects?\n", "", result.output)
 
     def reconcile(self, *arguments: str) -> dict[str, Any]:
         """Run a reconciliation; what it tells."""
@@ -175,7 +175,7 @@ def test_a_report_is_said_in_words_and_keys_only_if_asked_for(ingest: Ingest) ->
     ingest.put(KEYS[0], b"one")
     code, printed = ingest.run("reconcile", "--grace", "0")
     assert code == 0
-    assert printed == f"{ingest.bucket}: 1 objects. 1 new, 0 changed, 0 gone; nothing was queued.\n"
+    assert printed == f"{ingest.bucket}: 1 object. 1 new, 0 changed, 0 gone; nothing was queued.\n"
     code, printed = ingest.run("reconcile", "--grace", "0", "--show-keys")
     assert f"new\t{KEYS[0]}" in printed
 

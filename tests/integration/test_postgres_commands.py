@@ -117,7 +117,7 @@ def place(embedded_aws: EmbeddedAws, postgres_server: EmbeddedPostgres) -> Itera
     url = postgres_server.url.replace(":@/postgres", f":{PASSWORD}@/{name}")
     made = Place(embedded_aws, url)
     assert "Fix: run claim-check db migrate" in made.run("status", code=2)
-    assert made.run("db", "migrate") == made.run("db", "migrate", "--database", url) == "The tables have version 2.\n"
+    assert made.run("db", "migrate") == made.run("db", "migrate", "--database", url) == "The tables are at version 2.\n"
     database(url).execute(b"CREATE TABLE upload (id text)")
     settings = ConsumerSettings.from_environment(made.variables)
     worker = wiring.worker(settings, handler=made.handle, clients=made.clients, runtime=Runtime())

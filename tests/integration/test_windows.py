@@ -130,7 +130,7 @@ def test_a_file_is_sent_handled_and_found_in_the_dead_letter_queue(windows: Wind
 
 def test_several_processes_are_refused(windows: Windows) -> None:
     printed = windows.run("worker", "--handler", "refusing:handle", "--processes", "2", code=2)
-    assert printed == "--processes 2: does not work on Windows. Fix: leave it out, and start the command 2 times\n"
+    assert printed == "--processes 2: not supported on Windows. Fix: omit it, and start the command 2 times\n"
 
 
 def test_the_pages_have_a_script_that_browsers_run_and_end_with_ctrl_c(windows: Windows) -> None:

@@ -25,33 +25,33 @@ from claim_check_ops.terminal import counted
 
 def catch_up(
     *,
-    prefix: Annotated[str | None, typer.Option(help="Only files whose keys begin with this.")] = None,
+    prefix: Annotated[str | None, typer.Option(help="Only files whose keys start with this prefix.")] = None,
     after: Annotated[
         float | None,
-        typer.Option(parser=moment, metavar="TIME", help="Only files written since this time: 2026-07-06T10:00Z."),
+        typer.Option(parser=moment, metavar="TIME", help="Only files written since, for example, 2026-07-06T10:00Z."),
     ] = None,
     loading_since: Annotated[
         float | None,
         typer.Option(
             parser=moment,
             metavar="TIME",
-            help="When load_from was first deployed for these files. If the inbox remembers everything since then, "
+            help="When load_from was first deployed for these files. If the inbox's records go back that far, "
             "files of any age are enqueued.",
         ),
     ] = None,
-    show_keys: Annotated[bool, typer.Option("--show-keys", help="Print the state, ID and key of each file.")] = False,
+    show_keys: Annotated[bool, typer.Option("--show-keys", help="Print each file's state, ID, and key.")] = False,
     dry_run: Go = True,
     consumer: Consumer = None,
     function: Function = None,
     as_json: terminal.AsJson = False,
 ) -> None:
-    """Enqueue the files of load_from that the consumer has never received. Without --go, only count them.
+    """Enqueue files in a `load_from` location that the consumer never received. Without --go, only count them.
 
-    The current version of each file is compared with the inbox. A file that is older than the inbox's retention may
-    have been loaded already, so it is reported and not enqueued. You can interrupt and repeat the command at any time.
+    The command compares the current version of each file with the inbox. A file older than the inbox's retention may
+    already have been loaded, so it's reported but not enqueued. You can safely interrupt the command and run it again.
 
-    Exits with 0, with 1 if files are too old to tell or an AWS service rejects a request or does not answer, with 2 if
-    the command is used wrongly, with 130 if it was interrupted.
+    Exits with 0 on success, 1 if some files are too old to check or on an AWS error, 2 on a usage error, and 130 if
+    interrupted.
     """
     if prefix is not None and not prefix.strip():  # an unset variable must not select every file
         raise typer.BadParameter("must not be empty. Fix: give a value, or leave it out", param_hint="--prefix")
@@ -79,7 +79,7 @@ def catch_up(
                     _print_key(file)
             if not dry_run:
                 run.enqueue([file for file in files if file.state == "missed"])
-            progress(f"{sum(counts.values()):,} files were compared")
+            progress(f"Compared {counted(sum(counts.values()), 'file')}")
     remembered_since = terminal.iso(run.remembered_since())
     document = {"dryRun": dry_run, **counts, "rememberedSince": remembered_since}
     terminal.show(document, _summary(settings, counts, remembered_since, dry_run=dry_run), as_json=as_json)
@@ -92,7 +92,7 @@ def _print_key(file: File) -> None:
 
 
 def _summary(settings: ConsumerSettings, counts: Mapping[str, int], remembered_since: str, *, dry_run: bool) -> str:
-    sentences = [f"{counted(sum(counts.values()), 'file')}: {counts['loaded']} loaded, {counts['missed']} missed."]
+    sentences = [f"{counted(sum(counts.values()), 'file')}: {counts['loaded']:,} loaded, {counts['missed']:,} missed."]
     if counts["missed"]:
         sentences.append("To enqueue the missed files, add --go." if dry_run else "The missed files were enqueued.")
     if counts["unfinished"]:

@@ -87,7 +87,7 @@ class CatchUp:
             batch = messages[start : start + SQS_MAX_BATCH_ENTRIES]
             for result in send_all(self.queue, self.settings.queue_url, batch, retry=Retry(), runtime=self.runtime):
                 if result.sqs_message_id is None:
-                    raise Unavailable(f"the queue did not accept the event of a file: {result.error_code}")
+                    raise Unavailable(f"the queue rejected a file's event: {result.error_code}")
 
     def remembered_since(self) -> float:
         """The inbox still has the row of every file that was received after this time."""
@@ -110,7 +110,7 @@ class CatchUp:
     def _locations(self) -> list[DropLocation]:
         name = self.settings.service or self.settings.consumer
         if not self.settings.load_from:
-            raise InvalidSetting(f"{name} loads no files. Fix: choose a pipeline with load_from, by --consumer")
+            raise InvalidSetting(f"{name} loads no files. Fix: pass --consumer a pipeline that has load_from")
         locations = [
             location
             for location in self.settings.load_from

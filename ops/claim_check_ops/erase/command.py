@@ -25,31 +25,32 @@ from claim_check_ops.signals import exit_on_sigterm
 
 def erase(
     *,
-    tenant: Annotated[str, typer.Option(help="Tenant whose data is deleted.")],
+    tenant: Annotated[str, typer.Option(help="Tenant whose data to delete.")],
     identity: Annotated[
         list[str] | None,
-        typer.Option("--id", help="Only this event: its idempotency key, by default its id. Repeatable."),
+        typer.Option("--id", help="Only this event, by ID, or by idempotency key if it has one. Repeatable."),
     ] = None,
     dry_run: Go = True,
-    stack: Annotated[str | None, typer.Option(help="Only data of this stack. Default: of all in the account.")] = None,
+    stack: Annotated[str | None, typer.Option(help="Only this stack's data. Default: all stacks.")] = None,
     reveal: Annotated[
-        bool, typer.Option("--reveal", help="List the keys of payloads that stay in the buckets of other producers.")
+        bool, typer.Option("--reveal", help="List the keys of payloads that remain in other producers' buckets.")
     ] = False,
     as_json: terminal.AsJson = False,
 ) -> None:
-    """Delete the data of a tenant, or of single events. Without --go, print what would be deleted.
+    """Delete a tenant's data, or the data of single events. Without --go, print what would be deleted.
 
-    Deletes payloads with all versions, derived data, unfinished uploads, outbox rows, dead-lettered messages, also from
-    the archive, and webhook endpoints. Inbox rows lose their data, but remain, so that no event is processed again.
-    What other consumers have in the same stores stays, and is reported, as are payloads in the buckets of other
-    producers. To continue an interrupted run, run the same command again.
+    This deletes payloads (all versions), derived data, unfinished uploads, outbox rows, dead-lettered messages
+    (including archived ones), and webhook endpoints. Inbox rows are stripped of their data but kept, so that no event
+    is processed twice.
 
-    Exits with 0, with 1 if something was not deleted, with 2 if the command is used wrongly, with 130 if it was
-    interrupted.
+    Other consumers' data in the same stores, and payloads in other producers' buckets, are reported but not deleted. To
+    continue an interrupted run, run the same command again.
+
+    Exits with 0 on success, 1 if something was not deleted, 2 on a usage error, and 130 if interrupted.
     """
     with terminal.exit_codes(failed=terminal.WRONG_USE):
         if not is_name(tenant):
-            raise InvalidSetting(f"--tenant {tenant!r}: 1 to 128 letters, digits and . _ -")
+            raise InvalidSetting(f"--tenant {tenant!r}: must be 1 to 128 letters, digits and . _ -")
         report = ErasureReport(tenant_id=tenant, dry_run=dry_run)
         own = every_function(current_inventory(), os.environ, stack=stack)
         stores = list(Erasure(report, identity or [], own, other_functions=_left_out(own, stack)).stores())
@@ -68,7 +69,7 @@ def erase(
                 report.not_deleted.append(f"{store}: {type(error).__name__}: {error}")
         report.ended_at = terminal.iso(time.time())
     if identity and not report.deleted.total():
-        terminal.echo("Nothing was found. If the event has an idempotency key of its own, pass that as --id.", err=True)
+        terminal.echo("Nothing was found. If the event has its own idempotency key, pass that as --id.", err=True)
     report.not_deleted += payloads_left(report)
     document = {name: value for name, value in vars(report).items() if name != "senders_objects"}
     objects = []
@@ -77,11 +78,11 @@ def erase(
         document["senders_objects"] = objects
     terminal.show(
         terminal.camel_case(document),
-        terminal.table(None, ("place", ">to delete" if dry_run else ">deleted"), report.deleted.items()),
+        terminal.table(None, ("location", ">to delete" if dry_run else ">deleted"), report.deleted.items()),
         *(f"Not deleted: {line}" for line in report.not_deleted),
         *objects,
-        *(f"Not reached: {line}" for line in report.not_reached),
-        *(["Nothing was deleted. Use --go to delete it."] if dry_run else []),
+        *(f"Not covered: {line}" for line in report.not_reached),
+        *(["Nothing was deleted. To delete this data, add --go."] if dry_run else []),
         as_json=as_json,
     )
     if report.ended_at is None or report.not_deleted:

@@ -22,7 +22,7 @@ from claim_check.settings import ConsumerSettings, DeadLetterSettings, ProducerS
 from claim_check.tables import is_database_url
 from claim_check.webhooks import delivery_id
 from claim_check_ops import aws, terminal
-from claim_check_ops.deployments import settings_of
+from claim_check_ops.deployments import CHECK_ACCOUNT, settings_of
 from claim_check_ops.dlq.queue import DeadLetterQueue
 from claim_check_ops.erase.messages import erase_messages
 from claim_check_ops.erase.others import Kind, Owner, needed_payloads, owners_of
@@ -63,7 +63,7 @@ class Erasure:
         self._selection = Selection(tenants=[report.tenant_id], ids=ids)
         self._consumers = settings_of(ConsumerSettings, functions)
         if not self._consumers:
-            raise NoDeployment(f"No consumer is deployed in {aws.location()}. Fix: check Region and credentials")
+            raise NoDeployment(f"No consumer is deployed in {aws.location()}. Fix: {CHECK_ACCOUNT}")
         self._owners = owners_of(functions)
         self._others = owners_of(other_functions or ())
         for owner in self._owners:
@@ -109,7 +109,9 @@ class Erasure:
         names = {owner.table for owner in self._owners if not is_database_url(owner.table)}
         tables = [shared().dynamodb.describe_table(TableName=name)["Table"] for name in names]
         units = sum(table["TableSizeBytes"] for table in tables) // _READ_UNIT_BYTES
-        terminal.echo(f"{len(tables)} DynamoDB tables are read completely: {units:,} read request units", err=True)
+        terminal.echo(
+            f"Scanning {terminal.counted(len(tables), 'DynamoDB table')} (read request units: {units:,})", err=True
+        )
 
     def _selection_in(self, kind: Kind, table: str) -> Selection:
         names = [owner.name for owner in self._owners if (owner.kind, owner.table) == (kind, table)]

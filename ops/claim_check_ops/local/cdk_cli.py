@@ -131,7 +131,7 @@ class CdkCli:
             raise CdkCliError(f"Could not run {command[0]}: {error}") from error
         lines, in_time = self._read(process)
         if not in_time or process.returncode != 0:
-            how = f"ended with {process.returncode}" if in_time else f"took longer than {self._timeout:.15g} s"
+            how = f"exited with code {process.returncode}" if in_time else f"took longer than {self._timeout:.15g} s"
             raise CdkCliError(f"`cdk {' '.join(command[1:])}` {how}:\n{''.join(lines[-_TAIL_LINES:])}")
         return "".join(lines)
 
@@ -175,7 +175,7 @@ def _find_cdk(project: Path) -> list[str]:
         return [installed]
     if npx := shutil.which("npx"):
         return [npx, "--yes", "aws-cdk@2"]
-    raise CdkCliError("The CDK needs Node.js 20 or newer with npm, which is not installed. Fix: install Node.js.")
+    raise CdkCliError("The CDK needs Node.js 20 or newer and npm, which were not found. Fix: install Node.js.")
 
 
 def _kill_group(group: int) -> None:

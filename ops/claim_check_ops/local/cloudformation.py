@@ -145,7 +145,7 @@ def _stack_artifacts(assembly: Path) -> dict[str, dict[str, Any]]:
     for artifact_id in artifacts:
         visit(artifact_id)
     if not ordered:
-        raise LookupError(f"The cloud assembly {assembly} holds no stack.")
+        raise LookupError(f"The cloud assembly {assembly} contains no stacks.")
     return ordered
 
 
@@ -226,7 +226,7 @@ def _deploy_stack(
     try:
         changed = _create_or_update(aws, settings)
     except ClientError as error:
-        raise DeploymentError(f"The stack {name} was refused: {error}") from error
+        raise DeploymentError(f"The stack {name} was rejected: {error}") from error
     if not changed:
         return describe(aws, name)
     _await_stack(aws, name, timeout=timeout)

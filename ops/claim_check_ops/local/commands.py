@@ -25,7 +25,7 @@ from claim_check_ops.local.postgres import CONTEXT, local_database
 from claim_check_ops.local.running import announce
 from claim_check_ops.signals import exit_on_sigterm
 
-app = typer.Typer(help="Run a CDK application against an emulator on this machine.", no_args_is_help=True)
+app = typer.Typer(help="Run your CDK app on a local emulator, without an AWS account.", no_args_is_help=True)
 
 
 @app.callback()
@@ -38,13 +38,13 @@ def up(
     *,
     enforce_iam: Annotated[bool, typer.Option("--enforce-iam", help="Enforce the IAM policies of all roles.")] = False,
     postgres: Annotated[
-        bool, typer.Option("--postgres", help="Also run PostgreSQL, which each PostgresStore of the app then uses.")
+        bool, typer.Option("--postgres", help="Also start PostgreSQL, and use it for every PostgresStore in the app.")
     ] = False,
     project: Annotated[
-        Path, typer.Option(help="The folder that holds cdk.json.", exists=True, file_okay=False)
+        Path, typer.Option(help="Folder that contains cdk.json.", exists=True, file_okay=False)
     ] = Path(),
 ) -> None:
-    """Start the emulator, deploy the app into it, and leave it running until Ctrl-C."""
+    """Start the emulator, deploy your app to it, and keep running until you press Ctrl-C."""
     if not hasattr(os, "fork"):
         terminal.echo(
             "The emulator does not run on Windows. Fix: run this command in WSL, the Windows Subsystem for Linux.",
@@ -52,7 +52,7 @@ def up(
         )
         raise typer.Exit(1)
     if not (project / "cdk.json").exists():
-        raise typer.BadParameter(f"{project} has no cdk.json; name the folder of a CDK app", param_hint="--project")
+        raise typer.BadParameter(f"{project} has no cdk.json; pass your CDK app's folder", param_hint="--project")
     console = Console()
     try:
         with (
@@ -68,7 +68,7 @@ def up(
             variables = aws.environment() | ({"DATABASE_URL": url} if url else {})
             deploy_command = f"npx aws-cdk@2 deploy --all {options}"
             if enforce_iam:  # after an update of the stack, the emulator denies calls that are granted
-                deploy_command = "press Ctrl-C, and start this command again"
+                deploy_command = "press Ctrl-C, then run this command again"
             edits = Edits(aws, project, assembly=default_output(aws), deploy_command=deploy_command)
             with monitored(aws) as address, followed(aws, terminal.echo, edits), _interrupt() as interrupted:
                 terminal.show(
@@ -78,11 +78,11 @@ def up(
                     "Watch the messages in your browser:",
                     f"  {address}",
                     "Save a handler, and the next message runs the new code. Its output and errors appear below.",
-                    "It runs until Ctrl-C. In another shell of this folder `claim-check --local …` finds it.",
-                    "For other programs there:",
+                    "Press Ctrl-C to stop. To use the emulator, run `claim-check --local …` in this folder.",
+                    "To point other programs at it, paste this into their shell:",
                     f"  unset {' '.join(OVERRIDING_VARIABLES)}",
                     *(f"  export {name}={shlex.quote(value)}" for name, value in variables.items()),
-                    "Then, to deploy a change of the stack or of dependencies:",
+                    "To deploy changes to the stack or its dependencies from that shell:",
                     f"  {deploy_command}",
                     as_json=False,
                 )

@@ -61,7 +61,7 @@ class EmbeddedPostgres:
         if not self.url:
             text = log.read_text(encoding="utf-8", errors="replace")[-4000:]
             self.stop()
-            raise EmbeddedAwsError(f"The local PostgreSQL did not start. Its log ends:\n{text}")
+            raise EmbeddedAwsError(f"The local PostgreSQL did not start. End of its log:\n{text}")
 
     def stop(self) -> None:
         """End it, and delete its files. Safe to repeat."""

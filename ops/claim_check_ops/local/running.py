@@ -27,7 +27,7 @@ def announce(environment: Mapping[str, str], file: Path = FILE) -> Iterator[None
     """
     if other := _running(file):
         raise EmbeddedAwsError(
-            f"Process {other['pid']} already runs an emulator for {Path.cwd()}. Fix: use it, or stop it first."
+            f"Process {other['pid']} is already running an emulator for {Path.cwd()}. Fix: use it, or stop it first."
         )
     if not file.parent.exists():
         file.parent.mkdir(exist_ok=True)

@@ -89,10 +89,10 @@ class Server:
     def start(self) -> None:
         """Start the process and wait until it answers."""
         if self._process is not None:
-            raise EmbeddedAwsError("The emulator is running already; stop() it first.")
+            raise EmbeddedAwsError("The emulator is already running; stop() it first.")
         python = self._python or installed_python()
         if self.enforce_iam and shutil.which("openssl") is None:
-            raise EmbeddedAwsError("enforce_iam needs the command `openssl` for a certificate; install openssl.")
+            raise EmbeddedAwsError("enforce_iam needs `openssl` to create a certificate. Fix: install OpenSSL.")
         self._folder = Path(tempfile.mkdtemp(prefix="claim-check-aws-"))
         try:
             self._launch_and_wait(python)
@@ -158,7 +158,7 @@ class Server:
                 return cast("bytes", answer.read())
         except urllib.error.HTTPError as error:
             with error:
-                raise EmbeddedAwsError(f"{method} {path} was answered with {error.code}.") from error
+                raise EmbeddedAwsError(f"{method} {path} returned {error.code}.") from error
 
     def _launch_and_wait(self, python: Path) -> None:
         deadline = time.monotonic() + _START_SECONDS
@@ -170,7 +170,7 @@ class Server:
             if not self._port_was_taken():
                 break
             self._end_processes()
-        raise EmbeddedAwsError(f"The emulator did not start. Its log ends:\n{self.log_tail()}")
+        raise EmbeddedAwsError(f"The emulator did not start. End of its log:\n{self.log_tail()}")
 
     def _launch(self, python: Path) -> None:
         self._port = self._wanted_port or _free_port()

@@ -24,6 +24,6 @@ def wait_until(
     deadline = time.monotonic() + timeout
     while not (value := probe()):
         if time.monotonic() >= deadline:
-            raise TimeoutError(f"Waited {timeout:.15g} s in vain for {what}.")
+            raise TimeoutError(f"Timed out after {timeout:.15g} s waiting for {what}.")
         time.sleep(interval)
     return value

@@ -20,29 +20,29 @@ from claim_check_ops.plan.workload import Workload, fits_inline
 
 _MIN_SECONDS: Final = 0.001
 _MAX_SECONDS: Final = 900
-_ALL_INLINE: Final = "Payloads are JSON inside the messages. For other payloads, pass --inline 0."
+_ALL_INLINE: Final = "This assumes inline JSON payloads. For payloads in S3, pass --inline 0."
 
 
 def _parse_handling_time(text: str | float) -> float:
     seconds = parse_seconds(text)
     if not _MIN_SECONDS <= seconds <= _MAX_SECONDS:
-        raise typer.BadParameter(f"{text!r} is not in the range of {_MIN_SECONDS}s to {_MAX_SECONDS}s")
+        raise typer.BadParameter(f"{text!r} must be between {_MIN_SECONDS}s and {_MAX_SECONDS}s")
     return seconds
 
 
 def plan(
     *,
     rate: Annotated[float, typer.Option(min=0.001, max=1_000_000, help="Messages per second.")],
-    payload: Annotated[
-        float, typer.Option(parser=parse_size, metavar="SIZE", help="Average size of the payloads.")
-    ] = cast("float", "100kB"),  # `parse_size` parses the default, too
+    payload: Annotated[float, typer.Option(parser=parse_size, metavar="SIZE", help="Average payload size.")] = cast(
+        "float", "100kB"
+    ),  # `parse_size` parses the default, too
     inline: Annotated[
         float | None,
         typer.Option(
             min=0,
             max=1,
-            help="Share of messages that contain their payload: JSON of that size if it fits, else of 1 kB. "
-            "Default: 1 if it fits, else 0.",
+            help="Fraction of messages that carry their payload inline. Inline payloads are assumed to be JSON of the "
+            "--payload size, or of 1 kB if that wouldn't fit. Default: 1 if the payload fits, otherwise 0.",
         ),
     ] = None,
     consumers: Annotated[int, typer.Option(min=1, help="Number of pipelines that receive each message.")] = 1,
@@ -51,34 +51,34 @@ def plan(
         typer.Option(
             parser=_parse_handling_time,
             metavar="SECONDS",
-            help="Time to process one message, including the download: 0.5, 30s, 2m. "
-            "Large payloads take at least as long as the network needs.",
+            help="Time to process one message, including the download, such as 0.5, 30s, or 2m. "
+            "The estimate never assumes less than the download time.",
         ),
     ] = 0.1,
     concurrent_records: Annotated[
-        int, typer.Option(min=1, max=10, help="Messages that an invocation processes at once; 1 if it mainly computes.")
+        int, typer.Option(min=1, max=10, help="Messages per invocation to process at once. Use 1 if CPU-bound.")
     ] = SQS_MAX_BATCH_ENTRIES,
     groups: Annotated[
-        int | None, typer.Option(min=1, help="Message groups of a FIFO queue. Default: a standard queue.")
+        int | None, typer.Option(min=1, help="Number of FIFO message groups. Omit it for a standard queue.")
     ] = None,
     retention_days: Annotated[
         int | None,
         typer.Option(
             parser=parse_whole_days,
             metavar="DAYS",
-            help="Retention of payloads: 30, 30d. Default: that of a pipeline with default settings.",
+            help="How long payloads are kept, such as 30 or 30d. Default: a pipeline's default retention.",
         ),
     ] = None,
     compression_ratio: Annotated[
         float,
-        typer.Option(min=1, max=1000, help='How many times compression="gzip" shrinks payloads in S3: 5 for JSON.'),
+        typer.Option(min=1, max=1000, help='Factor by which compression="gzip" shrinks payloads. JSON is about 5.'),
     ] = 1,
-    keep_messages: Annotated[bool, typer.Option(help="Whether the inbox keeps messages for a rerun.")] = True,
+    keep_messages: Annotated[bool, typer.Option(help="Whether the inbox keeps messages for `inbox rerun`.")] = True,
     as_json: terminal.AsJson = False,
 ) -> None:
-    """Estimate what a pipeline costs in a month, how to pay less, and how many messages per second it can process.
+    """Estimate a pipeline's monthly cost, ways to lower it, and its maximum throughput.
 
-    Needs no AWS account. Give the average rate for the cost, and the highest one for the limits.
+    You don't need an AWS account. Pass your average rate to estimate the cost, or your peak rate to check the limits.
     """
     work = Workload(
         rate=rate,
@@ -103,8 +103,8 @@ def _compression_note(work: Workload, messages: float) -> list[str]:
     least = costs(replace(work, keep_messages=False))["DynamoDB"] * messages
     note = (
         f"The DynamoDB cost assumes that the inbox compresses a message with {decimal(round(work.inline_bytes))} of "
-        f"JSON to {decimal(round(kept))}, as it does a typical order. Writes are billed per started KiB, so repetitive "
-        f"JSON can cost as little as {least:,.0f} USD a month, and random data can cost more than shown."
+        f"JSON to {decimal(round(kept))}, which is typical for an order. Writes are billed in 1 KiB units, so "
+        f"repetitive JSON can cost as little as {least:,.0f} USD a month, and random data can cost more than shown."
     )
     return [note]
 
@@ -129,29 +129,38 @@ def _show(work: Workload, *, as_json: bool) -> None:
             {"change": saving.change, "condition": saving.condition, "usdPerMonth": round(saving.usd * messages, 2)}
             for saving in cheaper
         ],
-        "limits": [{"name": name, "messagesPerSecond": most, "fix": fix} for name, most, fix in rate_limits],
+        "limits": [{"name": limit.name, "messagesPerSecond": limit.rate, "fix": limit.fix} for limit in rate_limits],
     }
     saving_rows = [
-        (saving.change, f"{saving.usd * messages:,.2f}", f"{saving.usd / parts['total']:.0%}", saving.condition)
+        (saving.change, f"{saving.usd * messages:,.2f}", f"{saving.usd / parts['total']:.0%}", saving.short_condition)
         for saving in cheaper
     ]
     terminal.show(
         document,
         terminal.table(
-            f"Cost in US dollars ({AWS['region']}, {AWS['date']})",
-            ("service", ">a month", ">a million messages"),
+            f"Estimated cost in USD ({AWS['region']}, {AWS['date']})",
+            ("service", ">per month", ">per million messages"),
             [(service, f"{usd * messages:,.0f}", f"{usd * 1e6:,.2f}") for service, usd in parts.items()],
         ),
-        f"S3 keeps {decimal(stored)}: each payload for {work.retention_days} days." if work.in_s3 else _ALL_INLINE,
+        f"With a {work.retention_days}-day retention, S3 holds {decimal(stored)} of payloads."
+        if work.in_s3
+        else _ALL_INLINE,
         *_compression_note(work, messages),
-        terminal.table("Savings, each alone, the largest first", ("change", ">a month", ">share", "if"), saving_rows)
-        if cheaper
-        else "No change of a setting saves 1% or more.",
-        retention_advice(work),
+        "",
         terminal.table(
-            "Limits, the lowest first",
-            ("limit", ">messages per second", ">used", "if you need more"),
-            [(name, f"{most:,.15g}", f"{work.rate / most:.0%}", fix) for name, most, fix in rate_limits],
+            "Ways to save (each estimated on its own)", ("change", ">USD/month", ">share", "works if"), saving_rows
+        )
+        if cheaper
+        else "No single setting would save 1% or more.",
+        retention_advice(work),
+        "",
+        terminal.table(
+            "Throughput limits (lowest first)",
+            ("limit", ">messages/s", ">used", "to go higher"),
+            [
+                (limit.label, f"{limit.rate:,.15g}", f"{work.rate / limit.rate:.0%}", limit.advice)
+                for limit in rate_limits
+            ],
         ),
         as_json=as_json,
     )

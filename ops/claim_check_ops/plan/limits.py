@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import math
-from operator import itemgetter
+from collections.abc import Iterator
+from dataclasses import dataclass, replace
+from operator import attrgetter
 from typing import TYPE_CHECKING
 
 from claim_check.limits import SQS_MAX_BATCH_ENTRIES
@@ -15,37 +17,74 @@ if TYPE_CHECKING:
     from claim_check_ops.plan.workload import Workload
 
 
-def limits(work: Workload) -> list[tuple[str, float, str]]:
-    """What limits the rate, the messages per second that it allows, and how to raise it; the lowest limit first."""
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Limit:
+    """A ceiling on the rate, in messages per second.
+
+    Scripts read ``name`` and ``fix`` from the JSON, so those never change. The table prints ``label`` and ``advice``.
+    """
+
+    name: str
+    label: str
+    rate: float
+    fix: str
+    advice: str
+
+
+def limits(work: Workload) -> list[Limit]:
+    """Everything that limits the rate, lowest first, rounded to two significant digits."""
+    found = sorted(_candidates(work), key=attrgetter("rate"))
+    return [replace(limit, rate=float(f"{limit.rate:.2g}")) for limit in found]
+
+
+def _candidates(work: Workload) -> Iterator[Limit]:
     quotas = AWS["quotas"]
     function = SQS_MAX_BATCH_ENTRIES / work.invocation_seconds(SQS_MAX_BATCH_ENTRIES)
     needed = max(math.ceil(work.rate / function), 2 * MAX_CONCURRENCY)
-    candidates = [
-        (
-            "concurrent invocations of the pipeline",
-            MAX_CONCURRENCY * function,
-            f"set max_concurrency={needed}" if needed <= MOST_CONCURRENCY else "set provisioned_pollers",
-        ),
-        (
-            "concurrent executions of the account",
-            quotas["concurrent Lambda executions"] * function / work.consumers,
-            "request a higher quota",
-        ),
-        (
-            "writes to a new DynamoDB table",
-            quotas["DynamoDB writes to a new table"] / units.row_writes(work),
-            "raise the rate slowly, or set the warm throughput",
-        ),
-        (
-            "writes of new functions to the index",
-            OPEN_SHARDS * quotas["DynamoDB writes to a partition"] / INDEX_WRITES,
-            "raise the rate slowly",
-        ),
-    ]
+    setting = f"set max_concurrency={needed}" if needed <= MOST_CONCURRENCY else "set provisioned_pollers"
+    yield Limit(
+        name="concurrent invocations of the pipeline",
+        label="pipeline concurrency",
+        rate=MAX_CONCURRENCY * function,
+        fix=setting,
+        advice=setting,
+    )
+    yield Limit(
+        name="concurrent executions of the account",
+        label="account's Lambda quota",
+        rate=quotas["concurrent Lambda executions"] * function / work.consumers,
+        fix="request a higher quota",
+        advice="request a quota increase",
+    )
+    yield Limit(
+        name="writes to a new DynamoDB table",
+        label="new DynamoDB table",
+        rate=quotas["DynamoDB writes to a new table"] / units.row_writes(work),
+        fix="raise the rate slowly, or set the warm throughput",
+        advice="ramp up, or pre-warm it",
+    )
+    yield Limit(
+        name="writes of new functions to the index",
+        label="inbox index during scale-up",
+        rate=OPEN_SHARDS * quotas["DynamoDB writes to a partition"] / INDEX_WRITES,
+        fix="raise the rate slowly",
+        advice="ramp up gradually",
+    )
     if work.in_s3:
         written = quotas["S3 PUT to a partition"] / units.puts(work)
         read = quotas["S3 GET from a partition"] / (work.consumers * units.gets(work))
-        candidates.append(("requests to a new bucket", min(written, read), "raise the rate slowly"))
+        yield Limit(
+            name="requests to a new bucket",
+            label="new S3 bucket",
+            rate=min(written, read),
+            fix="raise the rate slowly",
+            advice="ramp up gradually",
+        )
     if work.groups:
-        candidates.append(("message groups", work.groups / work.invocation_seconds(1), "use more groups"))
-    return [(name, float(f"{rate:.2g}"), fix) for name, rate, fix in sorted(candidates, key=itemgetter(1))]
+        yield Limit(
+            name="message groups",
+            label="FIFO message groups",
+            rate=work.groups / work.invocation_seconds(1),
+            fix="use more groups",
+            advice="use more groups",
+        )

@@ -21,17 +21,24 @@ _MAX_BATCHING_SECONDS: Final = 300
 
 @dataclass(frozen=True, slots=True)
 class Saving:
-    """One change, what it requires, and the US dollars that it alone saves for each message."""
+    """One change, what it requires, and the US dollars that it alone saves for each message.
+
+    Scripts read ``condition`` from the JSON, so it never changes. The table prints ``short_condition``.
+    """
 
     change: str
     condition: str
+    short_condition: str
     usd: float
 
 
 def savings(work: Workload) -> list[Saving]:
     """The changes that are worth it, the largest first."""
     total = sum(costs(work).values())
-    found = [Saving(change, condition, total - sum(costs(then).values())) for change, condition, then in _changes(work)]
+    found = [
+        Saving(change, condition, short, total - sum(costs(then).values()))
+        for change, condition, short, then in _changes(work)
+    ]
     worthwhile = [saving for saving in found if saving.usd >= _LEAST_SHARE * total]
     return sorted(worthwhile, key=lambda saving: saving.usd, reverse=True)
 
@@ -40,13 +47,13 @@ def retention_advice(work: Workload) -> str:
     """The settings of the short retention, which is computed from several and is no argument of its own."""
     days = _short_retention_days(work)
     advice = (
-        f"For a retention of {days} days, set retention=Duration.days(1), dead_letter_retention=Duration.days(3), and "
+        f"To get a {days}-day retention, set retention=Duration.days(1), dead_letter_retention=Duration.days(3), and "
         "retention_terms=RetentionTerms(redrive_rounds=0)."
     )
     if work.consumers > 1:
-        advice += " That assumes SNS; an event bus needs less."
+        advice += " This assumes an SNS topic; an event bus allows a shorter retention."
     if work.retention_days < days:
-        advice += f" These settings do not reach your {work.retention_days} days."
+        advice += f" Even these settings do not reach the {work.retention_days}-day retention that you asked for."
     return advice
 
 
@@ -54,15 +61,41 @@ def _short_retention_days(work: Workload) -> int:
     return assumed.SHORT_RETENTION_DAYS if work.consumers == 1 else assumed.SHORT_TOPIC_RETENTION_DAYS
 
 
-def _changes(work: Workload) -> Iterator[tuple[str, str, Workload]]:
+def _changes(work: Workload) -> Iterator[tuple[str, str, str, Workload]]:
     if work.compression_ratio == 1:
         ratio = assumed.JSON_COMPRESSION_RATIO
-        yield 'set compression="gzip"', f"payloads shrink {ratio} x, like JSON", replace(work, compression_ratio=ratio)
+        yield (
+            'set compression="gzip"',
+            f"payloads shrink {ratio} x, like JSON",
+            f"payloads shrink {ratio}x",
+            replace(work, compression_ratio=ratio),
+        )
     days = _short_retention_days(work)
-    yield f"shorten the retention to {days} days", "you fix failures within 3 days", replace(work, retention_days=days)
-    yield "set keep_messages=False", "you need no inbox rerun", replace(work, keep_messages=False)
-    yield "set tracing=False", "you need no traces", replace(work, tracing=False)
-    yield "use publish_batch", "you have ten events at a time", replace(work, publish_batch=SQS_MAX_BATCH_ENTRIES)
+    yield (
+        f"shorten the retention to {days} days",
+        "you fix failures within 3 days",
+        "fixes take under 3 days",
+        replace(work, retention_days=days),
+    )
+    yield (
+        "set keep_messages=False",
+        "you need no inbox rerun",
+        "you never rerun events",
+        replace(work, keep_messages=False),
+    )
+    yield "set tracing=False", "you need no traces", "you don't need traces", replace(work, tracing=False)
+    yield (
+        "use publish_batch",
+        "you have ten events at a time",
+        "you send 10 at a time",
+        replace(work, publish_batch=SQS_MAX_BATCH_ENTRIES),
+    )
     waiting = assumed.MAX_CONCURRENCY * SQS_MAX_BATCH_ENTRIES / work.rate  # each invocation gathers its own batch
     if not work.groups and waiting <= _MAX_BATCHING_SECONDS:
-        yield "set max_batching_window", f"messages may wait {max(1, waiting):.0f} s", replace(work, full_batches=True)
+        wait = f"{max(1, waiting):.0f} s"
+        yield (
+            "set max_batching_window",
+            f"messages may wait {wait}",
+            f"messages can wait {wait}",
+            replace(work, full_batches=True),
+        )

@@ -6,6 +6,6 @@ from invoices_stack import InvoicesStack
 
 app = cdk.App()
 stack = InvoicesStack(app, "Invoices")
-# For development: `cdk destroy` also deletes the data. Remove this line before you store data that you need.
+# Lets `cdk destroy` delete your data along with the stack. Remove this line before you store real data.
 cdk.RemovalPolicies.of(stack).destroy()
 app.synth()

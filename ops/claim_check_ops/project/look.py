@@ -1,10 +1,10 @@
-"""Prints the table of the stack Invoices."""
+"""Prints the rows that the handler has written."""
 
 import os
 
 import boto3
 
-session = boto3.Session(region_name=os.environ.get("AWS_REGION"))  # the CDK reads this variable; boto3 does not
+session = boto3.Session(region_name=os.environ.get("AWS_REGION"))  # unlike the CDK, boto3 ignores AWS_REGION
 (stack,) = session.client("cloudformation").describe_stacks(StackName="Invoices")["Stacks"]
 outputs = {output["OutputKey"]: output["OutputValue"] for output in stack["Outputs"]}
 for row in session.resource("dynamodb").Table(outputs["TableName"]).scan()["Items"]:

@@ -1,4 +1,4 @@
-"""Publishes a file to the stack Invoices: python publish.py FILE MESSAGE_ID."""
+"""Publishes a file to the Invoices stack. Usage: python publish.py FILE MESSAGE_ID."""
 
 import sys
 from pathlib import Path

@@ -1,4 +1,4 @@
-"""Tests the handler against a table in moto, without AWS."""
+"""Tests the handler against a mock DynamoDB table. No AWS account is needed."""
 
 from collections.abc import Iterator
 from typing import Any

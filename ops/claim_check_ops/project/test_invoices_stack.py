@@ -1,4 +1,4 @@
-"""Tests the template of the stack, without AWS and without a network."""
+"""Tests the stack's CloudFormation template. No AWS account or network is needed."""
 
 import json
 from pathlib import Path
@@ -13,13 +13,13 @@ from invoices_stack import InvoicesStack
 
 @pytest.fixture(scope="module")
 def stack() -> InvoicesStack:
-    # Only the CDK command line reads the feature flags in cdk.json by itself.
+    # Only the CDK CLI reads cdk.json, so pass its feature flags in here.
     flags = json.loads(Path(__file__).with_name("cdk.json").read_text(encoding="utf-8"))["context"]
     app = cdk.App(context={**flags, "aws:cdk:bundling-stacks": []})
     return InvoicesStack(app, "Invoices")
 
 
-def test_the_handler_gets_the_name_of_its_table(stack: InvoicesStack) -> None:
+def test_the_handler_gets_the_table_name(stack: InvoicesStack) -> None:
     variables = {"INVOICES_TABLE": {"Ref": Match.string_like_regexp("^Table")}}
     Template.from_stack(stack).has_resource_properties(
         "AWS::Lambda::Function", {"Environment": {"Variables": variables}}
@@ -27,6 +27,6 @@ def test_the_handler_gets_the_name_of_its_table(stack: InvoicesStack) -> None:
 
 
 def test_cdk_nag_finds_nothing(stack: InvoicesStack) -> None:
-    Template.from_stack(stack)  # synthesizes the stack, which completes its resources
+    Template.from_stack(stack)  # synthesize first, so that cdk-nag sees the final resources
     report = AwsSolutionsChecks(stack).validate_scope(stack)
     assert [f"{violation.rule_name}: {violation.description}" for violation in report.violations] == []

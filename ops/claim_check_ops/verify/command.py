@@ -33,7 +33,7 @@ _COLUMNS: Final = ("of", "sent", "expected", "found", "seconds")
 
 
 _ALARMS: Final = (
-    "The alarms MissingPayload and UntrustedReference, and perhaps DeadLetters, go into ALARM. They return to OK "
+    "This test triggers the MissingPayload and UntrustedReference alarms, and possibly DeadLetters. They return to OK "
     "within 20 minutes."
 )
 
@@ -48,24 +48,25 @@ def verify(
         bool,
         typer.Option(
             "--other-subscribers",
-            help="Also test topics and event buses with other subscribers, which take test events for real ones.",
+            help="Also test topics and event buses that have other subscribers. They will treat test events as real.",
         ),
     ] = False,
     as_json: terminal.AsJson = False,
 ) -> None:
-    """Send test events through the consumers, topics, event buses, outboxes and ingests of a stack.
+    """Send test events through a stack's consumers, topics, event buses, outboxes, and ingests.
 
-    Your handlers are not called. Payloads, objects and dead-lettered messages of the test are deleted afterwards; what
-    cannot be deleted is listed. Rows of completed events in the inbox, and of deleted objects in the ledger, expire.
-    What cannot be tested is listed with the reason.
-    The output contains no account ids, object keys or payloads, so that you can share it.
+    Your handlers aren't called. Afterward, the command deletes the test's payloads, objects, and dead-lettered
+    messages, and lists anything it couldn't test or delete. The test's remaining inbox and ledger rows expire on their
+    own.
 
-    Exits with 0 if every check holds, with 1 if one does not, with 2 if the command is used wrongly.
+    The output contains no account IDs, object keys, or payloads, so it's safe to share.
+
+    Exits with 0 if every check passes, 1 if any fails, and 2 on a usage error.
     """
     with terminal.exit_codes():
         plan = _plan(stack, Routes(other_subscribers=other_subscribers))
     left: list[str] = []
-    with exit_on_sigterm(), terminal.progress(Console(stderr=True), f"Waiting for the test events of {stack}"):
+    with exit_on_sigterm(), terminal.progress(Console(stderr=True), f"Waiting for test events in {stack}"):
         with suppress(KeyboardInterrupt):  # what was found so far is printed
             run(plan.checks, timeout=timeout)
         for test in plan.tests:
@@ -129,7 +130,7 @@ def _show(plan: _Plan, left: Sequence[str], *, as_json: bool) -> None:
         (*result.values(), "yes" if check.holds else "NO") for check, result in zip(plan.checks, results, strict=True)
     ]
     held = sum(check.holds for check in plan.checks)
-    notes = [f"{held} of {len(plan.checks)} checks hold: {about}"]
+    notes = [f"{held} of {terminal.counted(len(plan.checks), 'check')} passed ({about})"]
     start_failures = list(dict.fromkeys(check.start_failure for check in plan.checks if check.start_failure))
     notes += start_failures
     notes += [f"Not tested: {reason}" for reason in plan.not_tested]
@@ -145,7 +146,7 @@ def _show(plan: _Plan, left: Sequence[str], *, as_json: bool) -> None:
             "not_tested": plan.not_tested,
             "left": left,
         },
-        terminal.table(None, (*_COLUMNS[:-1], ">seconds", "ok"), rows),
+        terminal.table(None, ("component", "test", "expected", "actual", ">seconds", "ok"), rows),
         *notes,
         as_json=as_json,
     )

@@ -68,7 +68,7 @@ def test_a_function_has_the_settings_of_its_pipeline(deploy: Deploy) -> None:
     settings = producer_settings(Inventory(), {}, function="one")
     assert (settings.bucket, settings.queue_url, settings.before_send_seconds) == ("b", "https://sqs/0/b", 7200)
     assert producer_settings(Inventory(), {}, function="two").before_send_seconds == 3600, "a consumer does not know it"
-    with pytest.raises(DeploymentNotFound, match="other belongs to no pipeline"):
+    with pytest.raises(DeploymentNotFound, match="other is not part of any pipeline"):
         producer_settings(Inventory(), {}, function="other")
     with pytest.raises(DeploymentNotFound, match="Function absent"):
         producer_settings(Inventory(), {}, function="absent")
@@ -185,7 +185,7 @@ def test_an_ingest_is_named_configured_or_the_only_one(deploy: Deploy) -> None:
     assert ingest_settings(Inventory(), ingest("b"), ingest="a").name == "a"
     assert ingest_settings(Inventory(), {}, function="ingester").bucket == "bucket-a"
     assert ingest_settings(Inventory(), {}, rate=7).rate == 7
-    with pytest.raises(DeploymentNotFound, match="belongs to no ingest"):
+    with pytest.raises(DeploymentNotFound, match="is not part of any ingest"):
         ingest_settings(Inventory(), {}, function="other")
     deploy(f=ingest("a"), g=ingest("b"))
     with pytest.raises(DeploymentNotFound, match=r"2 ingests.*--ingest"):

@@ -115,7 +115,7 @@ def test_without_an_installation_nothing_is_created(tmp_path, monkeypatch):
     monkeypatch.setattr(wheel, "distributions", lambda **_: [])
     refused = init(tmp_path / "new")
     assert refused.exit_code == 1
-    assert re.search(r"not installed. Fix: .* in its clone", refused.stderr)
+    assert re.search(r"not installed. Fix: .* in a clone", refused.stderr)
     assert list(tmp_path.iterdir()) == []
 
 

@@ -67,7 +67,7 @@ def test_status_only_notes_a_paused_load(command):
 
 def test_send_shows_how_far_a_load_is():
     state = state_of(PAUSED_ROW, START)
-    assert state_text(state) == "processing, committed items: 4200"
+    assert state_text(state) == "processing, 4,200 items committed"
     assert state_document(state) == {"status": "processing", "code": None, "attempts": 1, "committedItems": 4200}
 
 

@@ -58,7 +58,7 @@ def test_a_second_one_in_the_same_folder_is_refused(variables: dict[str, str]) -
     with running.announce(variables):
         refused = CliRunner().invoke(app, ["local", "up"])
         assert refused.exit_code == 1
-        assert f"Process {os.getpid()} already runs an emulator for {Path.cwd()}" in refused.stderr
+        assert f"Process {os.getpid()} is already running an emulator for {Path.cwd()}" in refused.stderr
         running.adopt({})
 
 
@@ -95,7 +95,9 @@ def test_the_users_profile_is_neither_used_nor_left_in_the_second_shell(monkeypa
     monkeypatch.setattr(commands, "deploy_app", lambda *_, **__: {"Shop": {"Profile": boto3.Session().profile_name}})
     printed = CliRunner().invoke(app, ["local", "up"]).stdout.splitlines()
     assert "  Shop.Profile = default" in printed
-    assert printed[printed.index("For other programs there:") + 1].startswith("  unset AWS_PROFILE ")
+    assert printed[printed.index("To point other programs at it, paste this into their shell:") + 1].startswith(
+        "  unset AWS_PROFILE "
+    )
 
 
 @pytest.mark.usefixtures("variables")

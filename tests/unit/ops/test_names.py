@@ -56,7 +56,7 @@ def test_a_pipeline_has_the_settings_of_its_producer(clients):
         assert producer_settings(Inventory(), {}, pipeline=name).before_send_seconds == 7
     with pytest.raises(DeploymentNotFound, match=r"--pipeline.*: Shop/Invoices-Pipeline, Shop/Pipeline$"):
         producer_settings(Inventory(), {})
-    with pytest.raises(InvalidSetting, match="--pipeline and --queue-url both select"):
+    with pytest.raises(InvalidSetting, match="--pipeline and --queue-url cannot be used together"):
         producer_settings(Inventory(), {}, pipeline="Shop/Pipeline", queue_url="https://sqs/0/q")
 
 

@@ -44,13 +44,13 @@ def test_a_duration_with_a_unit(parse, text: str, seconds: float) -> None:
 @pytest.mark.parametrize("text", ["", "h", "-1h", "1w", "1 h 2 m", "5ms", "1M", "1,5 h", "nan", "9" * 400 + "d"])
 @pytest.mark.parametrize("parse", [parse_duration, parse_seconds, parse_whole_seconds])
 def test_what_is_no_duration_says_how_to_write_one(parse, text: str) -> None:
-    with pytest.raises(BadParameter, match="90s, 15m, 6h, 3d"):
+    with pytest.raises(BadParameter, match="90s, 15m, 6h, or 3d"):
         parse(text)
 
 
 def test_a_number_alone_is_seconds_only_where_it_always_was() -> None:
     assert (parse_seconds("0.2"), parse_seconds("1e3"), parse_whole_seconds("60")) == (0.2, 1000, 60)
-    with pytest.raises(BadParameter, match="a number and a unit"):
+    with pytest.raises(BadParameter, match="number and a unit"):
         parse_duration("5")
 
 

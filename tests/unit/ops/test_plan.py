@@ -138,3 +138,9 @@ def test_the_output_states_how_well_kept_messages_are_assumed_to_compress() -> N
 @pytest.mark.parametrize("options", ["1.4kB --no-keep-messages", "1.4kB --inline 0", "200B", "50kB", "2MB"])
 def test_the_output_is_silent_about_compression_if_no_kept_message_is_compressed(options: str) -> None:
     assert "the inbox compresses" not in printed(f"--rate 100 --payload {options}")
+
+
+@pytest.mark.parametrize("options", ["--rate 1000 --groups 20", "--rate 5 --payload 1.4kB --consumers 2"])
+def test_all_three_tables_fit_a_terminal_of_80_columns(options: str) -> None:
+    lines = CliRunner().invoke(app, ["plan", *options.split()], env={"COLUMNS": "80"}).stdout.splitlines()
+    assert len([line for line in lines if "───" in line]) == 3, "a table that is too wide is printed row by row"

@@ -134,7 +134,7 @@ def test_a_run_that_broke_off_goes_on_from_its_file(command: Command, tmp_path: 
     command.world.faults.fail("get_rows", Unavailable("DynamoDB: no answer"), skip=2)
     result = command.run("--checkpoint", str(path))
     assert result.exit_code == 2
-    assert "The same command resumes the run." in result.output
+    assert "Run the same command again to resume." in result.output
     assert path.stat().st_mode & 0o777 == 0o600
     command.world.faults.clear()
     result = command.run("--checkpoint", str(path), "--json")
@@ -199,7 +199,7 @@ def test_without_one_the_inboxes_of_all_consumers_of_the_bucket_are_used() -> No
         ([consumer("a"), consumer("b", "elsewhere")], "2 payload buckets"),
         (
             [consumer("a"), {**consumer("a"), "CLAIM_CHECK_INBOX_TABLE": "another"}],
-            "have one name and different inboxes: a. Fix",
+            "share a name but have different inboxes: a. Fix",
         ),
         (
             [DEPLOYED, {**DEPLOYED, "CLAIM_CHECK_RECONCILER_NAME": "other"}],
@@ -214,5 +214,5 @@ def test_an_unclear_choice_is_refused(functions: list[dict[str, str]], problem: 
 
 
 def test_a_function_that_is_no_reconciler_is_refused() -> None:
-    with pytest.raises(DeploymentNotFound, match="belongs to no reconciler"):
+    with pytest.raises(DeploymentNotFound, match="is not part of any reconciler"):
         find(consumer("a"), function="0")

@@ -115,7 +115,7 @@ def test_dead_lettered_is_1_and_each_file_has_its_line(command):
 def test_no_outcome_in_time_is_3(command):
     result = command.run("later.csv", "good.csv", "--wait", "--timeout", "0s", "--json")
     assert result.exit_code == 3
-    assert "Not every file is done after 0 s" in result.stderr
+    assert "Stopped waiting after 0 s" in result.stderr
     assert [row["state"] for row in json.loads(result.stdout)["files"]] == [
         {"status": "retrying", "code": "HandlerFailed", "attempts": 1, "committedItems": None},
         {"status": "completed", "code": None, "attempts": 1, "committedItems": None},

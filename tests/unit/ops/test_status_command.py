@@ -47,7 +47,7 @@ def test_status_of_one_that_needs_attention(command: Command) -> None:
     assert [one["about"] for one in found["findings"]] == ["documents"]
 
 
-@pytest.mark.parametrize("code, error", [("AccessDenied", "refuses"), ("Throttling", "did not describe")])
+@pytest.mark.parametrize("code, error", [("AccessDenied", "rejected"), ("Throttling", "could not describe")])
 def test_what_could_not_be_read_is_not_taken_for_healthy(command: Command, code: str, error: str) -> None:
     command.services.sqs.error = code
     exit_code, out, _ = command.run("status")

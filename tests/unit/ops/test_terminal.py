@@ -72,6 +72,12 @@ def test_the_text_of_help_fills_the_lines_of_the_terminal() -> None:
         assert len(line.rstrip()) + len(f" {following.split()[0]}") >= 80, line
 
 
+def test_help_lists_every_command_in_a_section() -> None:
+    printed = CliRunner().invoke(app, ["--help"]).output
+    assert re.findall(r"╭─ ([\w ]+) ─", printed) == ["Options", "Build", "Send and receive", "Operate"]
+    assert printed.index("│ status ") < printed.index("│ erase ")
+
+
 def test_nothing_is_printed_past_the_terminal_module() -> None:
     printing = re.compile(r"\btyper\.s?echo\(|\bprint\(|\bTable\(")
     others = [path for path in OPS.rglob("*.py") if path.name != "terminal.py" and OPS / "project" not in path.parents]

@@ -46,7 +46,7 @@ def test_an_interrupted_test_deletes_what_it_sent(number: signal.Signals, monkey
     )
     done = CliRunner().invoke(app, ["verify", "Orders"])
     assert done.exit_code == 1
-    assert "0 of 1 checks hold" in done.stdout
+    assert "0 of 1 check passed" in done.stdout
     assert "Not deleted: asked to clean up" in done.stdout
 
 

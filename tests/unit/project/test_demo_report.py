@@ -133,7 +133,7 @@ def test_a_good_run_ends_with_one_line_that_counts_and_says_what_is_next(
     done = run(monkeypatch, tmp_path, [Known(), Known()])
     *_, report, summary = done.stdout.splitlines()
     assert done.exit_code == 0
-    assert report == f"Report for your browser: {tmp_path / 'new' / 'run.html'}"
+    assert report == f"Full report: {tmp_path / 'new' / 'run.html'}"
     assert summary.startswith("4 of 4 outcomes are as expected. Next: ")
     assert (command.PROJECT / summary.rpartition(" ")[2]).is_file()
     assert done.stdout.count("PNG") == 1
