@@ -25,6 +25,8 @@ def width(rate: float) -> int:
 
 answer = CliRunner().invoke(app, ["plan", "--rate", "1000", "--json"])
 limits = json.loads(answer.stdout)["limits"]
+printed = CliRunner().invoke(app, ["plan", "--rate", "1000"], env={"COLUMNS": "100"}).stdout
+labels = [row.strip().partition("  ")[0] for row in printed.strip().splitlines()[-len(limits) :]]
 height = TOP + ROW * len(limits)
 print(f'<svg xmlns="http://www.w3.org/2000/svg" width="720" height="{height}"><style>{STYLE}</style>')
 print(f'<rect class="page" width="720" height="{height}" rx="6"/>')
@@ -34,7 +36,7 @@ for rate in (100, 1_000, 10_000):
     print(f'<text x="{x}" y="{TOP - 18}" text-anchor="middle">{rate:,}/s</text>')
 for number, limit in enumerate(limits):
     y, length = TOP + ROW * number, width(limit["messagesPerSecond"])
-    print(f'<text x="{LEFT}" y="{y + 12}">{limit["name"]}</text>')
+    print(f'<text x="{LEFT}" y="{y + 12}">{labels[number]}</text>')
     print(f'<rect class="limit" x="{LEFT}" y="{y + 18}" width="{length}" height="14" rx="2"/>')
     print(f'<text x="{LEFT + length + 6}" y="{y + 30}">{limit["messagesPerSecond"]:,g}</text>')
 print("</svg>")

@@ -112,7 +112,7 @@ def test_it_counts_what_would_be_deleted(command: Command) -> None:
     command.world.put("e")
     command.world.completed("e", "documents")
     assert "would be deleted" not in command.run().output
-    assert "1 payloads, 1 byte, would be deleted" in " ".join(command.run("--keep-completed", "7d").output.split())
+    assert "1 payload (1 byte) would be deleted" in " ".join(command.run("--keep-completed", "7d").output.split())
     assert json.loads(command.run("--keep-completed", "9d", "--json").stdout)["deleted"] == 0
 
 

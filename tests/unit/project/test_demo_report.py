@@ -144,7 +144,7 @@ def test_a_run_with_a_problem_fails_and_says_how_many(monkeypatch: pytest.Monkey
     done = run(monkeypatch, tmp_path, [Known(), Known("2 attempts")])
     assert done.exit_code == 1
     summary = done.stdout.splitlines()[-1]
-    assert summary.startswith("FAILED: 3 of 4 outcomes are as expected. Next: ")
+    assert summary.startswith("FAILED: 3 of 4 outcomes are as expected. The report shows ")
     assert (command.PROJECT / summary.rpartition(" ")[2]).is_file()
     assert "<b>PDF</b>: 2 attempts" in done.stdout
     assert "&lt;b&gt;PDF&lt;/b&gt;: 2 attempts" in (tmp_path / "new" / "run.html").read_text()
