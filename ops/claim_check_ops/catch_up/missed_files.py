@@ -110,7 +110,7 @@ class CatchUp:
     def _locations(self) -> list[DropLocation]:
         name = self.settings.service or self.settings.consumer
         if not self.settings.load_from:
-            raise InvalidSetting(f"{name} loads no files. Fix: pass --consumer a pipeline that has load_from")
+            raise InvalidSetting(f"{name} loads no files. Fix: select a pipeline that has load_from with --consumer")
         locations = [
             location
             for location in self.settings.load_from
