@@ -456,6 +456,7 @@ def delete(
 
     Each message is first backed up to a new JSON Lines file in the current folder. Payloads stay in S3 until they
     expire. If you have write access to the inbox, each message's row records your note and expires after a day.
+    The row of a partial load keeps its original expiry time.
 
     Items that tx.load has committed stay, and sending the file again as a new event would load them twice. Use
     `replace` to correct the file instead.

@@ -98,7 +98,9 @@ def test_deleted_messages_are_copied_to_disk_first(command: Command, monkeypatch
     for option in ("--error", "--reason", "--tenant", "--type", "--id"):
         assert "must not be empty" in command.run("delete", option, "", "--go", code=2)
     assert "add --go" in command.run("delete", "--reason", "HandlerFailed")
-    assert "None of 13 messages" in command.run("delete", "--reason", "handlerfailed", "--go", code=2)
+    assert "No message matches your filters (13 messages searched)" in command.run(
+        "delete", "--reason", "handlerfailed", "--go", code=2
+    )
     assert len(command.world.dead_ids()) == 13
     assert list(command.folder.iterdir()) == []
     bodies = [one.message.body for one in command.world.queue.messages(command.world.dlq_url)][:12]
@@ -127,8 +129,8 @@ def test_a_selection_of_nothing_is_2_and_lists_what_there_is(command: Command, g
     command.world.dead(2)
     command.world.put_dead("{")
     printed = command.run("redrive", "--reason", "handlerfailed", *go, code=2)
-    assert "types are: HandlerFailed, t-1, DocumentUploaded; InvalidEnvelope, -, -" in printed
-    assert "None of 3 messages" in command.run("redrive", "--older-than", "9d", *go, code=2)
+    assert "(reason, tenant, type): HandlerFailed, t-1, DocumentUploaded; InvalidEnvelope, -, -" in printed
+    assert "(3 messages searched)" in command.run("redrive", "--older-than", "9d", *go, code=2)
 
 
 def test_a_limited_redrive_plans_and_moves_so_many(command: Command) -> None:
@@ -291,7 +293,7 @@ def test_the_number_of_a_line_selects_no_longer_one(command: Command) -> None:
     command.world.dead(1)
     place = command.run("list", "--json")["groups"][0]["selection"]["error"]
     command.run("redrive", "--error", place)
-    assert "None of 1 messages" in command.run("redrive", "--error", place[:-1], code=2)
+    assert "(1 message searched)" in command.run("redrive", "--error", place[:-1], code=2)
 
 
 def test_a_deletion_closes_rows_and_reports_what_it_did_not_see(
