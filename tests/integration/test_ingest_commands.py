@@ -183,7 +183,7 @@ def test_a_report_is_said_in_words_and_keys_only_if_asked_for(ingest: Ingest) ->
 def test_what_refuses_is_said_so(ingest: Ingest) -> None:
     ingest.variables["CLAIM_CHECK_INGEST_LEDGER_TABLE"] = "absent"
     code, printed = ingest.run("reconcile")
-    assert (code, "ReadRefused: DynamoDB refuses" in printed) == (1, True)
+    assert (code, "ReadRefused: DynamoDB rejected" in printed) == (1, True)
 
 
 def test_an_ingest_that_nobody_names_is_not_guessed(ingest: Ingest) -> None:
