@@ -84,10 +84,11 @@ def reconcile(
         raise typer.Exit(terminal.FAILED)
     counts = report.counts
     differences = ", ".join(f"{counts[kind]:,} {kind}" for kind in ("new", "changed", "gone"))
-    queued = "nothing was queued" if dry_run else f"{counts['queued']} events were queued"
+    queued = "nothing was queued" if dry_run else f"{counted(counts['queued'], 'event was', 'events were')} queued"
     text = f"{settings.bucket}: {counted(counts['listed'], 'object')}. {differences}; {queued}."
     if counts["young"]:
-        text += f" {counts['young']} are younger than {settings.grace_seconds} s, and were not compared; see --grace."
+        grace_period = terminal.format_duration(settings.grace_seconds)
+        text += f" Skipped {counted(counts['young'], 'object')} newer than {grace_period}; see --grace."
     terminal.show(report.to_json(), text, as_json=as_json)
 
 

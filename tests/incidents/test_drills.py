@@ -141,7 +141,7 @@ def test_events_of_s3_that_were_missed(shop: Shop) -> None:
     bucket = ReconciliationSettings.from_environment(variables).bucket
     aws.s3.put_bucket_notification_configuration(Bucket=bucket, NotificationConfiguration={})
     aws.s3.put_object(Bucket=bucket, Key="first", Body=b"1")
-    assert "1 are younger than 900 s" in follow(shop, "Alarm IngestDifferences", "Check")
+    assert "Skipped 1 object newer than 15 min" in follow(shop, "Alarm IngestDifferences", "Check")
 
     aws.lambda_.update_function_configuration(FunctionName=function, Environment={"Variables": variables})
     aws.lambda_.invoke(FunctionName=function, Payload=b"{}")  # the daily run
@@ -156,7 +156,7 @@ def test_events_of_s3_that_were_missed(shop: Shop) -> None:
 
     shop.settle("filesIngester")
     aws.s3.put_object(Bucket=bucket, Key="second", Body=b"2")
-    assert "1 events were queued" in follow(shop, "Alarm IngestDifferences", "Fix")
+    assert "1 event was queued" in follow(shop, "Alarm IngestDifferences", "Fix")
     shop.settle("filesIngester")
     assert "2 objects. 0 new" in follow(shop, "Alarm IngestDifferences", "Check")
 
