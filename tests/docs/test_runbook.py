@@ -115,10 +115,11 @@ def test_each_alarm_and_code_says_what_to_check_and_how_to_fix_it() -> None:
 
 def test_advice_to_send_an_event_again_warns_that_a_load_can_be_doubled() -> None:
     again = re.compile(r"new (ID|event|key)|(publish|upload|send)\w*( \w+){1,3} again", re.IGNORECASE)
+    warning = re.compile(r"(load|process)[\w ]* twice|double a partial load")
     sections = [text for page in (RUNBOOK, DAY_TO_DAY) for text in re.split(r"^##+ ", page, flags=re.MULTILINE)]
     advising = [text for text in sections if again.search(text)]
     assert advising
-    assert [text.partition("\n")[0] for text in advising if not re.search(r"twice|double a", text)] == []
+    assert [text.partition("\n")[0] for text in advising if not warning.search(text)] == []
 
 
 def test_a_large_redrive_is_previewed_and_starts_small() -> None:
