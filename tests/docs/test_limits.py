@@ -5,23 +5,30 @@ from typing import Any
 
 import aws_cdk as cdk
 import pytest
-from aws_cdk.assertions import Template
+from aws_cdk.assertions import Match, Template
 
-from claim_check import limits
+from claim_check import limits, object_keys
 from claim_check.backoff import DEFAULT_BACKOFF, DEFAULT_OUTAGE_SECONDS
-from claim_check.consume import load_items, load_size, races
+from claim_check.consume import failures, load_items, load_size, races
 from claim_check.consume.inbox.kept_messages import KEPT_MESSAGE_BYTES
+from claim_check.consume.inbox.message_copies import COPY_BYTES
 from claim_check.dynamodb import items, reads
 from claim_check.limits import DAY_SECONDS, GIB, KIB, MIB
 from claim_check.messages import event
 from claim_check.publish import invocation, windows
+from claim_check.rows import header
 from claim_check.webhooks import handler, https
 from claim_check.worker.loop import DEFAULT_CONCURRENCY
-from claim_check_cdk import ClaimCheckPipeline
+from claim_check_cdk import ArchiveOptions, ClaimCheckPipeline, DlqMonitor, FifoOptions, InvalidSettingsError
+from claim_check_cdk.ingest.notifications import EVENTS
+from claim_check_cdk.pipeline import consumer_checks, queue_consumer, subscription_checks, webhook_delivery
 from claim_check_cdk.pipeline.fargate_worker import MAX_GRACE_SECONDS
+from claim_check_cdk.shared import postgres_store
+from claim_check_ops.find import search
 from tests.support.pages import DOCS, EXAMPLES
 
 ROWS = dict(re.findall(r"^\| (.+?) \| (.+) \|$", (DOCS / "limits.md").read_text(encoding="utf-8"), re.MULTILINE))
+S3_NOTIFICATIONS_PER_BUCKET = 100
 RETRY_SECONDS = sum(map(DEFAULT_BACKOFF.ceiling, range(1, limits.DEFAULT_MAX_ATTEMPTS)))
 
 CONSTANTS = {
@@ -49,10 +56,10 @@ CONSTANTS = {
     "Environment variables, including the library's": (limits.LAMBDA_MAX_ENV_BYTES / KIB,),
     "Policies of the function's role": (limits.IAM_MAX_ROLE_POLICY_CHARACTERS,),
     "Time for one message": (limits.SQS_MAX_VISIBILITY_SECONDS / 3600,),
-    "Messages handled at once in a worker": (DEFAULT_CONCURRENCY,),
+    "Messages handled at once in a worker": (DEFAULT_CONCURRENCY, queue_consumer._MAX_RECORDS_OF_WORKER),
     "Time to finish after a stop on Fargate": (MAX_GRACE_SECONDS,),
     "Attempts": (limits.DEFAULT_MAX_ATTEMPTS, RETRY_SECONDS / 2, RETRY_SECONDS),
-    "Longest delay between attempts": (DEFAULT_BACKOFF.cap / 60,),
+    "Longest delay between attempts": (DEFAULT_BACKOFF.cap / 60, failures._MAX_DELAY_SECONDS / 3600),
     "Outage of S3, SQS, or the inbox that dead-letters nothing": (DEFAULT_OUTAGE_SECONDS / 3600,),
     "Writes in a DynamoDB transaction": (limits.TRANSACTION_MAX_ITEMS - 1, limits.TRANSACTION_MAX_BYTES / 1e6),
     "DynamoDB item": (limits.DYNAMODB_MAX_ITEM_BYTES / KIB, items.MAX_DIGITS),
@@ -70,9 +77,22 @@ CONSTANTS = {
     "Rejections by the queue before a row fails": (limits.DEFAULT_OUTBOX_ATTEMPTS,),
     "Unsent messages per FIFO group, in DynamoDB": (limits.OUTBOX_GROUP_MAX_PENDING - limits.TRANSACTION_MAX_ITEMS,),
     "Time for an endpoint to respond": (https.TIMEOUT_SECONDS,),
-    "Delivery attempts": (len(limits.WEBHOOK_DELAYS) + 1, round(sum(limits.WEBHOOK_DELAYS) / 60)),
+    "Delivery attempts": (
+        len(limits.WEBHOOK_DELAYS) + 1,
+        round(sum(limits.WEBHOOK_DELAYS) / 60),
+        webhook_delivery._MAX_DELAYS / 3600,
+    ),
     "Lifetime of a payload URL": (handler.LINK_SECONDS / 3600,),
     "Events queued by a reconciliation": (limits.INGEST_RECONCILE_RATE,),
+    "Messages per invocation": (limits.SQS_MAX_BATCH_ENTRIES, consumer_checks._MAX_BATCH),
+    "Concurrent invocations": (queue_consumer._MAX_CONCURRENCY, queue_consumer._MAX_CONCURRENCY_OF_STORE),
+    "PostgreSQL connections that an app's constructs may open": (postgres_store._MAX_CONNECTIONS,),
+    "Title rows above the header": (header._MAX_TITLE_ROWS,),
+    "Duration of a load in Lambda": (queue_consumer._LOAD_SECONDS / 3600,),
+    "Copy of a blocking or skipped message": (COPY_BYTES / KIB,),
+    "SNS subscription filter": (subscription_checks._MAX_ATTRIBUTES, subscription_checks._MAX_COMBINATIONS),
+    "Filters on a bucket that notifies queues directly": (S3_NOTIFICATIONS_PER_BUCKET / len(EVENTS),),
+    "Rows that `claim-check find` reads from each table": (search.MAX_ROWS,),
 }
 """The first numbers of each row, in the units that the row uses."""
 
@@ -88,11 +108,51 @@ def test_a_row_has_the_numbers_of_its_constants(limit: str) -> None:
     assert numbers(limit)[: len(expected)] == expected
 
 
-def test_the_defaults_are_those_of_a_pipeline_without_settings() -> None:
-    stack = cdk.Stack(cdk.App(context={"aws:cdk:bundling-stacks": []}), "Defaults")
+def pipeline(**settings: Any) -> ClaimCheckPipeline:
+    stack = cdk.Stack(cdk.App(context={"aws:cdk:bundling-stacks": []}), "Limits")
     package = EXAMPLES / "first_pipeline" / "invoices"
-    ClaimCheckPipeline(stack, "Pipeline", handler="invoices.handler:handle", handler_package=package)
-    template = Template.from_stack(stack)
+    return ClaimCheckPipeline(stack, "Pipeline", handler="invoices.handler:handle", handler_package=package, **settings)
+
+
+def test_a_name_can_be_as_long_as_stated() -> None:
+    longest = "a" * int(numbers("Tenant ID and event type")[0])
+    assert object_keys.NAME_PATTERN.fullmatch(longest)
+    assert not object_keys.NAME_PATTERN.fullmatch(longest + "a")
+
+
+def test_retries_can_last_as_long_as_stated() -> None:
+    _, days, fifo_hours = numbers("Minimum time to keep retrying")
+    for hours, fifo in ((days * 24, None), (fifo_hours, FifoOptions(on_poison="dead-letter"))):
+        pipeline(retry_for=cdk.Duration.hours(hours), fifo=fifo)
+        with pytest.raises(InvalidSettingsError, match="maxReceiveCount"):
+            pipeline(retry_for=cdk.Duration.hours(round(hours * 1.1)), fifo=fifo)
+
+
+def test_a_role_holds_about_as_many_combinations_as_stated() -> None:
+    def synthesize(combinations: float) -> None:
+        tenants = [f"tenant-{number}" for number in range(round(combinations))]
+        Template.from_stack(cdk.Stack.of(pipeline(tenants=tenants, event_types={"OrderPlaced": [1]})))
+
+    _, stated = numbers("Policies of the function's role")
+    synthesize(stated * 0.9)
+    with pytest.raises(RuntimeError, match="IAM allows"):
+        synthesize(stated * 1.1)
+
+
+def test_an_archive_keeps_messages_as_long_as_stated() -> None:
+    archived = pipeline()
+    stack = cdk.Stack.of(archived)
+    DlqMonitor(stack, "Monitor", queue=archived.queue, consumer_name="invoices", archive=ArchiveOptions())
+    rule = {
+        "Id": Match.string_like_regexp("^expire-messages"),
+        "ExpirationInDays": numbers("Messages in the archive")[0],
+    }
+    rules = {"Rules": Match.array_with([Match.object_like(rule)])}
+    Template.from_stack(stack).has_resource_properties("AWS::S3::Bucket", {"LifecycleConfiguration": rules})
+
+
+def test_the_defaults_are_those_of_a_pipeline_without_settings() -> None:
+    template = Template.from_stack(cdk.Stack.of(pipeline()))
 
     def properties(kind: str) -> list[dict[str, Any]]:
         return [resource["Properties"] for resource in template.find_resources(f"AWS::{kind}").values()]
