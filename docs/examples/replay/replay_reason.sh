@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Send back the messages that failed for one reason: replay_reason.sh REASON [OPTION...]
+# Redrive the messages that failed for one reason: replay_reason.sh REASON [OPTION...]
 set -euo pipefail
 reason=$1
 shift
