@@ -19,6 +19,7 @@ if TYPE_CHECKING:
     from claim_check_ops.dlq.messages import DeadLetteredMessage
     from claim_check_ops.dlq.queue import DeadLetterQueue, Sample
     from claim_check_ops.dlq.redrive import RedriveOptions
+    from claim_check_ops.ui.previews import Preview
 
 KEPT_SNAPSHOTS: Final = 20
 
@@ -85,11 +86,11 @@ class Receiver:
             if snapshot.url == dlq.url:
                 snapshot.changed = True
 
-    def start_redrive(self, dlq: DeadLetterQueue, options: RedriveOptions) -> RedriveThread:
+    def start_redrive(self, dlq: DeadLetterQueue, options: RedriveOptions, preview: Preview | None) -> RedriveThread:
         """Start a redrive. If the same one is running, as after a double click, return that one."""
         with self._receiving:
             if (started := self.own_redrive(dlq)) is None:
-                started = RedriveThread(dlq, options)
+                started = RedriveThread(dlq, options, preview)
                 started.start()
                 self.redrives[started.name] = started
                 self.mark_changed(dlq)

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+from collections import deque
+from functools import partial
 from http import HTTPStatus
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 from flask import abort, redirect, render_template, request
 
@@ -11,6 +13,7 @@ from claim_check.errors import InvalidSetting
 from claim_check_ops.dlq import views
 from claim_check_ops.dlq.announcement import stop_all
 from claim_check_ops.dlq.commands import DEFAULT_RATE
+from claim_check_ops.dlq.order import order_warning, out_of_order
 from claim_check_ops.dlq.pace import Limit
 from claim_check_ops.dlq.planner import RedrivePlanner
 from claim_check_ops.dlq.queue import find_dlq
@@ -19,11 +22,15 @@ from claim_check_ops.options import MIN_RATE, parse_bytes_per_second
 from claim_check_ops.selection import Selection
 from claim_check_ops.ui.addresses import function_name, link, optional, repeated, required
 from claim_check_ops.ui.outcomes import result_page
+from claim_check_ops.ui.previews import Preview
 
 if TYPE_CHECKING:
     from werkzeug import Response
 
+    from claim_check_ops.dlq.queue import DeadLetterQueue
     from claim_check_ops.ui.receiver import Receiver
+
+KEPT_PREVIEWS: Final = 20
 
 
 class RedrivePages:
@@ -32,20 +39,25 @@ class RedrivePages:
     def __init__(self, receiver: Receiver) -> None:
         """Run redrives in a receiver."""
         self._receiver = receiver
+        self._previews = deque[Preview](maxlen=KEPT_PREVIEWS)
 
     def preview(self) -> str:
         """``claim-check dlq redrive`` without ``--go``."""
         dlq = find_dlq(function_name())
         options = _options()
-        sample = self._receiver.sample(
-            dlq, None, keep=lambda message: options.selection.matches(message, now=dlq.runtime.now())
-        )
-        planned = RedrivePlanner(dlq).plan(sample.messages)
+        planner = RedrivePlanner(dlq)
+        is_selected = partial(options.selection.matches, now=dlq.runtime.now())
+        sample = self._receiver.sample(dlq, None, keep=lambda message: planner.queue.fifo or is_selected(message))
+        planned = planner.plan(list(filter(is_selected, sample.messages)))
+        preview = Preview.of(dlq, planned)
+        if preview.changes_something:
+            self._previews.append(preview)
+        ahead = out_of_order(sample.messages, planned)
         criteria = _criteria()
         missing = 0
-        if "id" in criteria:  # the redrive must not send a message that the preview did not show
-            missing = len(criteria["id"]) - len(sample.messages)
-            criteria["id"] = [message.id for message in sample.messages]
+        if "id" in criteria:
+            missing = len(criteria["id"]) - len(planned)
+            criteria["id"] = [step.message.id for step in planned]
         return render_template(
             "preview.html",
             settings=dlq.settings,
@@ -55,11 +67,20 @@ class RedrivePages:
             role=str(dlq.role),
             criteria=criteria,
             missing=missing,
+            preview=preview,
+            ahead=set(ahead),
+            order_warning=order_warning(ahead),
         )
 
     def redrive(self) -> Response:
-        """``claim-check dlq redrive --go``."""
-        started = self._receiver.start_redrive(find_dlq(function_name()), _options())
+        """``claim-check dlq redrive --go``, limited to what a preview has shown if the address names one."""
+        dlq = find_dlq(function_name())
+        options = _options()
+        preview = None
+        if "preview" in request.args:
+            preview = self._kept(dlq, request.args["preview"])
+            options = preview.narrowed(options)
+        started = self._receiver.start_redrive(dlq, options, preview)
         return redirect(link("progress", run=started.name), HTTPStatus.SEE_OTHER)
 
     def progress(self) -> str:
@@ -74,6 +95,12 @@ class RedrivePages:
             return redirect(link("progress", run=own.name), HTTPStatus.SEE_OTHER)
         stopped = stop_all(find_dlq(function_name(), archive=False))
         return result_page("Stopping", "; ".join(map(str, stopped)) or "No redrive is running.")
+
+    def _kept(self, dlq: DeadLetterQueue, preview_id: str) -> Preview:
+        for preview in list(self._previews):
+            if preview.id == preview_id and preview.url == dlq.url:
+                return preview
+        raise InvalidSetting("This preview has expired, so nothing was sent. Fix: go back, and reload the preview")
 
 
 def _criteria() -> dict[str, list[str]]:

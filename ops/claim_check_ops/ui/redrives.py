@@ -12,6 +12,7 @@ from claim_check_ops.dlq.queue import DeadLetterQueue
 from claim_check_ops.dlq.redrive import Redrive, RedriveOptions
 from claim_check_ops.dlq.report import Report
 from claim_check_ops.terminal import operator
+from claim_check_ops.ui.previews import Preview, PreviewedPlanner
 
 
 class RedriveThread(threading.Thread):
@@ -21,20 +22,19 @@ class RedriveThread(threading.Thread):
         report: What it did, when it has ended.
     """
 
-    def __init__(self, dlq: DeadLetterQueue, options: RedriveOptions) -> None:
+    def __init__(self, dlq: DeadLetterQueue, options: RedriveOptions, preview: Preview | None) -> None:
         """Prepare the redrive of a dead-letter queue; `start` begins it."""
         super().__init__(name=secrets.token_hex(6), daemon=False)
         self.options = options
         self.url = dlq.url
         self.settings = dlq.settings
-        self.total = options.max_messages
+        self.total = options.max_messages if preview is None else len(preview.to_send)
         self.step = "starting"
         self.sent = 0
         self.report: Report | None = None
         self._tag = Announcement(dlq, self.name)
-        self._redrive = Redrive(
-            dlq, RedrivePlanner(dlq), options, run=self.name, on_progress=self._count, heartbeat=self._tag.beat
-        )
+        planner = RedrivePlanner(dlq) if preview is None else PreviewedPlanner(dlq, preview)
+        self._redrive = Redrive(dlq, planner, options, run=self.name, on_progress=self._count, heartbeat=self._tag.beat)
 
     def run(self) -> None:
         """Send the messages back, and announce the redrive meanwhile."""

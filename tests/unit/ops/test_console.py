@@ -17,6 +17,7 @@ from claim_check.consume.inbox.rows import Position
 from claim_check.errors import Unavailable
 from claim_check.settings import RelaySettings
 from claim_check.testing.clock import START
+from claim_check_ops.dlq.messages import MessageInspector, PayloadCheck
 from claim_check_ops.dlq.queue import DeadLetterQueue
 from claim_check_ops.find import consumers
 from claim_check_ops.ui import dead_letter_pages, formats, message_pages, outbox_pages, pages, receiver
@@ -24,6 +25,7 @@ from tests.support import status_world
 from tests.support.dlq_world import DlqWorld
 from tests.support.fakes.inbox_reader import FakeInboxReader
 from tests.support.fakes.outbox_table import FakeOutboxTable
+from tests.support.harness import documents
 from tests.support.outbox_rows import row_of
 from tests.support.status_world import VARIABLES, row
 
@@ -164,6 +166,69 @@ def test_exactly_the_selected_messages_are_redriven(console):
     console.redrive(preview)
     assert sorted(console.world.dead_ids()) == sorted(others)
     assert "You have redriven or deleted" in console.get("/dead-letters", snapshot=field(listed, "snapshot"))
+
+
+@pytest.mark.parametrize("scope", ["all", "group", "selection"])
+def test_a_redrive_sends_no_message_that_arrived_after_its_preview(console, scope):
+    world = console.world
+    world.dead(1)
+    queries = {"all": {}, "group": {"reason": "HandlerFailed"}, "selection": {"id": world.dead_ids()}}
+    preview = console.get("/preview", **queries[scope])
+    world.redriver().run()  # a colleague
+    world.dead(1)
+    newer = world.dead_ids()
+    console.redrive(preview)
+    assert world.dead_ids() == newer
+
+
+def test_a_preview_that_only_deletes_sends_nothing(console):
+    world = console.world
+    (sent,) = world.dead(1)
+    world.send(sent.envelope)
+    world.settle(lambda: world.consumer(documents))
+    (obsolete,) = world.dead_ids()
+    preview = console.get("/preview")
+    assert "Will be sent 0" in text(preview)
+    world.dead(1)
+    newer = [identity for identity in world.dead_ids() if identity != obsolete]
+    console.redrive(preview)
+    assert world.dead_ids() == newer
+    assert "0 of 0 messages sent" in text(console.get("/progress", run=next(iter(console.receiver.redrives))))
+
+
+def test_a_message_that_the_preview_leaves_stays_even_if_it_could_be_sent_by_now(console, monkeypatch):
+    console.world.dead(2)
+    first, _ = console.world.dead_ids()
+    with monkeypatch.context() as patch:
+        patch.setattr(
+            MessageInspector,
+            "_check",
+            lambda _, message: PayloadCheck(state="missing" if message.id == first else "readable"),
+        )
+        preview = console.get("/preview")
+    console.redrive(preview)
+    assert console.world.dead_ids() == [first]
+
+
+def test_an_unknown_preview_starts_nothing_and_an_address_without_one_still_works(console):
+    console.world.dead(1)
+    response = console.client.post("/redrive?preview=gone")
+    assert (response.status_code, console.receiver.redrives) == (400, {})
+    assert "This preview has expired" in response.text
+    console.redrive('action="/redrive?reason=HandlerFailed&amp;limit=1"')
+    assert console.world.dead_ids() == []
+
+
+@pytest.mark.parametrize("selected, overtaking", [([4], 1), ([2, 4], 2), ([0, 4], 1), ([0, 2], 0), ([1], 0)])
+def test_a_preview_warns_if_a_message_overtakes_its_fifo_group(console, selected, overtaking):
+    console.world = DlqWorld(fifo=True)
+    console.world.dead(5, groups=2)
+    groups = console.world.queue.messages(console.world.dlq_url)
+    by_group = sorted(groups, key=lambda message: message.message.group_id)
+    ids = dict(zip((0, 2, 4, 1, 3), (message.sqs_message_id for message in by_group), strict=True))
+    shown = text(console.get("/preview", id=[ids[number] for number in selected]))
+    assert shown.count("It overtakes an earlier message") == overtaking
+    assert ("would be processed out of order" in shown) == bool(overtaking)
 
 
 @pytest.mark.parametrize("query", ["only=selected", "id=", "id=a&id=", "tenant=+"])

@@ -1,0 +1,51 @@
+"""Finds out whether a redrive changes the order of a FIFO group."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from claim_check_ops.terminal import counted
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable, Sequence
+
+    from claim_check_ops.dlq.messages import DeadLetteredMessage
+    from claim_check_ops.dlq.planner import Planned
+
+
+def out_of_order(messages: Iterable[DeadLetteredMessage], planned: Sequence[Planned]) -> list[str]:
+    """IDs of the messages that a plan sends while an earlier message of their FIFO group stays dead-lettered.
+
+    ``messages`` are all that were read, selected or not, in the order of the dead-letter queue.
+    """
+    steps = {step.message.id: step for step in planned}
+    left_behind = set[str | None]()
+    blocked = set[str | None]()
+    ahead = []
+    for message in messages:
+        group = message.delivery.group_id
+        step = steps.get(message.id)
+        if group in blocked:
+            continue
+        if step is not None and step.blocks_group:
+            blocked.add(group)
+        elif step is not None and step.action == "send":
+            if group in left_behind and step.destination is not None and step.destination.fifo:
+                ahead.append(message.id)
+        elif not _is_obsolete(message):
+            left_behind.add(group)
+    return ahead
+
+
+def order_warning(ahead: Sequence[str]) -> str:
+    """The warning about the result of `out_of_order`; empty if there is nothing to warn about."""
+    if not ahead:
+        return ""
+    return (
+        f"{counted(len(ahead), 'message')} would be processed out of order, because earlier messages in the same FIFO "
+        "group stay dead-lettered. To keep the order, redrive those first or at the same time."
+    )
+
+
+def _is_obsolete(message: DeadLetteredMessage) -> bool:
+    return message.replaced or (message.row is not None and message.row.state == "COMPLETED")

@@ -1,0 +1,75 @@
+"""What a preview has shown. The redrive that is started from it does nothing else."""
+
+from __future__ import annotations
+
+import secrets
+from dataclasses import dataclass, field, replace
+from typing import TYPE_CHECKING, Self
+
+from claim_check_ops.dlq.planner import Planned, RedrivePlanner
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping, Sequence
+
+    from claim_check_ops.dlq.messages import DeadLetteredMessage
+    from claim_check_ops.dlq.queue import DeadLetterQueue
+    from claim_check_ops.dlq.redrive import RedriveOptions
+
+
+@dataclass(frozen=True, kw_only=True)
+class Preview:
+    """A plan by SQS message ID, without the bodies of the messages.
+
+    Attributes:
+        to_leave: The code of the reason why each message stays.
+    """
+
+    url: str
+    to_send: frozenset[str]
+    to_delete: frozenset[str]
+    to_leave: Mapping[str, str]
+    id: str = field(default_factory=lambda: secrets.token_hex(8))
+
+    @classmethod
+    def of(cls, dlq: DeadLetterQueue, planned: Sequence[Planned]) -> Self:
+        """The preview of a plan."""
+        return cls(
+            url=dlq.url,
+            to_send=frozenset(step.message.id for step in planned if step.action == "send"),
+            to_delete=frozenset(step.message.id for step in planned if step.action == "done"),
+            to_leave={step.message.id: step.code for step in planned if step.action == "stay"},
+        )
+
+    @property
+    def changes_something(self) -> bool:
+        """Whether there is a redrive to start."""
+        return bool(self.to_send or self.to_delete)
+
+    def narrowed(self, options: RedriveOptions) -> RedriveOptions:
+        """Options that select only these messages. Those that stay are included, as they can block a FIFO group."""
+        ids = self.to_send.union(self.to_delete, self.to_leave)
+        # A redrive ends with its last allowed send, which can come before an obsolete message.
+        max_messages = None if self.to_delete else len(self.to_send)
+        return replace(options, selection=replace(options.selection, sqs_ids=ids), max_messages=max_messages)
+
+
+class PreviewedPlanner(RedrivePlanner):
+    """Checks each message again, but sends none that the preview did not say it would send."""
+
+    def __init__(self, dlq: DeadLetterQueue, preview: Preview) -> None:
+        """Keep to a preview of this dead-letter queue."""
+        super().__init__(dlq)
+        self._preview = preview
+
+    def plan(self, messages: Sequence[DeadLetteredMessage]) -> list[Planned]:
+        """Decide about messages by what is known now, within the preview."""
+        return [self._as_previewed(step) for step in super().plan(messages)]
+
+    def _as_previewed(self, step: Planned) -> Planned:
+        identity = step.message.id
+        if step.action == "stay" or identity in self._preview.to_send:
+            return step
+        if step.action == "done" and identity in self._preview.to_delete:
+            return step
+        code = self._preview.to_leave.get(identity, "Changed")  # the code decides whether its group waits
+        return replace(step, action="stay", code=code, text="its state has changed since the preview; preview it again")
