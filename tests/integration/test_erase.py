@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import re
+import shlex
 import threading
 import uuid
 from collections.abc import Iterator
@@ -259,7 +260,11 @@ def test_messages_that_may_have_data_of_the_tenant_are_reported(embedded_aws: Em
     ours, *_ = [sqs.send_message(QueueUrl=shop.queues[1], MessageBody=body) for body in bodies]
     invalid, unseen = shop.erase("--tenant", "acme", "--go", code=1)["notDeleted"]
     assert ours["MessageId"] in invalid
-    assert unseen.startswith("about 1 dead-lettered messages of orders were not searched")
+    assert unseen.startswith("about 1 dead-lettered message of orders could not be searched")
+    show, delete = (shlex.split(command) for command in re.findall(r"`claim-check (.*?)`", invalid))
+    assert '"tenantId": "acme"' in run_command(shop.aws, *show, **shop.variables).stdout
+    deletion = run_command(shop.aws, *delete, "--json", **shop.variables)
+    assert (deletion.returncode, json.loads(deletion.stdout)["messages"]) == (0, [ours["MessageId"]])
 
 
 @contextmanager

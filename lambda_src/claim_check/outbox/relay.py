@@ -213,11 +213,11 @@ class Relay:
             return self._changed(row, ErrorCode.UNAVAILABLE, text, due_at=now + OUTAGE_SECONDS, possibly_sent=True)
         if attempts < self._settings.max_attempts:
             due_at = now + OUTBOX_BACKOFF.delay(attempts, self.runtime.random())
-            text = f"the queue refused it: {error}"
+            text = f"the queue rejected it: {error}"
             return self._changed(row, REFUSED, text, attempts=attempts, due_at=due_at)
         doubt = "; it may have been sent before, by a call that got no answer" if row.possibly_sent else ""
         times = "once" if attempts == 1 else f"{attempts} times"
-        text = f"the queue refused it {times}: {error}{doubt}"
+        text = f"the queue rejected it {times}: {error}{doubt}"
         return self._changed(row, REFUSED, text, attempts=attempts, state="FAILED")
 
     def _record(self, rows: Sequence[OutboxRow], leases: Leases) -> None:

@@ -3,25 +3,28 @@
 from __future__ import annotations
 
 import re
-from collections import Counter
+import shlex
+from collections import defaultdict
 from collections.abc import Iterator, Sequence
 
 from claim_check.dead_letters.archive import UnreadableDelivery
 from claim_check.errors import UntrustedReference
-from claim_check.messages.delivery import Delivery
+from claim_check.messages.delivery import Delivery, queue_name
 from claim_check.settings import ForeignMessages
+from claim_check_ops.deployments import for_consumer
 from claim_check_ops.dlq.messages import DeadLetteredMessage
 from claim_check_ops.dlq.queue import WINDOW, DeadLetterQueue
 from claim_check_ops.dlq.views import WHY_UNSEEN
 from claim_check_ops.erase.report import ErasureReport
 from claim_check_ops.erase.senders import note_payload
 from claim_check_ops.selection import Selection
+from claim_check_ops.terminal import counted
 
 
 def erase_messages(
     dlqs: Sequence[DeadLetterQueue], selection: Selection, report: ErasureReport, *, left_to_others: list[str]
 ) -> Iterator[int]:
-    """Delete the selected messages, and report those of which it is not known whether they are selected.
+    """Delete the selected messages, and report those that may or may not be selected.
 
     Args:
         dlqs: One dead-letter queue, as each of its consumers reads it.
@@ -31,28 +34,30 @@ def erase_messages(
     """
     dlq = dlqs[0]
     consumer = dlq.settings.consumer
-    of_others = Counter[str | None]()
+    of_others = defaultdict[str, list[str]](list)
     with dlq.sources(set()) as sources:
         for source in sources:
             unseen = dlq.count(source)
             while window := source.take(WINDOW):
                 messages = _read(dlqs, window, source.name)
                 named = [message for message in messages if _is_named(message, selection)]
-                of_others.update(message.source_queue for message in named if message.origin == "other")
+                for message in named:
+                    if message.origin == "other":
+                        of_others[message.source_queue or "-"].append(message.id)
                 own = [message for message in named if message.origin != "other"]
                 _note_payloads(own, dlqs, report)
                 selected = [message.delivery for message in own]
                 refused = () if report.dry_run else source.remove(selected)
                 report.not_deleted += [f"dead-lettered message {identity}" for identity in refused]
                 report.not_deleted += [
-                    f"dead-lettered message {message.id} of {consumer} is not a valid event, but mentions what you "
-                    "erase. Fix: check it with `claim-check dlq show --reveal`, and use `claim-check dlq delete`"
+                    f"dead-lettered message {message.id} of {consumer} is not a valid event, but mentions the "
+                    f"tenant or an event that you are erasing. Fix: {_check_and_delete(message, dlqs)}"
                     for message in messages
                     if _may_be_selected(message, selection)
                 ]
                 report.not_deleted += [
-                    f"dead-lettered message {message.id} of {consumer} cannot be decoded here, and can belong to what "
-                    "you erase. Fix: check it with `claim-check dlq show --reveal`, and use `claim-check dlq delete`"
+                    f"dead-lettered message {message.id} of {consumer} cannot be decoded here, and may contain "
+                    f"data that you are erasing. Fix: {_check_and_delete(message, dlqs)}"
                     for message in messages
                     if _may_have_tenant(message, selection, dlq.settings.foreign)
                 ]
@@ -65,13 +70,27 @@ def erase_messages(
                 yield len(selected) - len(refused)
                 source.keep()
             if unseen > 0:
-                text = f"about {unseen} dead-lettered messages of {consumer} were not searched: {WHY_UNSEEN}"
-                report.not_deleted.append(text)
-    left_to_others += [
-        f"{count} messages in the dead-letter queue of {consumer} came from the queue {queue}. Fix: erase the data of "
-        f"its consumer, or use `claim-check dlq delete --source-queue {queue}`"
-        for queue, count in of_others.items()
-    ]
+                missed = counted(unseen, "dead-lettered message")
+                report.not_deleted.append(f"about {missed} of {consumer} could not be searched: {WHY_UNSEEN}")
+    for queue, ids in of_others.items():
+        filters = [f"--id {identity}" for identity in ids] if selection.ids else [f"--tenant {report.tenant_id}"]
+        delete = _delete(dlq, "--source-queue", shlex.quote(queue), *filters)
+        left_to_others.append(
+            f"{counted(len(ids), 'message')} in the dead-letter queue of {consumer} came from the queue {queue}. Fix: "
+            f"erase the data of that queue's consumer, or {delete}"
+        )
+
+
+def _check_and_delete(message: DeadLetteredMessage, dlqs: Sequence[DeadLetterQueue]) -> str:
+    """Advice with commands for the consumer that the message came from, because the others leave it out."""
+    dlq = next((dlq for dlq in dlqs if queue_name(dlq.settings.queue_url) == message.source_queue), dlqs[0])
+    show = for_consumer(f"dlq show {message.id} --reveal", dlq.settings)
+    return f"check it with `{show}`. To erase it, {_delete(dlq, '--id', message.id)}"
+
+
+def _delete(dlq: DeadLetterQueue, *options: str) -> str:
+    command = for_consumer(f"dlq delete {' '.join(options)}", dlq.settings)
+    return f"run `{command}` with --go, and remove the backup file that it writes"
 
 
 def _read(dlqs: Sequence[DeadLetterQueue], window: Sequence[Delivery], source: str) -> list[DeadLetteredMessage]:

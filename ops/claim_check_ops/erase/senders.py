@@ -7,6 +7,7 @@ from collections.abc import Iterable
 
 from claim_check.settings import ConsumerSettings
 from claim_check_ops.erase.report import ErasureReport
+from claim_check_ops.terminal import counted
 
 
 def senders_locations(consumers: Iterable[ConsumerSettings], tenant_id: str) -> list[str]:
@@ -39,7 +40,7 @@ def payloads_left(report: ErasureReport) -> list[str]:
     """A line for each bucket in which payloads of the erased events stay."""
     counts = Counter(bucket for bucket, _ in report.senders_objects)
     return [
-        f"{count} payloads in {bucket}, the bucket of another producer. Fix: have its owner delete them; --reveal "
-        "lists their keys, which the inbox no longer has after --go"
+        f"{counted(count, 'payload')} in {bucket}, which belongs to another producer. Fix: send its owner the object "
+        "keys to delete. List them with --reveal before or together with --go, which removes them from the inbox"
         for bucket, count in sorted(counts.items())
     ]

@@ -182,7 +182,7 @@ def test_the_command_shows_a_backoff_and_ends_it(world: OutboxWorld, monkeypatch
     delay(world, "o-2")
     world.stage("o-3")
     listed = run("list", "--state", "PENDING", "--limit", "1").output
-    assert re.search(r"Refused: the queue refused it: InvalidMessage .* in \d+ s ", listed)
+    assert re.search(r"Refused: the queue rejected it: InvalidMessage .* in \d+ s ", listed)
     assert "There are more" in listed
     retried = run("retry", "--all", "--json")
     assert json.loads(retried.output) == {"rows": {world.key("o-1"): "retried", delayed: "hurried"}}
