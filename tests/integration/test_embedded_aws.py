@@ -198,17 +198,20 @@ def test_deploying_twice_changes_nothing(embedded_aws: EmbeddedAws, assembly: Pa
 
 
 def test_an_application_with_a_vpc_needs_no_change(embedded_aws: EmbeddedAws) -> None:
-    """NAT gateways, the rule by which a database accepts a function, and what the CDK's feature flags add."""
+    """NAT gateways, a database's ingress rule, what interface endpoints need, and what the CDK's feature flags add."""
     address = {"AllocationId": {"Fn::GetAtt": ["Address", "AllocationId"]}, "SubnetId": "subnet-1"}
     template = {
         "Address": {"Type": "AWS::EC2::EIP"},
         "Gateway": {"Type": "AWS::EC2::NatGateway", "Properties": address},
         "Default": {"Type": "Custom::VpcRestrictDefaultSG", "Properties": {"ServiceToken": "arn:aws:lambda:::none"}},
         "Rule": {"Type": "AWS::EC2::SecurityGroupIngress", "Properties": {"IpProtocol": "tcp", "GroupId": "sg-1"}},
+        "Vpc": {"Type": "AWS::EC2::VPC", "Properties": {"CidrBlock": "10.7.0.0/16"}},
     }
     stacks, name = embedded_aws.cloudformation, f"Network{uuid.uuid4().hex[:8]}"
-    stacks.create_stack(StackName=name, TemplateBody=json.dumps({"Resources": template}))
+    outputs = {"Cidr": {"Value": {"Fn::GetAtt": ["Vpc", "CidrBlock"]}}}
+    stacks.create_stack(StackName=name, TemplateBody=json.dumps({"Resources": template, "Outputs": outputs}))
     stacks.get_waiter("stack_create_complete").wait(StackName=name, WaiterConfig={"Delay": 1})
+    assert stacks.describe_stacks(StackName=name)["Stacks"][0]["Outputs"][0]["OutputValue"] == "10.7.0.0/16"
     stacks.delete_stack(StackName=name)
 
 

@@ -3,13 +3,26 @@
 from typing import Final
 
 NETWORKS: Final = """
+from ministack.services import ec2
 from ministack.services.cloudformation.provisioners import _RESOURCE_HANDLERS
 accept = {"create": lambda name, *_: (name, {"AllocationId": name}), "delete": lambda *_: None}
 for kind in ("EIP", "NatGateway", "SecurityGroupEgress", "SecurityGroupIngress"):
     _RESOURCE_HANDLERS.setdefault(f"AWS::EC2::{kind}", accept)
 _RESOURCE_HANDLERS["Custom::VpcRestrictDefaultSG"] = accept
+
+def with_cidr_block(provision):
+    def provision_vpc(*arguments, **options):
+        vpc, attributes = provision(*arguments, **options)
+        return vpc, {**attributes, "CidrBlock": ec2._vpcs[vpc]["CidrBlock"]}
+    return provision_vpc
+
+vpcs = _RESOURCE_HANDLERS["AWS::EC2::VPC"]
+vpcs.update(create=with_cidr_block(vpcs["create"]), update=with_cidr_block(vpcs["update"]))
 """
-"""Accepts the parts of a network that no local function needs, so that applications with a VPC can be deployed."""
+"""Accepts the parts of a network that no local function needs, so that applications with a VPC can be deployed.
+
+MiniStack's VPC lacks the attribute ``CidrBlock``, which the security group of each interface endpoint refers to.
+"""
 
 BUCKETS: Final = """
 from ministack.services import s3
