@@ -321,6 +321,11 @@ class OutboxStore(StagingStore, Protocol):
         row again by its key before acting on it. Rows in states that this version does not know can be among them.
         """
 
+    def changed_rows(
+        self, *, after: float, tenants: Collection[str], on_skipped: Callable[[int], object]
+    ) -> Iterator[OutboxRow]:
+        """Rows that were changed since a time; see `claim_check.consume.inbox.InboxStore.changed_rows`."""
+
     def tenant_rows(self, tenant_id: str) -> Iterator[OutboxRow]:
         """All rows of a tenant, in no order; lazily. DynamoDB reads the whole table."""
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import shlex
 from dataclasses import replace
 from itertools import product
-from typing import TYPE_CHECKING, cast
+from typing import TYPE_CHECKING
 
 from claim_check import tables
 from claim_check.aws import wiring
@@ -14,10 +14,8 @@ from claim_check_ops.find.consumers import domain_ref_in
 from claim_check_ops.find.results import FoundEvent
 
 if TYPE_CHECKING:
-    from claim_check.aws.outbox_table import DynamoDbOutbox
     from claim_check.outbox.rows import OutboxRow
     from claim_check.settings import RelaySettings
-    from claim_check.sql import PostgresOutbox
     from claim_check_ops.find.reading import Reading
 
 
@@ -32,7 +30,7 @@ def search_outbox(reading: Reading, settings: RelaySettings, *, name: str, optio
             rows[row.key] = row
 
     with reading.part(name, "the outbox") as meter:
-        store = cast("DynamoDbOutbox | PostgresOutbox", wiring.outbox_table(settings.table))
+        store = wiring.outbox_table(settings.table)
         destinations = own_destinations(store, settings)
         keys = [
             tables.outbox_key(destination=destination, tenant_id=tenant, id_hash=hashed)

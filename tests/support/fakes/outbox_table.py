@@ -58,6 +58,13 @@ class FakeOutboxTable(OutboxItems):
         found = [row for row in found if destinations is None or row.destination in destinations]
         yield from sorted(found, key=lambda row: row.staged_at)
 
+    def changed_rows(self, *, after: float, tenants, on_skipped) -> Iterator[OutboxRow]:
+        """Rows that were changed since a time, in one page."""
+        rows = [row for row in self.items.values() if row.updated_at >= after]
+        rows = [row for row in rows if not tenants or row.tenant_id in tenants]
+        on_skipped(len(self.items) - len(rows))
+        return iter(rows)
+
     def tenant_rows(self, tenant_id: str) -> Iterator[OutboxRow]:
         """Rows of a tenant."""
         return iter([row for row in self.items.values() if row.tenant_id == tenant_id])
