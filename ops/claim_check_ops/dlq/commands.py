@@ -129,6 +129,7 @@ def list_(
     with _dlq(function, consumer, ingest, dlq_url, archive_bucket, archive=archive, source_queue=source_queue) as dlq:
         by_cause = views.Groups(dlq)
         rows = []
+        claims = []
         seen_ids: set[str] = set()
 
         def count(message: DeadLetteredMessage) -> None:
@@ -136,6 +137,8 @@ def list_(
                 return
             seen_ids.update(message.ids.intersection(selection.ids))
             by_cause.add(message)
+            if messages and message.claim is not None:
+                claims.append(message)
             if messages or as_json:
                 rows.append(
                     views.message_document(
@@ -144,6 +147,7 @@ def list_(
                 )
 
         sample = _sample(dlq, None if everything else limit, keep=count)
+        rows = views.with_missing_payloads(rows, claims, dlq)
         groups = list(by_cause.documents(partial(_command, context), _filters(selection)))
         selected = sum(group["messages"] for group in groups)
         document = {
@@ -580,8 +584,8 @@ def _to_export(context: typer.Context, dlq: DeadLetterQueue, identity: str) -> t
     if dlq.is_missing:
         terminal.echo(
             f"No blocking or skipped event has the ID {identity}. "
-            f"Fix: take an ID from `{for_consumer('inbox list', dlq.settings)}`. A message that the consumer rejects "
-            "before its handler runs, such as an invalid one, has no inbox row; the consumer's log has the reason",
+            f"Fix: take an ID from `{for_consumer('inbox list', dlq.settings)}`. Consumers up to version 0.3 "
+            "do not record a message that they reject, such as an invalid one; their log has the reason",
             err=True,
         )
         raise typer.Exit(terminal.FAILED)

@@ -226,6 +226,16 @@ def message_document(message: DeadLetteredMessage, *, now: float, retention_seco
     }
 
 
+def with_missing_payloads(
+    documents: Sequence[Document], messages: Sequence[DeadLetteredMessage], dlq: DeadLetterQueue
+) -> list[Document]:
+    """The documents, with no retention left for those of ``messages`` whose payloads are not in S3."""
+    checks = zip(messages, dlq.inspector.check_payloads(messages), strict=True)
+    missing = {message.id for message, check in checks if check.state == "missing"}
+    gone = {"retentionLeftDays": 0.0, "payloadMissing": True}
+    return [document | gone if document["sqsMessageId"] in missing else document for document in documents]
+
+
 def messages_table(documents: Sequence[Document]) -> Table:
     """A line for each message."""
     columns = {
@@ -241,15 +251,15 @@ def messages_table(documents: Sequence[Document]) -> Table:
     }
     if any(document["committedItems"] for document in documents):
         columns[">committed items"] = "committedItems"
-    missing = {"retentionLeftDays": None}
-    shown = (one | missing if one["reason"] == ErrorCode.MISSING_PAYLOAD else one for one in documents)
+    missing = {"retentionLeftDays": Text("payload missing", style="red")}
+    shown = (one | missing if one.get("payloadMissing") else one for one in documents)
     return terminal.table(None, columns, ([_cell(key, one[key]) for key in columns.values()] for one in shown))
 
 
 def _cell(key: str, value: Any) -> object:  # noqa: ANN401 - JSON
     """A value with its unit."""
-    if value is None:
-        return None
+    if value is None or isinstance(value, Text):
+        return value
     if key.endswith("Bytes"):
         return decimal(value)
     if key.endswith("Seconds"):

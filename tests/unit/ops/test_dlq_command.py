@@ -359,6 +359,15 @@ def test_an_id_behind_the_limit_is_not_called_missing(command: Command) -> None:
     assert command.run("redrive", "--go", "--limit", "1", *FAST, *ids, "--json")["unmatchedIds"] == []
 
 
+def test_the_list_of_messages_says_which_payload_has_vanished(command):
+    lost, kept = command.world.dead(2)
+    command.world.lose_payload(lost)
+    assert command.run("list", "--messages").count("payload missing") == 1
+    listed = command.run("list", "--messages", "--json")["messages"]
+    days = {message["messageId"]: message["retentionLeftDays"] for message in listed}
+    assert days[lost.envelope.message_id] == 0 < days[kept.envelope.message_id]
+
+
 def test_a_missing_payload_is_not_said_to_be_kept_and_no_redrive_is_suggested(command):
     (sent,) = command.world.dead()
     commands = [("list",), ("show", sent.sqs_message_id, "--details")]
