@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from functools import cached_property
 from typing import TYPE_CHECKING
 
-from claim_check.consume.inbox.rows import is_replaced_record
+from claim_check.consume.inbox.rows import is_replaced_record, is_withdrawn
 from claim_check.errors import InvalidSetting
 from claim_check.object_keys import parse_object_key, tenant_prefix
 from claim_check_ops.inbox.lookup import EventIds, idempotency_keys, tenant_of
@@ -75,6 +75,7 @@ class Selection:
         return (
             _among(row.consumer, self.consumers)
             and not is_replaced_record(row)
+            and not is_withdrawn(row)
             and _among(tenant_of(row), self.tenants)
             and _among(row.event_type, self.types)
             and _among(row.last_code, self.reasons)

@@ -18,6 +18,7 @@ from claim_check.dynamodb.transaction import TableWrite
 from claim_check.errors import AlreadyStaged, Unavailable
 from claim_check.sql import Connection, Database, PostgresInbox, PostgresOutbox
 from claim_check.testing.faults import Crash, Faults, When
+from tests.support import rejections
 from tests.support.crash_points import LOAD_ITEMS, Store, die_everywhere, fail_everywhere
 from tests.support.effort import EVERYTHING, boundaries_of
 from tests.support.harness import CONSUMER, DOCUMENTS
@@ -141,6 +142,11 @@ def test_a_process_that_dies_between_two_statements_of(path: str, when: When, st
 @pytest.mark.parametrize("path", PATHS)
 def test_a_connection_that_is_lost_at_any_statement_of(path: str, when: When, store: Store) -> None:
     fail_everywhere(path, when, store)
+
+
+@pytest.mark.parametrize("story", rejections.STORIES)
+def test_a_rejected_message_that_blocks_its_group(story: str, store: Store) -> None:
+    rejections.interrupt_everywhere(story, Crash(), "after", store)
 
 
 @pytest.mark.parametrize("successor", SUCCESSORS)

@@ -70,3 +70,22 @@ def test_the_blocked_group(shop):
     run(suggested("inbox rerun", skipped), "--go")
     assert shop.applied() == {"head": 1, "behind": 1, "other": 1}
     assert shop.status()["healthy"]
+
+    # The publisher reuses an ID for other content, so the message is rejected before it has a row.
+    reused = order("behind", "other content", group_id="cy")
+    shop.publish(reused, order("last", group_id="cy"), to="payments")
+    (finding,) = wait_until(blocked, what="the finding", interval=0.5)
+    assert "Conflict" in json.dumps(finding)
+    with shop.between_attempts("payments"):
+        listed = run(finding["command"])
+        run(suggested("dlq export", listed).replace("FOLDER", "conflicting"))
+        assert json.loads(Path("conflicting/payload").read_bytes()) == "other content"
+        skipped = run(suggested("inbox skip", listed), "--go")
+    shop.settle("payments")
+    assert shop.applied() == {"head": 1, "behind": 1, "other": 1, "last": 1}
+    assert shop.status()["healthy"]
+
+    export = suggested("dlq export", skipped)
+    run(export.replace("FOLDER", "kept"))
+    run("claim-check erase --tenant acme --id behind --go")
+    assert run_command(shop.aws, *shlex.split(export)[1:]).returncode == 1

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Callable, Mapping
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final, cast
@@ -61,6 +62,8 @@ _NO_RECEIVES_LEFT: Final = (
 _NEVER_CLOSED: Final = "an earlier attempt was never closed"
 _NEVER_CLOSED_AND_TIME_OVER: Final = f"{_NEVER_CLOSED}, and retry_for is over"
 """In the row of an interrupted attempt, this text shows that the attempt began after ``retry_for``."""
+
+_SKIPPED: Final = Outcome(Metric.DUPLICATE, acknowledged=True)
 
 
 @dataclass(frozen=True, slots=True)
@@ -139,7 +142,7 @@ class Processor:
     def _process(self, task: _Task, reading: Reading[Envelope], *, alone: bool) -> Outcome:
         deadline = task.deadline
         if reading.error is not None:
-            return self._dead_letter_without_row(task, reading.error)
+            return self._reject(task, reading.content, reading.error)
         envelope = cast("Envelope", reading.content)  # only a rejected message has none
         with self._permits.hold(envelope.payload.content_length, deadline) as permit:
             if permit is None or deadline.remaining() < START_SECONDS:
@@ -148,25 +151,28 @@ class Processor:
 
     # --- The gate ---------------------------------------------------------------------------------------------------
 
-    def _take_lease(self, task: _Task, envelope: Envelope, permit: Permit, *, alone: bool) -> Outcome:
+    def _take_lease(self, task: _Task, envelope: Envelope, permit: Permit, *, alone: bool) -> Outcome:  # noqa: PLR0911 - one arrow of the protocol each
         by_count = not self._settings.retry_for_seconds
+        may_have_blocked = self._dead_lettering is None and task.delivery.receive_count > 1
         try:
+            if may_have_blocked and self._inbox.rejections.withdraw(task.delivery):
+                return _SKIPPED
             gate = self._inbox.gate(envelope, task.delivery, lease_seconds=task.lease_seconds, limits_attempts=by_count)
         except Unavailable as error:
             task.log.failure(Reason(error.code, str(error)))
             return self._retry_later(task, infrastructure=True)
         except PermanentError as error:
-            return self._dead_letter_without_row(task, error)
+            return self._reject(task, envelope, error)
         task.log.step("inbox checked")
         if isinstance(gate, NotTaken):
-            return self._not_taken(gate.verdict, gate.row, task)
+            return self._not_taken(gate.verdict, gate.row, task, envelope)
         if gate.interrupted and (outcome := self._after_crash(gate, task)):
             return outcome
         if gate.possibly_crashing and not alone:
             return self._release_after_crash(gate, task, Outcome(None, set_aside=True))
         return self._attempt(gate, task, envelope, permit)
 
-    def _not_taken(self, verdict: Verdict, row: InboxRow, task: _Task) -> Outcome:  # noqa: PLR0911 - one arrow of the protocol each
+    def _not_taken(self, verdict: Verdict, row: InboxRow, task: _Task, envelope: Envelope) -> Outcome:  # noqa: PLR0911 - one arrow of the protocol each
         match verdict:
             case Verdict.DONE:
                 return Outcome(Metric.PROCESSED, acknowledged=True)
@@ -176,7 +182,7 @@ class Processor:
                 return Outcome(None, acknowledged=True)
             case Verdict.CONFLICT:
                 text = "idempotencyKey: already used with different content, event type, or event version"
-                return self._dead_letter_without_row(task, errors.Conflict(text))
+                return self._reject(task, envelope, errors.Conflict(text))
             case Verdict.WAIT:
                 return Outcome(Metric.DEFERRED, hide_seconds=self._seconds_until(row.lease_until))
             case Verdict.FINISH_DEAD_LETTERING if self._dead_lettering is None:
@@ -360,8 +366,14 @@ class Processor:
 
         return record_of(task.delivery, self._translate)
 
-    def _dead_letter_without_row(self, task: _Task, error: PermanentError) -> Outcome:
-        """Dead-letter a message that has no inbox row of its own."""
+    def _reject(self, task: _Task, envelope: Envelope | None, error: PermanentError) -> Outcome:
+        """Dead-letter a message that has no inbox row of its own, or record that it blocks its group."""
+        if self._dead_lettering is None:
+            with suppress(Unavailable):  # it blocks either way, and its next delivery records it
+                if self._inbox.rejections.record(
+                    task.delivery, envelope, error, by_decoder=self._translate is not None
+                ):
+                    return _SKIPPED
         return self._dead_letter(task, Reason(error.code, str(error)), self._inbox.start_dead_lettering_unclaimed)
 
     def _not_dead_lettered(self, task: _Task, error: Exception) -> Outcome:

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Final
 
 from claim_check import tables
 from claim_check._former import former_arguments
-from claim_check.consume.inbox.rows import replaced_key
+from claim_check.consume.inbox.rows import is_withdrawn, replaced_key
 from claim_check.errors import ErrorCode, InvalidSetting, Unavailable
 from claim_check.messages.event import Id, shown
 from claim_check.retry import Backoff
@@ -153,7 +153,7 @@ class EventStates:
         if query.sqs_message_id is None:
             return None
         row = self._first_row(tables.dead_letter_keys(query.sqs_message_id))
-        if row is None or row.consumer != self._consumer:
+        if row is None or row.consumer != self._consumer or is_withdrawn(row):
             return None
         return state_of(row, self._runtime.now())
 

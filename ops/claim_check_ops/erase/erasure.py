@@ -14,7 +14,7 @@ from claim_check.aws.session import shared
 from claim_check.aws.webhooks import DynamoDbEndpoints
 from claim_check.aws.wiring import inbox_table, outbox_table
 from claim_check.consume.inbox import Inbox, InboxRow
-from claim_check.consume.inbox.rows import is_erased, unknown_state_of
+from claim_check.consume.inbox.rows import is_erased, is_rejection, unknown_state_of
 from claim_check.object_keys import key_hash, tenant_prefix
 from claim_check.outbox.rows import OutboxRow
 from claim_check.publish.parallel import ParallelCalls
@@ -26,6 +26,7 @@ from claim_check_ops.deployments import CHECK_ACCOUNT, settings_of
 from claim_check_ops.dlq.queue import DeadLetterQueue
 from claim_check_ops.erase.messages import erase_messages
 from claim_check_ops.erase.others import Kind, Owner, needed_payloads, owners_of
+from claim_check_ops.erase.rejected import rejected_rows
 from claim_check_ops.erase.report import ErasureReport
 from claim_check_ops.erase.senders import note_payload, senders_locations
 from claim_check_ops.inbox.lookup import idempotency_keys
@@ -81,6 +82,9 @@ class Erasure:
             yield f"outbox {urlsplit(table).path}", self._outbox(table)
         for table in self._tables("inbox"):
             yield f"inbox {urlsplit(table).path}", self._inbox(table)
+        blocking = {(one.inbox_table, one.consumer): one for one in self._consumers if one.dlq_url is None}
+        for consumer in blocking.values():
+            yield f"rejected messages of {consumer.consumer}", self._rejected(consumer)
         yield from self._dead_letters()
         buckets = {producer.bucket for producer in settings_of(ProducerSettings, self._functions)}
         for bucket in sorted(buckets.union(*self._owners.values())):  # last: until now, messages could need them
@@ -135,6 +139,11 @@ class Erasure:
         rows = self._noting_payloads(self._known_rows(own))
         yield from self._each(rows, lambda row: inboxes[row.consumer].erase(row))
 
+    def _rejected(self, settings: ConsumerSettings) -> Iterator[int]:
+        store = inbox_table(settings.inbox_table)
+        inbox = Inbox(store, consumer=settings.consumer, ttl_seconds=2 * settings.inbox_ttl_seconds)
+        yield from self._each(rejected_rows(store, settings, self._selection, self._report), inbox.erase)
+
     def _noting_payloads(self, rows: Iterable[InboxRow]) -> Iterator[InboxRow]:
         for row in rows:
             note_payload(self._report, self._consumers, row.payload_bucket, row.payload_key)
@@ -163,10 +172,11 @@ class Erasure:
         """The selected rows. The others are reported, and their payloads are kept."""
         left = Counter[Owner]()
         for row in rows:
-            if selection.has_key(row.key):
+            key = _key_with_owner(row)
+            if selection.has_key(key):
                 yield row
                 continue
-            owner = Owner(kind, table, row.key.partition("#")[0])
+            owner = Owner(kind, table, key.partition("#")[0])
             left[owner] += 1
             if row.payload_bucket is not None:
                 self._others[owner].add(row.payload_bucket)
@@ -235,3 +245,10 @@ class Erasure:
                 if not self._report.dry_run:
                     pool.start(delete, batch, wait=True)()
                 yield len(batch)
+
+
+def _key_with_owner(row: InboxRow | OutboxRow) -> str:
+    """The key of a row. For a rejected message, whose key names neither, the prefix of its consumer and tenant."""
+    if isinstance(row, InboxRow) and is_rejection(row):
+        return f"{row.consumer}#{row.tenant_id}#"
+    return row.key

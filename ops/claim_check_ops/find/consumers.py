@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Final, cast
 
 from claim_check.aws.session import shared
 from claim_check.consume.inbox import ERASED, SKIPPED, is_paused, message_of
+from claim_check.consume.inbox.rows import DELETED
 from claim_check.object_keys import PAYLOAD_PREFIX
 from claim_check.tables import dead_letter_keys
 from claim_check_ops.aws import get_queue
@@ -34,7 +35,7 @@ DEAD_LETTERS: Final = 1000
 _DECISIONS: Final = {
     ("COMPLETED", SKIPPED): "SKIPPED",
     ("COMPLETED", ERASED): "ERASED",
-    ("DEAD_LETTERED", "Deleted"): "DELETED",
+    ("DEAD_LETTERED", DELETED): "DELETED",
 }
 """What an operator has done to an event, by the state and the code of its row."""
 

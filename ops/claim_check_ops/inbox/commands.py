@@ -23,7 +23,7 @@ from claim_check_ops.deployments import consumer_settings, for_consumer
 from claim_check_ops.dlq import commands, views
 from claim_check_ops.dlq.pace import Limit
 from claim_check_ops.dlq.redrive import RedriveOptions
-from claim_check_ops.inbox.copies import copy_notice, export_command, has_message, kept_until, rerun_command
+from claim_check_ops.inbox.copies import copy_notice, export_command, has_message, how_to_process, kept_until
 from claim_check_ops.inbox.loads import committed_items, what_stays
 from claim_check_ops.inbox.lookup import MAX_ROWS, find
 from claim_check_ops.inbox.rerun import CompletedEvents, KeptMessages, Rerun, RerunPlanner
@@ -83,7 +83,14 @@ def show(
     with terminal.exit_codes(failed=terminal.WRONG_USE):
         settings = consumer_settings(current_inventory(), os.environ, function=function, consumer=consumer)
         reader = wiring.inbox_table(settings.inbox_table)
-        matching = find(reader, identity, consumer=settings.consumer, tenant=tenant, max_rows=max_rows)
+        matching = find(
+            reader,
+            identity,
+            consumer=settings.consumer,
+            tenant=tenant,
+            max_rows=max_rows,
+            with_rejections=settings.dlq_url is None,
+        )
     now = time.time()
     tables = [row_table(row, now=now) for row in matching]
     terminal.show({"rows": [row_document(row, now=now) for row in matching]}, *tables, as_json=as_json)
@@ -211,7 +218,7 @@ def skip(
     if until is not None:
         lines += ["To save it and run your handler on it:", *wrapped_command(export_command(row, settings), indent=4)]
         if not dry_run:
-            lines += ["To process it after all:", *wrapped_command(rerun_command(row, settings), indent=4)]
+            lines += how_to_process(row, settings)
     document = {"dryRun": dry_run, "row": row_document(row, now=now), "copyKeptUntil": until and iso(until)}
     terminal.show(document, row_table(row, now=now), *lines, as_json=as_json)
 

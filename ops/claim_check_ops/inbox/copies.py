@@ -10,7 +10,9 @@ from typing import TYPE_CHECKING, Final
 from claim_check.consume.inbox import KEPT_MESSAGE_BYTES, SKIPPED, message_of
 from claim_check.consume.inbox.kept_messages import why_not_kept
 from claim_check.consume.inbox.message_copies import TOO_LARGE, copy_in
+from claim_check.consume.inbox.rows import is_rejection
 from claim_check.consume.rerun import REDRIVE_RERUN
+from claim_check.errors import ErrorCode
 from claim_check.limits import KIB
 from claim_check.messages.delivery import Delivery, MessageAttribute, queue_name
 from claim_check.wire_format import (
@@ -22,8 +24,8 @@ from claim_check.wire_format import (
 )
 from claim_check_ops.deployments import for_consumer
 from claim_check_ops.dlq.export import NotExported
-from claim_check_ops.inbox.lookup import EventIds, find
-from claim_check_ops.terminal import iso
+from claim_check_ops.inbox.lookup import END_OF_TIME, EventIds, find
+from claim_check_ops.terminal import iso, wrapped_command
 
 if TYPE_CHECKING:
     from claim_check.consume.inbox import InboxRow
@@ -75,11 +77,14 @@ def messages_to_export(dlq: DeadLetterQueue, identity: str) -> list[DeadLettered
     blocks = settings.dlq_url is None
     rows = find(dlq.inbox, identity, consumer=settings.consumer, tenant=None)
     if blocks and not rows:
-        rows = list(filter(EventIds([identity]).of, dlq.inbox.completed_rows(settings.consumer, after=0, before=2**33)))
+        completed = dlq.inbox.completed_rows(settings.consumer, after=0, before=END_OF_TIME)
+        rows = list(filter(EventIds([identity]).of, completed))
     rows = [row for row in rows if row.last_code == SKIPPED or (blocks and row.state != "COMPLETED")]
     if rows and not any(map(has_message, rows)):
         raise NotExported(f"The inbox has no copy of {identity}: {_why_none(rows[0], settings)}")
-    return dlq.inspector.read([_as_exported(row, settings) for row in rows if has_message(row)], source="inbox")
+    rows = list(filter(has_message, rows))
+    messages = dlq.inspector.read([_as_exported(row, settings) for row in rows], source="inbox")
+    return [replace(message, row=row) for message, row in zip(messages, rows, strict=True)]
 
 
 def _as_exported(row: InboxRow, settings: ConsumerSettings) -> Delivery:
@@ -108,6 +113,8 @@ def copy_notice(row: InboxRow, settings: ConsumerSettings, *, now: float) -> str
     until = kept_until(row, settings, now=now)
     if until is not None:
         text = f"The inbox row keeps a copy of the message until {iso(until)}."
+        if is_rejection(row):
+            return f"{text} A payload in S3 is not part of the copy, and may expire sooner."
         if row.payload_key is None:
             return f"{text} It includes the payload."
         if row.payload_bucket == settings.bucket:
@@ -132,6 +139,9 @@ def export_command(row: InboxRow, settings: ConsumerSettings) -> str:
     return for_consumer(f"dlq export {shlex.quote(row.key)} FOLDER", settings)
 
 
-def rerun_command(row: InboxRow, settings: ConsumerSettings) -> str:
-    """The command that processes a skipped event after all."""
-    return for_consumer(f"inbox rerun --id {shlex.quote(row.key)}", settings)
+def how_to_process(row: InboxRow, settings: ConsumerSettings) -> list[str]:
+    """The lines that say how to process a failed message after it is skipped."""
+    if is_rejection(row) and row.last_code in {ErrorCode.CONFLICT, ErrorCode.STALE}:
+        return ["To process its content, publish it as a new event with a new ID."]
+    heading = "To process it once the consumer accepts it:" if is_rejection(row) else "To process it after all:"
+    return [heading, *wrapped_command(for_consumer(f"inbox rerun --id {shlex.quote(row.key)}", settings), indent=4)]

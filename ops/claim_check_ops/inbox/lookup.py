@@ -8,6 +8,7 @@ from itertools import islice, product
 from typing import TYPE_CHECKING, Final
 
 from claim_check import tables
+from claim_check.consume.inbox.rows import event_key, is_rejection, is_withdrawn
 from claim_check.object_keys import id_hash
 from claim_check.states.lookup import idempotency_keys as idempotency_keys  # noqa: PLC0414 - for other commands
 
@@ -15,6 +16,9 @@ if TYPE_CHECKING:
     from claim_check.consume.inbox import InboxReader, InboxRow
 
 MAX_ROWS: Final = 10_000
+
+END_OF_TIME: Final = 2.0**33
+"""An upper bound for `completed_rows` that both databases accept."""
 
 
 def tenant_of(row: InboxRow) -> str:
@@ -41,7 +45,7 @@ class EventIds:
     def of(self, row: InboxRow) -> set[str]:
         """Those of the ids that mean a row."""
         named = {name for name in (row.key, row.message_id, row.sqs_message_id) if name and name in self._ids}
-        return named | self._ids_by_hash.get(row.key.rpartition("#")[2], set())
+        return named | self._ids_by_hash.get(event_key(row).rpartition("#")[2], set())
 
     def row_keys(self, consumers: Collection[str], tenants: Collection[str]) -> list[str]:
         """Keys of the rows whose idempotency keys are the ids; none without consumers and tenants."""
@@ -57,17 +61,33 @@ class EventIds:
         keys = self.row_keys(consumers, tenants)
         keys += [identity for identity in self._ids if "#" in identity]
         keys += [key for identity in self._ids for key in tables.dead_letter_keys(identity)]
-        return list(reader.rows(keys).values())
+        return [row for row in reader.rows(keys).values() if not is_withdrawn(row)]
 
 
 def find(
-    reader: InboxReader, identity: str, *, consumer: str, tenant: str | None, max_rows: int = MAX_ROWS
+    reader: InboxReader,
+    identity: str,
+    *,
+    consumer: str,
+    tenant: str | None,
+    max_rows: int = MAX_ROWS,
+    with_rejections: bool = False,
 ) -> list[InboxRow]:
-    """Find rows of a consumer by their keys, or else by the event's id or SQS's among rows that are not completed."""
+    """Find rows of a consumer by their keys, or else by the event's id or SQS's among rows that are not completed.
+
+    With ``with_rejections``, an event's row does not hide a rejected message that has the same ID and blocks its group.
+    """
     ids = EventIds([identity])
 
     def meant(rows: Iterable[InboxRow]) -> list[InboxRow]:
         return [row for row in rows if row.consumer == consumer and tenant in {None, tenant_of(row)} and ids.of(row)]
 
     tenants = [] if tenant is None else [tenant]
-    return meant(ids.rows_by_key(reader, [consumer], tenants)) or meant(islice(reader.open_rows(consumer), max_rows))
+    rows = meant(ids.rows_by_key(reader, [consumer], tenants))
+    if not rows:
+        return meant(islice(reader.open_rows(consumer), max_rows))
+    if with_rejections and tenants:
+        failed = islice(reader.open_rows(consumer, state="FAILED"), max_rows)
+        keys = {row.key for row in rows}
+        rows += [row for row in meant(failed) if is_rejection(row) and row.key not in keys]
+    return rows

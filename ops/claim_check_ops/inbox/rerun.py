@@ -1,7 +1,7 @@
 """Has completed events processed again: a redrive whose messages come from the rows of the inbox.
 
 The row of an event is reopened before its message is sent. If the process dies in between, the row is found again by
-the next call.
+the next call. A skipped message that was rejected has no such row: it is only sent, and the gate does the rest.
 """
 
 from __future__ import annotations
@@ -9,18 +9,21 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, replace
+from functools import cached_property
 from itertools import islice
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, cast
 
 from claim_check.consume.inbox import ERASED, RERUN, SKIPPED, InboxRow, can_be_rerun
 from claim_check.consume.inbox.message_copies import copy_in
-from claim_check.errors import LostLease
+from claim_check.consume.inbox.rows import is_rejection
+from claim_check.errors import ErrorCode, LostLease
 from claim_check.messages.delivery import Delivery, is_fifo
 from claim_check_ops.aws import get_queue
 from claim_check_ops.dlq.planner import Planned, RedrivePlanner
 from claim_check_ops.dlq.queue import DeadLetterQueue
 from claim_check_ops.dlq.redrive import Redrive
 from claim_check_ops.inbox.copies import kept_delivery
+from claim_check_ops.inbox.lookup import END_OF_TIME
 from claim_check_ops.selection import Selection
 
 if TYPE_CHECKING:
@@ -32,9 +35,6 @@ if TYPE_CHECKING:
 
 
 _IN_PROGRESS: Final = ("InProgress", "it is being processed again")
-
-
-_END_OF_TIME: Final = 2.0**33
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -69,7 +69,7 @@ class CompletedEvents:
         """With ids all rows, so that an event that was processed again is not taken for unknown."""
         for consumer in self.selection.consumers:
             if self.selection.ids:
-                yield from inbox.completed_rows(consumer, after=0, before=_END_OF_TIME)
+                yield from inbox.completed_rows(consumer, after=0, before=END_OF_TIME)
                 yield from inbox.open_rows(consumer)
             else:
                 yield from inbox.completed_rows(consumer, after=self.after, before=self.before or 0)
@@ -119,6 +119,11 @@ class KeptMessages(DeadLetterQueue):
 
     rows: Sequence[InboxRow] = ()
 
+    @cached_property
+    def rejected_ids(self) -> set[str]:
+        """SQS IDs of the messages that were rejected. An event row with the same identity is not theirs to reopen."""
+        return {row.sqs_message_id for row in self.rows if is_rejection(row)}
+
     def count(self, source: Source, limit: int | None = None) -> int:  # noqa: ARG002 - there is one
         """None is left: all are read."""
         return 0
@@ -137,11 +142,22 @@ class RerunPlanner(RedrivePlanner):
         super().__init__(events)
         self._named = get_queue(events.sqs, events.settings.queue_url)
         self._owners = {row.owner for row in events.rows}
+        self._rejected_ids = events.rejected_ids
 
     def _decide(self, message: DeadLetteredMessage, payload: PayloadCheck) -> Planned:
+        if message.id in self._rejected_ids:
+            return self._decide_rejected(message, payload)
         if message.row is None or message.row.owner not in self._owners:  # another call may have been faster
             return Planned(message, "stay", None, *_IN_PROGRESS)
         return replace(super()._decide(replace(message, row=None), payload), message=message)
+
+    def _decide_rejected(self, message: DeadLetteredMessage, payload: PayloadCheck) -> Planned:
+        if message.is_conflict:
+            text = "a different event has the same idempotency key; export it, and publish its content with a new ID"
+            return Planned(message, "stay", None, ErrorCode.CONFLICT, text)
+        if message.row is not None and message.row.state == "COMPLETED":
+            return Planned(message, "stay", None, "AlreadyCompleted", "its event is already completed")
+        return super()._decide(message, payload)
 
 
 class Rerun(Redrive):
@@ -149,10 +165,13 @@ class Rerun(Redrive):
 
     def _is_rerun(self, message: DeadLetteredMessage) -> bool:
         """The copy of a skipped message is redriven as it was received: no handler has completed it."""
-        return message.row is None or copy_in(message.row) is None
+        return not self._was_rejected(message) and (message.row is None or copy_in(message.row) is None)
+
+    def _was_rejected(self, message: DeadLetteredMessage) -> bool:
+        return message.id in cast("KeptMessages", self._dlq).rejected_ids
 
     def _send(self, steps: Sequence[Planned]) -> list[Moved]:
-        reopened = [step for step in steps if self._reopen(step.message)]
+        reopened = [step for step in steps if self._was_rejected(step.message) or self._reopen(step.message)]
         return super()._send(reopened) if reopened else []
 
     def _reopen(self, message: DeadLetteredMessage) -> bool:

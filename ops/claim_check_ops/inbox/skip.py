@@ -24,7 +24,7 @@ def skip_event(
     """Complete a failed event without its handler; returns its row as it was."""
     store = wiring.inbox_table(settings.inbox_table)
     now = time.time()
-    named = find(store, identity, consumer=settings.consumer, tenant=tenant)
+    named = find(store, identity, consumer=settings.consumer, tenant=tenant, with_rejections=settings.dlq_url is None)
     rows = [row for row in named if can_be_skipped(row, now)]
     if len(rows) > 1:
         keys = ", ".join(sorted(row.key for row in rows))

@@ -12,7 +12,7 @@ from operator import attrgetter
 from typing import TYPE_CHECKING, Final
 
 from claim_check.aws.webhooks import deliver
-from claim_check.consume.inbox.rows import RERUN, is_overdue, is_paused, is_stuck
+from claim_check.consume.inbox.rows import DELETED, RERUN, is_overdue, is_paused, is_rejection, is_stuck
 from claim_check.errors import ErrorCode
 from claim_check.limits import DEFAULT_STUCK_SECONDS
 from claim_check.settings import ConsumerSettings
@@ -50,9 +50,6 @@ _QUIET_MINUTES: Final = 3
 
 _WORKER_START_MINUTES: Final = 5
 """Time for a service to scale from zero: for the metric, its alarm, and the start of a container."""
-
-_DELETED: Final = "Deleted"
-"""Code of a dead-lettered row whose message an operator has deleted."""
 
 _LOOP_MESSAGES: Final = 16
 _LOOP_SHARE: Final = 0.75
@@ -219,7 +216,7 @@ def handler_hangs(facts: QueueFacts) -> Iterator[Finding]:
 
 
 def blocked_groups(facts: QueueFacts) -> Iterator[Finding]:
-    """Without a dead-letter queue, a message that has used all its attempts stays at the head of its group."""
+    """Without a dead-letter queue, a message that is rejected or has used all its attempts blocks its group."""
     if blocking := _blocking_rows(facts):
         yield Finding(
             f"{counted(len(blocking), 'message group is', 'message groups are')} blocked",
@@ -232,7 +229,7 @@ def blocked_groups(facts: QueueFacts) -> Iterator[Finding]:
 def _blocking_rows(facts: QueueFacts) -> list[InboxRow]:
     if facts.settings.dlq_url:
         return []
-    return [row for row in _failed_rows(facts) if row.attempts >= facts.settings.max_attempts]
+    return [row for row in _failed_rows(facts) if row.attempts >= facts.settings.max_attempts or is_rejection(row)]
 
 
 def _failed_rows(facts: QueueFacts) -> list[InboxRow]:
@@ -287,7 +284,7 @@ def dead_lettered_messages(facts: QueueFacts) -> Iterator[Finding]:
     if not facts.dead:
         return
     command = next_steps.claim_check("dlq list", facts.functions.selector)
-    rows = sorted((row for row in facts.dead_rows if row.last_code != _DELETED), key=attrgetter("updated_at"))
+    rows = sorted((row for row in facts.dead_rows if row.last_code != DELETED), key=attrgetter("updated_at"))
     causes = inbox_causes(rows[-facts.dead :], estimated=len(rows) > facts.dead)
     yield Finding(f"dead-lettered messages: {facts.dead}", command, causes=causes, messages=facts.dead)
 

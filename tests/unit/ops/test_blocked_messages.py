@@ -6,22 +6,17 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
-from typer.testing import CliRunner
 
-from claim_check.aws import wiring
 from claim_check.consume.inbox import Inbox
 from claim_check.foreign import Decoded
 from claim_check.messages.delivery import MessageAttribute
 from claim_check.messages.envelope import encode
-from claim_check.settings import ConsumerSettings
 from claim_check.testing import run_exported
 from claim_check.testing.faults import Crash
 from claim_check.wire_format import ATTRIBUTE_PAYLOAD_SIZE
-from claim_check_ops.cli import app
-from claim_check_ops.dlq.queue import DeadLetterQueue
 from claim_check_ops.terminal import iso
-from tests.support.dlq_world import DlqWorld, broken
-from tests.support.fakes.inbox_reader import FakeInboxReader
+from tests.support.blocking_pipeline import BlockingPipeline
+from tests.support.dlq_world import broken
 from tests.support.foreign_world import FOREIGN, FOREIGN_BUCKET, pointer, size
 from tests.support.harness import TTL_SECONDS
 
@@ -33,62 +28,10 @@ def text(length):
 CONTENT = text(60_000)
 
 
-class _Pipeline:
-    """A pipeline with ``on_poison="block"``, and its operator."""
-
-    def __init__(self, monkeypatch):
-        self.world = world = DlqWorld(fifo=True)
-        self.settings = replace(world.dlq().settings, dlq_url=None)
-        self.decoder = None
-        self.seen = []
-        inbox = FakeInboxReader(world.table.rows, world.faults)
-        inbox.replace = world.table.replace
-
-        def of(cls, settings, *, url, **_):
-            return cls(**vars(world.dlq()) | {"settings": settings, "url": url, "inbox": inbox})
-
-        monkeypatch.setattr(DeadLetterQueue, "of", classmethod(of))
-        monkeypatch.setattr(ConsumerSettings, "from_environment", lambda *_: self.settings)
-        monkeypatch.setattr("claim_check_ops.deployments.archive_bucket", lambda *_: None)
-        monkeypatch.setattr(wiring, "inbox_table", lambda _: inbox)
-        monkeypatch.setattr("time.time", world.clock.now)
-
-    def consumer(self, handler):
-        foreign = self.settings.foreign
-        return self.world.consumer(handler, dead_letter=False, foreign=foreign, decoder=self.decoder)
-
-    def fail(self, handler=broken):
-        self.world.pass_time()
-        self.world.deliver(self.consumer(handler))
-
-    def record(self, message, _tx):
-        self.seen.append((message.message_id, message.read(), dict(message.attributes)))
-
-    def settle(self):
-        self.world.settle(lambda: self.consumer(self.record))
-
-    def row(self):
-        (row,) = self.world.table.rows.values()
-        return row
-
-    def run(self, *arguments, code=0):
-        variables = {
-            "CLAIM_CHECK_CONSUMER": self.settings.consumer,
-            "CLAIM_CHECK_BUCKET": self.settings.bucket,
-            "CLAIM_CHECK_QUEUE_URL": self.settings.queue_url,
-            "CLAIM_CHECK_INBOX_TABLE": "inbox",
-            "CLAIM_CHECK_INBOX_TTL_SECONDS": str(TTL_SECONDS),
-            "CLAIM_CHECK_HANDLER": "h:h",
-        }
-        result = CliRunner().invoke(app, arguments, env=variables, catch_exceptions=False)
-        assert result.exit_code == code, result.output
-        return " ".join(result.output.split())
-
-
 @pytest.fixture
 def pipeline(monkeypatch, tmp_path):
     monkeypatch.chdir(tmp_path)
-    return _Pipeline(monkeypatch)
+    return BlockingPipeline(monkeypatch)
 
 
 def send(pipeline, kind):

@@ -45,11 +45,11 @@ class MessageCopy:
     decoded: dict[str, Any] | None
 
 
-def encode_copy(envelope: Envelope, delivery: Delivery) -> str:
+def encode_copy(envelope: Envelope | None, delivery: Delivery) -> str:
     """The value of `InboxRow.message` that `copy_in` reads, or `TOO_LARGE`."""
     document = {name: getattr(delivery, name) for name in _FIELDS}
     document["attributes"] = {name: _attribute(attribute) for name, attribute in delivery.attributes.items()}
-    if envelope.payload.verified and not _is_body_of(envelope, delivery):
+    if envelope is not None and envelope.payload.verified and not _is_body_of(envelope, delivery):
         document["decoded"] = to_document(envelope)
     compressed = zlib.compress(json.dumps(document, ensure_ascii=False).encode(errors="surrogatepass"))
     return TOO_LARGE if len(compressed) > COPY_BYTES else _MARK + _base64(compressed)

@@ -21,6 +21,12 @@ SKIPPED: Final = "Skipped"
 ERASED: Final = "Erased"
 """Code of a completed row that has no data of its event any more."""
 
+DELETED: Final = "Deleted"
+"""Code of a dead-lettered row whose message an operator has deleted."""
+
+WITHDRAWN: Final = "Withdrawn"
+"""Code of the record of a rejected message that has since passed the consumer's checks. It is not an event."""
+
 PAUSED: Final = "Paused"
 """Code of a row whose load was stopped at a commit, until the next delivery continues it."""
 
@@ -116,6 +122,23 @@ def can_be_rerun(row: InboxRow) -> bool:
 def is_erased(row: InboxRow) -> bool:
     """Whether a row has no data of its event any more. In other states, the code is that of a handler's error."""
     return row.state == "COMPLETED" and row.last_code == ERASED
+
+
+def is_rejection(row: InboxRow) -> bool:
+    """Whether a row is keyed by the SQS message ID of a rejected message, rather than by an event."""
+    return row.key in tables.dead_letter_keys(row.sqs_message_id)
+
+
+def is_withdrawn(row: InboxRow) -> bool:
+    """Whether a row is all that remains of a rejection that no longer applies."""
+    return row.state == "COMPLETED" and row.last_code == WITHDRAWN
+
+
+def event_key(row: InboxRow) -> str:
+    """The key of the event that a row is about. A rejection has the hash of the event's ID as its fingerprint."""
+    if is_rejection(row) and row.tenant_id and row.fingerprint:
+        return tables.inbox_key_of_hash(consumer=row.consumer, tenant_id=row.tenant_id, id_hash=row.fingerprint)
+    return row.key
 
 
 def is_paused(row: InboxRow) -> bool:

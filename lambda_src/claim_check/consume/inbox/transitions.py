@@ -19,7 +19,9 @@ from claim_check import tables
 from claim_check.consume.inbox.gate import UNLIMITED_ATTEMPTS, Verdict, judge
 from claim_check.consume.inbox.kept_messages import kept_message
 from claim_check.consume.inbox.message_copies import encode_copy
+from claim_check.consume.inbox.rejections import Rejections, is_settled
 from claim_check.consume.inbox.rows import (
+    DELETED,
     ERASED,
     PAUSED,
     REPLACING,
@@ -159,6 +161,9 @@ class Inbox:
         self._runtime = runtime
         self.ttl_seconds = ttl_seconds
         self.max_attempts = max_attempts
+        self.rejections = Rejections(
+            table=table, consumer=consumer, ttl_seconds=ttl_seconds, keep_messages=keep_messages, runtime=runtime
+        )
 
     def gate(
         self, envelope: Envelope, delivery: Delivery, *, lease_seconds: float, limits_attempts: bool = True
@@ -400,12 +405,12 @@ class Inbox:
         reply = self._table.replace(dead_lettering, guard=None)
         if reply is None or reply.row is None:
             return dead_lettering
-        if reply.row.state == "DEAD_LETTERED":
+        if is_settled(reply.row):
             return None
         if error := unknown_state_of(reply.row):
             raise LostLease(str(error))
         if reply.row.owner != dead_lettering.owner:
-            self._replace(dead_lettering, _guard(reply.row, "DEAD_LETTERING"))
+            self._replace(dead_lettering, _guard(reply.row, reply.row.state))
         return dead_lettering
 
     def _under_former_key(self, row: InboxRow) -> InboxRow:
@@ -495,7 +500,7 @@ class Inbox:
         keeps its time to live: without its position, the committed items would be applied again.
         """
         expires = row.ttl if row.position.loops else int(self._runtime.now()) + DAY_SECONDS
-        deleted = dataclasses.replace(row, last_code="Deleted", last_message=note, ttl=expires)
+        deleted = dataclasses.replace(row, last_code=DELETED, last_message=note, ttl=expires)
         self._table.replace(deleted, guard=_guard(row, "DEAD_LETTERED"))
 
     def erase(self, row: InboxRow) -> None:

@@ -1,0 +1,107 @@
+"""The record of a rejected message that blocks its FIFO group, so that an operator can see, export, and skip it.
+
+The message has no event row, or the row belongs to another message. Its record is keyed by the SQS message ID instead.
+The record is ``FAILED`` until an operator skips or erases it, or the consumer withdraws it to try the message again.
+Each of these is one conditional write, so only one of them can win.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, replace
+from typing import TYPE_CHECKING, Final
+
+from claim_check import tables
+from claim_check.consume.inbox.message_copies import encode_copy
+from claim_check.consume.inbox.rows import SKIPPED, WITHDRAWN, InboxRow, is_withdrawn, unknown_state_of
+from claim_check.consume.inbox.store import Guard, InboxTable
+from claim_check.errors import InvalidEnvelope
+from claim_check.object_keys import id_hash, is_name
+from claim_check.wire_format import ATTRIBUTE_TENANT_ID
+
+if TYPE_CHECKING:
+    from claim_check.errors import PermanentError
+    from claim_check.messages.delivery import Delivery
+    from claim_check.messages.envelope import Envelope
+    from claim_check.runtime import Runtime
+
+_OWNER: Final = "rejected"
+"""The same for every record, because a consumer may not read rows and must still be able to withdraw one."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Rejections:
+    """The rejected messages of a consumer that has no dead-letter queue. Both methods can raise `Unavailable`."""
+
+    table: InboxTable
+    consumer: str
+    ttl_seconds: int
+    keep_messages: bool
+    runtime: Runtime
+
+    def record(self, delivery: Delivery, envelope: Envelope | None, error: PermanentError, *, by_decoder: bool) -> bool:
+        """Record that a message was rejected. Returns whether it is settled instead, and can be deleted."""
+        row = self._failed_row(delivery, envelope, error, by_decoder=by_decoder)
+        refused = self.table.replace(row, guard=None)
+        present = None if refused is None else refused.row
+        if present is None or unknown_state_of(present):
+            return False
+        guard = Guard(owner=present.owner, state=present.state)
+        if not is_settled(present):
+            self.table.replace(row, guard=guard)
+            return False
+        if present.last_code == SKIPPED and present.message is None and row.message is not None:
+            self.table.replace(replace(present, message=row.message), guard=guard)
+        return True
+
+    def withdraw(self, delivery: Delivery) -> bool:
+        """Close the record of an earlier rejection, if there is one. Returns whether it is settled instead."""
+        withdrawn = replace(self._row(delivery), state="COMPLETED", last_code=WITHDRAWN)
+        refused = self.table.replace(withdrawn, guard=Guard(owner=_OWNER, state="FAILED"))
+        return refused is not None and refused.row is not None and is_settled(refused.row)
+
+    def _failed_row(
+        self, delivery: Delivery, envelope: Envelope | None, error: PermanentError, *, by_decoder: bool
+    ) -> InboxRow:
+        """It has no payload location, because the claim may point to another tenant's object."""
+        row = replace(
+            self._row(delivery),
+            attempts=delivery.receive_count,
+            last_code=error.code,
+            last_message=str(error),
+            group_id=delivery.group_id,
+            message=encode_copy(envelope, delivery) if self.keep_messages else None,
+        )
+        if envelope is None:  # a decoder can name another tenant than the attribute
+            return row if by_decoder else replace(row, tenant_id=_tenant_attribute(delivery))
+        return replace(
+            row,
+            fingerprint=id_hash(envelope.idempotency_key),
+            tenant_id=envelope.tenant_id,
+            event_type=envelope.event_type,
+            message_id=None if isinstance(error, InvalidEnvelope) else envelope.message_id,  # the table may reject it
+            payload_bytes=envelope.payload.content_length,
+        )
+
+    def _row(self, delivery: Delivery) -> InboxRow:
+        now = self.runtime.now()
+        return InboxRow(
+            key=tables.dead_letter_key(delivery.sqs_message_id),
+            state="FAILED",
+            consumer=self.consumer,
+            sqs_message_id=delivery.sqs_message_id,
+            owner=_OWNER,
+            first_seen_at=delivery.sent_at or now,
+            updated_at=now,
+            ttl=int(now) + self.ttl_seconds,
+        )
+
+
+def is_settled(record: InboxRow) -> bool:
+    """Whether the message of a record was skipped, erased, or dead-lettered."""
+    return record.state in {"COMPLETED", "DEAD_LETTERED"} and not is_withdrawn(record)
+
+
+def _tenant_attribute(delivery: Delivery) -> str | None:
+    attribute = delivery.attributes.get(ATTRIBUTE_TENANT_ID)
+    value = None if attribute is None else attribute.value
+    return value if isinstance(value, str) and is_name(value) else None

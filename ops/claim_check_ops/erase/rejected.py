@@ -1,0 +1,43 @@
+"""Finds the copies that consumers without a dead-letter queue keep of rejected messages."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from itertools import chain
+from typing import TYPE_CHECKING
+
+from claim_check.consume.inbox.rows import event_key, is_rejection
+from claim_check_ops.inbox.copies import export_command
+from claim_check_ops.inbox.lookup import END_OF_TIME
+from claim_check_ops.terminal import iso
+
+if TYPE_CHECKING:
+    from claim_check.consume.inbox import InboxReader, InboxRow
+    from claim_check.settings import ConsumerSettings
+    from claim_check_ops.erase.report import ErasureReport
+    from claim_check_ops.selection import Selection
+
+
+def rejected_rows(
+    inbox: InboxReader, settings: ConsumerSettings, selection: Selection, report: ErasureReport
+) -> Iterator[InboxRow]:
+    """The selected records that their tenant alone does not find. Reports the copies that may belong to the selection.
+
+    Their keys do not follow from an event's ID, so this reads the whole table.
+    """
+    blocking = inbox.open_rows(settings.consumer, state="FAILED")
+    skipped = inbox.completed_rows(settings.consumer, after=0, before=END_OF_TIME)
+    for row in filter(is_rejection, chain(blocking, skipped)):
+        if row.tenant_id not in {None, report.tenant_id}:
+            continue
+        if row.tenant_id is not None and not selection.ids:
+            continue  # erased with the tenant's other rows
+        if row.fingerprint:
+            if selection.has_key(event_key(row)):
+                yield row
+        elif row.message is not None:
+            report.not_reached.append(
+                f"the copy of rejected message {row.sqs_message_id}, whose {'event ID' if row.tenant_id else 'tenant'} "
+                f"is unknown. If it is not received again, it expires at {iso(row.ttl)}. "
+                f"To check it: {export_command(row, settings)}"
+            )
