@@ -115,6 +115,7 @@ class Attempt:
             runtime=self.runtime,
             log=self.log,
             verify=message.end_reading,
+            content_id=lambda: (payload.sha256 if payload else None) or self.envelope.fingerprint,
             transaction=partial(self._transaction, message),
             advance=self._advance,
             is_rerun=is_rerun(self.delivery),

@@ -1,7 +1,8 @@
 """`tx.load`: applies items in batches, and commits each batch with its position in the inbox row.
 
 The position counts the items of all loads of a handler, and has a digest of them. A later attempt reads these items
-again without applying them, and compares the digest before it writes.
+again without applying them, and compares the digest before it writes. If the file has changed since, the items must
+also carry their data, and their cells must have been read the same way.
 """
 
 from __future__ import annotations
@@ -10,22 +11,24 @@ import hashlib
 import threading
 from collections.abc import Callable, Iterable
 from functools import partial
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from claim_check.consume.calling import synchronous
 from claim_check.consume.commit import TransactionConflict, repeat
 from claim_check.consume.inbox.rows import Position
 from claim_check.consume.load_items import Batch, ItemSource
+from claim_check.consume.load_records import are_lines_of_payload, carries_data
 from claim_check.consume.load_size import BatchSize
 from claim_check.consume.progress import SKIP_FIX, is_interruption
 from claim_check.consume.races import LostRace, error_of_refusal, errors_of_consistent_reads, repeat_lost_races
-from claim_check.errors import AlreadyStaged, CommitFailed, DeadlineExceeded, InvalidSetting
+from claim_check.errors import AlreadyStaged, CommitFailed, DeadlineExceeded, InvalidPayload, InvalidSetting
 
 if TYPE_CHECKING:
     from claim_check.consume.handler_transaction import BaseTransaction
     from claim_check.consume.progress import Progress
 
 _DIGEST_LENGTH: Final = 32
+_SHORT_LENGTH: Final = 16
 _NEXT_LOAD: Final = b"\n"
 """Separates the loads of a handler in the digest. The encoding of an item has no line end."""
 
@@ -41,6 +44,18 @@ _OTHER_ITEMS: Final = (
     "pass the same items in the same order in each attempt, and create IDs and timestamps in apply(batch, tx). If "
     "you have changed the iterator, or which rows a model rejects, undo that and deal with bad items in apply; "
     f"{SKIP_FIX}"
+)
+_WITHOUT_DATA: Final = (
+    "the file has changed, and the {} committed items cannot show that their data is the same: tx.load() was given "
+    "plain values, such as offsets or keys, instead of records. Nothing of the new file was written. Fix: deploy a "
+    "handler whose apply corrects or skips the bad item, then run claim-check dlq replace with the exact file that "
+    "these items came from"
+)
+_READ_DIFFERENTLY: Final = (
+    "dates or numbers in the {} committed rows would be read differently in the new file, so nothing of it was "
+    "written. Fix: run claim-check dlq replace with a file that keeps the old order of day and month, and the old "
+    "decimal mark. If the committed values are the wrong ones, remove them from your tables, delete the message, and "
+    "publish the file under a new ID"
 )
 _BEGUN_AS_LOOP: Final = (
     "this load was started with tx.resumable(), whose position tx.load() cannot verify. Fix: finish it with the "
@@ -58,6 +73,23 @@ class _Discarded(Exception):
     """In a test, the first batch is rolled back and applied again, which shows what ``apply`` remembers of it."""
 
 
+class _Digest(NamedTuple):
+    """The parts of `Position.digest`.
+
+    Attributes:
+        items: Of the committed items. For ``message.rows()`` it does not depend on the model, which may be corrected.
+        readings: Of the values that their ambiguous dates and numbers were given.
+        file: Of the payload from which the last of them was committed.
+    """
+
+    items: str
+    readings: str = ""
+    file: str = ""
+
+    def __str__(self) -> str:
+        return ".".join(self)
+
+
 class Loads:
     """The loads of one call of a handler, which follow each other."""
 
@@ -65,6 +97,8 @@ class Loads:
         self._progress = progress
         self._handlers_transaction = transaction
         self._digest = hashlib.sha256()
+        self._readings = hashlib.sha256()
+        self._file = ""
         self._loads = 0
         self._items = 0
         self._items_before = 0
@@ -108,29 +142,45 @@ class Loads:
         batch_size = BatchSize(size, begins_small=progress.has_failed_before or progress.pauses_early)
         self._check_only_read(_BEFORE_LOAD)
         progress.verify()
+        self._file = hashlib.sha256(progress.content_id().encode()).hexdigest()[:_SHORT_LENGTH]
         source = ItemSource(items, progress.runtime.monotonic)
         self._loads += 1
         self._items_before = self._items
         self._has_discarded = False
         self._digest.update(_NEXT_LOAD)
-        self._skip_committed(source)
+        self._skip_committed(source, are_lines=are_lines_of_payload(items))
         self._apply_all(source, synchronous(apply), batch_size)
         progress.place = None
         return self._items - self._items_before
 
-    def _skip_committed(self, source: ItemSource) -> None:
+    def _skip_committed(self, source: ItemSource, *, are_lines: bool) -> None:
         """Read past what earlier attempts have committed. The last load that they reached compares the digest."""
         start = self._progress.start
         if self._loads > start.loops:
             return
+        committed = _Digest(*start.digest.split("."))
+        is_other_file = committed.file != self._file
         is_last = self._loads == start.loops
         most = start.items if is_last else start.items + 1  # one more shows that a finished load has grown
         while self._items < most and (batch := self._take(source, most - self._items, bounded=True)):
-            self._digest.update(batch.encoded)
-            self._items += len(batch)
+            if is_other_file and not (are_lines or batch.rows or all(map(carries_data, batch.items))):
+                raise self._rejection(_WITHOUT_DATA)
+            self._count(batch)
             self._progress.deadline.check()
-        if self._items > start.items or (is_last and self._position_after(Batch()) != start):
+        found = self._digest_after(Batch())
+        if self._items > start.items or (is_last and (self._items, found.items) != (start.items, committed.items)):
             raise self._progress.other_items(_OTHER_ITEMS.format(start.items))
+        if is_last and is_other_file and found.readings != committed.readings:
+            raise self._rejection(_READ_DIFFERENTLY)
+
+    def _rejection(self, text: str) -> InvalidPayload:
+        self._progress.place = None
+        return InvalidPayload(text.format(self._progress.start.items))
+
+    def _count(self, batch: Batch) -> None:
+        self._digest.update(batch.encoded)
+        self._readings.update(batch.readings)
+        self._items += len(batch)
 
     def _apply_all(self, source: ItemSource, apply: Callable[..., object], size: BatchSize) -> None:
         progress = self._progress
@@ -202,8 +252,7 @@ class Loads:
             refused = progress.commit(transaction.end(), position)
             if refused is not None:
                 raise error_of_refusal(transaction, refused)
-        self._digest.update(batch.encoded)
-        self._items = position.items
+        self._count(batch)
         size.grow(len(batch), seconds=seconds, capacity=transaction._capacity(len(batch)))
 
     def _call(self, apply: Callable[..., object], batch: Batch, transaction: Any) -> None:  # noqa: ANN401 - of any store
@@ -230,9 +279,14 @@ class Loads:
             raise InvalidSetting(text.format(done))
 
     def _position_after(self, batch: Batch) -> Position:
-        digest = self._digest.copy()
-        digest.update(batch.encoded)
-        return Position(self._loads, self._items + len(batch), digest.hexdigest()[:_DIGEST_LENGTH])
+        return Position(self._loads, self._items + len(batch), str(self._digest_after(batch)))
+
+    def _digest_after(self, batch: Batch) -> _Digest:
+        items = self._digest.copy()
+        items.update(batch.encoded)
+        readings = self._readings.copy()
+        readings.update(batch.readings)
+        return _Digest(items.hexdigest()[:_DIGEST_LENGTH], readings.hexdigest()[:_SHORT_LENGTH], self._file)
 
     def _place(self, count: int, *, line: int | None = None) -> str:
         """Names the next items of the current load, such as ``item 7 (line 9)``."""

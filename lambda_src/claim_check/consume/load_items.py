@@ -15,7 +15,7 @@ from claim_check.errors import InvalidSetting
 from claim_check.limits import MIB
 
 SOURCES: Final = "__claim_check_sources__"
-"""Method of ``message.rows()``. It yields each item with the text of its row in the file, and the line number."""
+"""Method of ``message.rows()``. It yields each item with the text of its row, its line, and how it was read."""
 
 MAX_BYTES: Final = MIB
 """Encoded size at which a bounded batch ends."""
@@ -34,13 +34,13 @@ class Batch:
     """Consecutive items of a load.
 
     Attributes:
-        rows: For ``message.rows()``, the text and the line of each item; otherwise empty.
+        rows: For ``message.rows()``, the text, the line, and the readings of each item; otherwise empty.
         encoded: What the digest gets of them. It does not depend on where batches begin.
         seconds: Time that it took to read them.
     """
 
     items: list[Any] = field(default_factory=list)
-    rows: list[tuple[str, int]] = field(default_factory=list)
+    rows: list[tuple[str, int, str]] = field(default_factory=list)
     encoded: bytes = b""
     seconds: float = 0.0
 
@@ -50,6 +50,11 @@ class Batch:
     @property
     def first_line(self) -> int | None:
         return self.rows[0][1] if self.rows else None
+
+    @property
+    def readings(self) -> bytes:
+        """The values that the ambiguous cells of the rows were given."""
+        return "".join([row[2] for row in self.rows]).encode()
 
     def preserved(self) -> Callable[[], Batch]:
         """Returns a function that returns the batch as it is now, because ``apply`` may change the items."""

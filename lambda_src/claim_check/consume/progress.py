@@ -23,8 +23,9 @@ SKIP_FIX: Final = "or complete the event as it is with claim-check inbox skip"
 
 _REPLACEMENT_DIFFERS: Final = (
     "the new file does not begin with the {} items that are already committed, so nothing of it was written. "
-    "Fix: run claim-check dlq replace again, with the original file or one that changes only later items. "
-    "Earlier rows that were rejected must stay rejected. Publishing it under a new ID would load these items twice"
+    "Fix: run claim-check dlq replace again, with a file that changes only later items. If an earlier replacement "
+    "committed items, start from that file. Earlier rows that were rejected must stay rejected. "
+    "Publishing it under a new ID would load these items twice"
 )
 
 _Loader = TypeVar("_Loader", bound="Loader")
@@ -61,6 +62,7 @@ class Progress:
     Attributes:
         start: What was committed before the call.
         verify: Verifies the payload, and raises again if a read of it has failed.
+        content_id: Identifies the bytes of the payload, once it is verified.
         transaction: Opens another transaction in the store of the inbox.
         advance: Commits writes together with a position; returns the number of a rejected write.
         is_rerun: Whether the event was completed before, and an operator has reopened it.
@@ -78,6 +80,7 @@ class Progress:
     runtime: Runtime
     log: MessageLog
     verify: Callable[[], None]
+    content_id: Callable[[], str]
     transaction: Callable[[], AbstractContextManager[Any]]
     advance: Callable[[Any, Position], int | None]
     is_rerun: bool

@@ -146,6 +146,11 @@ def payload_of(stream: VerifiedStream) -> Payload:
     return stream._payload  # noqa: SLF001 - not for users
 
 
+def reads_payload(stream: object) -> bool:
+    """Whether an object is a binary stream of a payload."""
+    return isinstance(stream, io.BufferedReader) and isinstance(stream.raw, _Cursor)
+
+
 def _buffer_size(payload: Payload) -> int:
     return min(_BUFFER_BYTES, payload.length + 1)
 

@@ -63,9 +63,17 @@ class InstanceBuilder:
         self._evidence = self._no_evidence()
         return is_new
 
-    def build(self, row: dict[str, Any]) -> Any:  # noqa: ANN401 - an instance of the model
-        """The instance for a row, once the conventions are settled; otherwise `InvalidRow`."""
-        return self._build(row, CONVENTION_PAIRS[0], {})
+    def build(self, row: dict[str, Any]) -> tuple[Any, str]:
+        """The instance for a row, and how its ambiguous cells were read, once that is settled; else `InvalidRow`."""
+        cells: _CellReadings = {}
+        instance = self._build(row, CONVENTION_PAIRS[0], cells)
+        if not self._conventions:
+            return instance, ""
+        return instance, "".join(
+            f"{readings[self._conventions[name]]};"
+            for name, (_, readings) in cells.items()
+            if name in self._conventions and is_ambiguous(readings)
+        )
 
     def _no_evidence(self) -> dict[str, ColumnEvidence]:
         fields = self._model.fields

@@ -64,20 +64,22 @@ class Rows(Generic[_Row_co]):
         """Each accepted row, in the order of the file."""
         for line, record in self._table.records():
             if line not in self._rejected_lines:
-                yield self._row(line, record)
+                yield self._row(line, record)[0]
 
-    def __claim_check_sources__(self) -> Iterator[tuple[_Row_co, str, int]]:
-        """For ``tx.load``: each accepted row, its cells as a string that does not depend on the model, and its line."""
+    def __claim_check_sources__(self) -> Iterator[tuple[_Row_co, str, int, str]]:
+        """For ``tx.load``: each accepted row, its cells whatever the model, its line, and how they were read."""
         heading = self._table.heading
         for line, record in self._table.records():
             if line not in self._rejected_lines:
-                yield self._row(line, record), heading + self._table.source(record), line
+                row, readings = self._row(line, record)
+                yield row, heading + self._table.source(record), line, readings
                 heading = ""
 
-    def _row(self, line: int, record: object) -> Any:  # noqa: ANN401 - a dict, or an instance of the model
+    def _row(self, line: int, record: object) -> tuple[Any, str]:
+        """A dict or an instance of the model, and the values of its ambiguous cells."""
         values = self._table.values(record)
         if self._builder is None:
-            return values
+            return values, ""
         try:
             return self._builder.build(values)
         except InvalidRow as error:

@@ -1,5 +1,6 @@
 """The encoding from which the digest of a load is computed. Inbox rows store digests, so it can never change."""
 
+import hashlib
 import os
 import subprocess
 import sys
@@ -102,4 +103,6 @@ def test_the_stored_form_of_a_position():
     world.faults.fail("complete", Crash(), skip=2)
     with pytest.raises(Crash):
         world.deliver(world.consumer(lambda _, tx: [tx.load(part, lambda *_: None, 2) for part in ("ab", "cde")]))
-    assert world.row(sent).fingerprint == f"{sent.envelope.fingerprint}~8f4cf49dc7f59310bd8ba960690f8e23@2/4"
+    file = hashlib.sha256(sent.envelope.payload.sha256.encode()).hexdigest()[:16]
+    digest = f"8f4cf49dc7f59310bd8ba960690f8e23.e3b0c44298fc1c14.{file}"
+    assert world.row(sent).fingerprint == f"{sent.envelope.fingerprint}~{digest}@2/4"

@@ -1,0 +1,31 @@
+"""Whether the items of a load carry their data, so that equal items from two files mean equal writes.
+
+Offsets and keys do not: ``apply`` looks their data up, and the digest never sees it.
+"""
+
+from __future__ import annotations
+
+import io
+from collections.abc import Iterable, Mapping
+from dataclasses import is_dataclass
+
+from claim_check.payloads.verified_stream import reads_payload
+
+
+def are_lines_of_payload(items: Iterable[object]) -> bool:
+    """Whether the items are a stream from ``message.open()`` or ``message.open_text()``."""
+    return reads_payload(items.buffer if isinstance(items, io.TextIOWrapper) else items)
+
+
+def carries_data(item: object) -> bool:
+    """Whether an item is a record, a list of cells, or a group that contains one of these."""
+    if isinstance(item, Mapping) or is_dataclass(item):
+        return True
+    if any(hasattr(type(item), name) for name in ("model_dump", "_fields", "to_csv")):  # pydantic, NamedTuple, pandas
+        return True
+    if not isinstance(item, list | tuple):
+        return False
+    if any(carries_data(member) for member in item if not (isinstance(member, list) and not member)):
+        return True
+    # A plain tuple can be a composite key, and whole numbers can be indexes. An empty list is a blank line.
+    return isinstance(item, list) and (not item or any(not isinstance(cell, int | list | tuple) for cell in item))
