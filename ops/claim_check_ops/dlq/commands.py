@@ -41,6 +41,7 @@ from claim_check_ops.dlq.options import (
     Reasons,
     SourceQueue,
 )
+from claim_check_ops.dlq.order import order_warning, out_of_order
 from claim_check_ops.dlq.pace import Limit
 from claim_check_ops.dlq.planner import Planned, RedrivePlanner
 from claim_check_ops.dlq.queue import DeadLetterQueue, Sample, find_dlq, selected_messages
@@ -629,11 +630,13 @@ def _plan(dlq: DeadLetterQueue, planner: RedrivePlanner, options: RedriveOptions
     sample = _sample(dlq, None)
     selected = selected_messages(sample, options.selection, dlq.runtime.now())
     planned = planner.plan(selected)
-    document = views.plan(_first(planned, options.max_messages), options.limit)
+    within_limit = _first(planned, options.max_messages)
+    document = views.plan(within_limit, options.limit)
+    ahead = out_of_order(sample.messages, within_limit)
     role = [str(dlq.role)] if any(message.claim for message in selected) else []
-    lines = views.summary(sample), *role, views.dry_run(document)
+    lines = views.summary(sample), *role, *filter(None, [order_warning(ahead)]), views.dry_run(document)
     unmatched = _report_unmatched(options.selection, _ids_of(selected))
-    result = {"dryRun": True, **document, "unmatchedIds": unmatched}
+    result = {"dryRun": True, **document, "unmatchedIds": unmatched, "outOfOrder": ahead}
     tables = [views.plan_table(document)] if planned else []
     terminal.show(result, *tables, *lines, as_json=as_json)
     _exit(sample, failed=bool(unmatched) or any(step.action == "stay" for step in planned))

@@ -181,8 +181,8 @@ class Erasure:
             if row.payload_bucket is not None:
                 self._others[owner].add(row.payload_bucket)
         self._left_to_others += [
-            f"{count} {owner.kind} rows of {owner.name} in {urlsplit(table).path}. Fix: run the command for its stack, "
-            "or with its environment variables"
+            f"{terminal.counted(count, f'{owner.kind} row')} of {owner.name} in {urlsplit(table).path}. "
+            f"Fix: run this command again with the --stack or the environment variables of {owner.name}"
             for owner, count in sorted(left.items())
         ]
 
@@ -224,7 +224,7 @@ class Erasure:
                 self._report.not_deleted.append(f"{what}: {error['Code']}")
             yield len(objects) - len(errors)
         self._report.not_deleted += [
-            f"{count} payloads in {bucket} belong to events of {name}. Fix: erase its data, too"
+            f"{terminal.counted(count, 'payload')} in {bucket} that {name} still needs. Fix: erase its data, too"
             for name, count in sorted(kept.items())
         ]
 

@@ -143,7 +143,7 @@ def _listing(events: Sequence[FoundEvent], *, show_keys: bool) -> Sequence[Table
 
 
 def _state(event: FoundEvent) -> str:
-    details = [event.reason] if event.reason else []
+    details = [detail for detail in (event.reason, event.note) if detail]
     if event.committed_items:
         details.append(f"{counted(event.committed_items, 'item')} committed")
     return f"{event.state} ({', '.join(details)})" if details else event.state

@@ -10,14 +10,15 @@ from typing import TYPE_CHECKING, Final, cast
 
 from claim_check.aws.session import shared
 from claim_check.consume.inbox import ERASED, SKIPPED, is_paused, message_of
-from claim_check.consume.inbox.rows import DELETED
+from claim_check.consume.inbox.rows import DELETED, awaits_replacement
+from claim_check.errors import ErrorCode
 from claim_check.object_keys import PAYLOAD_PREFIX
 from claim_check.tables import dead_letter_keys
 from claim_check_ops.aws import get_queue
 from claim_check_ops.dlq.ingests import NoRows
-from claim_check_ops.dlq.messages import COMPLETED
 from claim_check_ops.dlq.queue import DeadLetterQueue
 from claim_check_ops.dlq.views import WHY_UNSEEN
+from claim_check_ops.find.copies import NOT_RECEIVED_YET, OTHER_CONTENT, note_about_copy
 from claim_check_ops.find.results import FoundEvent, Gap
 from claim_check_ops.inbox.loads import committed_items, shown_state
 from claim_check_ops.inbox.lookup import tenant_of
@@ -133,6 +134,7 @@ class ConsumerSearch:
 
     def _of_row(self, row: InboxRow) -> FoundEvent:
         decision = _DECISIONS.get((row.state, row.last_code or ""))
+        is_replaced = decision is None and awaits_replacement(row)
         event = FoundEvent(
             place=self.name,
             time=row.updated_at,
@@ -142,7 +144,8 @@ class ConsumerSearch:
             event_type=row.event_type,
             event_id=row.message_id,
             size=row.payload_bytes,
-            reason=None if decision or is_paused(row) else row.last_code,
+            reason=None if decision or is_replaced or is_paused(row) else row.last_code,
+            note=NOT_RECEIVED_YET if is_replaced else None,
             domain_ref=domain_ref_in(message_of(row)),
             sqs_message_id=row.sqs_message_id,
             row_key=row.key,
@@ -156,16 +159,18 @@ class ConsumerSearch:
 
     def _add_message(self, message: DeadLetteredMessage) -> None:
         row = message.row
-        if row is not None and message.reason == COMPLETED:  # only its deletion was late
-            self._events[row.key] = replace(self._of_row(row), dlq_message_id=message.id)
-            return
         key = message.inbox_key
-        if row is not None and row.state == "COMPLETED":  # another message with the same identity was processed
-            row = None
-            key = None
         if message.dead_lettered is not None:  # a message without an identity has a row of its own
             for own_key in dead_letter_keys(message.dead_lettered.original_message_id):
                 self._events.pop(own_key, None)
+        if row is not None and (note := note_about_copy(message)):
+            self._add_copy(message, row, note)
+            return
+        if row is not None and (message.is_conflict or row.state == "COMPLETED"):  # the row is another message's
+            row = None
+            key = None
+        if message.reason == ErrorCode.CONFLICT and self._is_dead_lettered(key):  # its content is the event's by now
+            return
         claim = message.claim
         self._events[key or message.id] = FoundEvent(
             place=self.name,
@@ -177,6 +182,7 @@ class ConsumerSearch:
             event_id=message.event_id,
             size=message.payload_bytes if message.envelope else None,
             reason=message.reason,
+            note=OTHER_CONTENT if message.is_conflict else None,
             domain_ref=dict(message.envelope.domain_ref) if message.envelope else None,
             sqs_message_id=message.delivery.first_message_id,
             row_key=row.key if row else None,
@@ -185,6 +191,19 @@ class ConsumerSearch:
             file=_file(claim.bucket, claim.key) if claim else None,
             command=self.command("dlq", "show", message.id),
         )
+
+    def _add_copy(self, message: DeadLetteredMessage, row: InboxRow, note: str) -> None:
+        if self._is_dead_lettered(row.key):
+            return
+        event = replace(self._of_row(row), note=note)
+        if event.finished or awaits_replacement(row):  # `dlq show` says what to do with the copy
+            event = replace(event, dlq_message_id=message.id, command=self.command("dlq", "show", message.id))
+        self._events[row.key] = event
+
+    def _is_dead_lettered(self, key: str | None) -> bool:
+        """Whether an event already has the line of a message in the dead-letter queue."""
+        event = self._events.get(key or "")
+        return event is not None and event.state == "DEAD_LETTERED" and event.dlq_message_id is not None
 
 
 def as_argument(event_id: str | None, key: str) -> str:

@@ -30,6 +30,7 @@ class FoundEvent:
         first_seen_at: When it was first received, staged, or dropped.
         size: Bytes of its payload.
         reason: Code of its last error.
+        note: A remark on its state, such as that an obsolete copy is in the dead-letter queue.
         domain_ref: None if no store has it: an inbox row keeps it only with the message of a completed event.
         row_key: Key of its inbox or outbox row.
         dlq_message_id: SQS's ID of its message in the dead-letter queue, if it was seen there.
@@ -48,6 +49,7 @@ class FoundEvent:
     event_id: str | None = None
     size: int | None = None
     reason: str | None = None
+    note: str | None = None
     domain_ref: Mapping[str, str | int] | None = None
     sqs_message_id: str | None = None
     row_key: str | None = None

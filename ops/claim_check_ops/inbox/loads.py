@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from claim_check.consume.inbox import is_paused
+from claim_check.consume.inbox.rows import awaits_replacement
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -19,7 +20,12 @@ LOADED_TWICE: Final = (
 
 
 def shown_state(row: InboxRow) -> str:
-    """The state of a row for people. A paused load is stored as ``FAILED``, although nothing has failed."""
+    """The state of a row for people.
+
+    A paused load is stored as ``FAILED``, and an event as ``DEAD_LETTERED`` until its replacement is received.
+    """
+    if awaits_replacement(row):
+        return "REPLACED"
     return "PAUSED" if is_paused(row) else row.state
 
 

@@ -1,0 +1,32 @@
+"""Dead-lettered messages that do not decide the state of their event, because its inbox row has moved on."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+from claim_check.consume.inbox.rows import awaits_replacement
+from claim_check_ops.dlq.messages import COMPLETED
+
+if TYPE_CHECKING:
+    from claim_check_ops.dlq.messages import DeadLetteredMessage
+
+NOT_RECEIVED_YET: Final = "the new file has not been received yet"
+OTHER_CONTENT: Final = "other content under the same ID"
+_OBSOLETE: Final = "an obsolete copy is in the DLQ"
+
+
+def note_about_copy(message: DeadLetteredMessage) -> str | None:
+    """What to add to the line of the event's row; None if the message is a dead letter in its own right."""
+    row = message.row
+    if row is None:
+        return None
+    if message.replaced and message.origin == "own":
+        return f"{NOT_RECEIVED_YET}; the old message is in the DLQ" if awaits_replacement(row) else _OBSOLETE
+    if message.is_conflict:
+        return None
+    if row.state == "COMPLETED":
+        return _OBSOLETE if message.origin == "own" or message.reason == COMPLETED else None
+    is_retried = row.state in {"IN_PROGRESS", "FAILED"} and row.sqs_message_id not in message.ids
+    if message.origin == "own" and (is_retried or awaits_replacement(row)):
+        return "another copy is in the DLQ"
+    return None

@@ -1,0 +1,87 @@
+"""What ``claim-check find`` lists for an event with more than one message."""
+
+import pytest
+
+from claim_check_ops.dlq.queue import DeadLetterQueue
+from claim_check_ops.find.consumers import ConsumerSearch
+from claim_check_ops.find.reading import Reading
+from claim_check_ops.selection import Selection
+from tests.support.replacements import CORRECTED, ReplacementWorld, csv_file
+
+OBSOLETE = "an obsolete copy is in the DLQ"
+CONFLICT = ("DEAD_LETTERED", "Conflict", "other content under the same ID", None)
+
+
+@pytest.fixture
+def world(tmp_path, monkeypatch):
+    world = ReplacementWorld(tmp_path)
+    monkeypatch.setattr(DeadLetterQueue, "of", lambda *_, **__: world.dlq())
+    return world
+
+
+def events(world):
+    reading = Reading(
+        selection=Selection(),
+        since=None,
+        before=None,
+        now=world.clock.now(),
+        max_rows=100,
+        on_progress=lambda _: None,
+        receive=DeadLetterQueue.sample,
+    )
+    search = ConsumerSearch(reading=reading, settings=world.dlq().settings, option="")
+    for row in world.table.rows.values():
+        search.add_row(row)
+    search.read_dead_letters(None, with_rows=True)
+    return search.events()
+
+
+def lines(world):
+    return [(event.state, event.reason, event.note, event.committed_items) for event in events(world)]
+
+
+def test_a_completed_event_has_one_line_that_names_its_obsolete_copy(world):
+    (sent,) = world.dead(1)
+    world.handler = lambda *_: None
+    world.send(sent.envelope)
+    world.work()
+    assert lines(world) == [("COMPLETED", None, OBSOLETE, None)]
+    assert events(world)[0].command == f"claim-check dlq show {world.dead_ids()[0]}"
+
+
+def test_a_conflict_does_not_hide_the_failure_of_the_event(world):
+    world.fail()
+    world.fail(csv_file(3))
+    assert lines(world) == [("DEAD_LETTERED", "Negative", None, 5), CONFLICT]
+    assert [event.dlq_message_id for event in events(world)] == world.dead_ids()
+
+
+def test_a_conflict_stays_a_dead_letter_when_the_event_is_completed(world):
+    world.fail()
+    world.replace(CORRECTED)
+    world.fail(csv_file(3))
+    assert lines(world) == [("COMPLETED", None, None, None), CONFLICT]
+
+
+def test_a_conflict_is_obsolete_once_its_content_has_replaced_the_file(world):
+    world.fail()
+    world.fail(CORRECTED)
+    world.replace(CORRECTED)
+    assert lines(world) == [("COMPLETED", None, OBSOLETE, None)]
+
+
+def test_a_former_conflict_does_not_hide_the_failure_of_the_replacement(world):
+    still_wrong = csv_file(row8=-1)
+    world.fail()
+    world.fail(still_wrong)
+    world.replace(still_wrong)
+    assert lines(world) == [("DEAD_LETTERED", "Negative", None, 7)]
+
+
+def test_an_event_whose_replacement_is_queued_is_not_dead_lettered(world):
+    world.fail()
+    world.busy.meanwhile = lambda: None
+    world.replace(CORRECTED)
+    assert lines(world) == [("REPLACED", None, "the new file has not been received yet", 5)]
+    world.work()
+    assert lines(world) == [("COMPLETED", None, None, None)]
