@@ -15,7 +15,10 @@ if TYPE_CHECKING:
     from claim_check.settings import DropLocation
 
 REPLACEMENT: Final = "claimCheckReplacement"
-"""Field of such an envelope. It is an empty object, or has the ``payloadRef`` of the dropped file that it replaces."""
+"""Field of such an envelope. It is an empty object, or has `ORIGINAL`, or the ``payloadRef`` of a dropped file."""
+
+ORIGINAL: Final = "original"
+"""Bucket and key of a replaced payload in another producer's bucket. Only operators' commands read it."""
 
 _MARK: Final = f'"{REPLACEMENT}":{{'
 
@@ -36,7 +39,7 @@ def dropped_file(delivery: Delivery, envelope: Envelope, locations: Sequence[Dro
         PermanentError: The message names a file that is not the one of its event.
     """
     note = replacement_note(delivery) if locations else None
-    if not note:
+    if not note or "payloadRef" not in note:
         return None
     from claim_check.foreign.drops import event_of  # noqa: PLC0415 - shortens the cold start of other consumers
 

@@ -47,9 +47,10 @@ from claim_check_ops.dlq.planner import Planned, RedrivePlanner
 from claim_check_ops.dlq.queue import DeadLetterQueue, Sample, find_dlq, selected_messages
 from claim_check_ops.dlq.redrive import OnProgress, Redrive, RedriveOptions
 from claim_check_ops.dlq.replacement import Replacement
-from claim_check_ops.dlq.replacement_views import show_plan, show_result
+from claim_check_ops.dlq.replacement_views import show_plan, show_result, show_warnings
 from claim_check_ops.dlq.report import Report
 from claim_check_ops.dlq.role import ConsumerRole
+from claim_check_ops.dlq.tenants import check_other_tenants, require_certain_tenant
 from claim_check_ops.inbox.copies import messages_to_export
 from claim_check_ops.inbox.loads import what_stays
 from claim_check_ops.options import (
@@ -199,6 +200,7 @@ def show(
     with _dlq(function, consumer, ingest, dlq_url, archive_bucket, archive=archive, source_queue=source_queue) as dlq:
         sample = _sample(dlq, None, visit=lambda _, messages: any(identity in message.ids for message in messages))
         named = _named(context, sample, identity)
+        check_other_tenants(dlq, [identity], named)
         now = dlq.runtime.now()
         retention = dlq.settings.inbox_ttl_seconds
         rows = [views.details(message, now=now, retention_seconds=retention, reveal=reveal) for message in named]
@@ -251,6 +253,7 @@ def export(
     ) as dlq:
         sample, named = _to_export(context, dlq, identity)
         message = _only_one(named, identity)
+        check_other_tenants(dlq, [identity], [message])
         with terminal.progress(Console(stderr=True), f"Exporting {decimal(message.payload_bytes)}"):
             written = export_message(dlq, message, folder)
         document = {"sqsMessageId": message.id, "folder": str(folder), **terminal.camel_case(asdict(written))}
@@ -369,6 +372,7 @@ def replace_(
         Path, typer.Argument(help="The corrected or restored file.", metavar="FILE", exists=True, dir_okay=False)
     ],
     *,
+    tenant: Annotated[str | None, typer.Option(help="The event's tenant, if others may use the same ID.")] = None,
     dry_run: Go = True,
     content_type: Annotated[
         str | None, typer.Option(help="Media type. Default: the event's, unless the file's extension implies another.")
@@ -392,6 +396,8 @@ def replace_(
     A partial load resumes after its committed items. If the file changes any of them, the consumer writes nothing and
     dead-letters the event again; you can then replace the file with another one.
 
+    With an event ID and no --tenant, it searches the inbox, and stops unless it can rule out other tenants.
+
     If the command is interrupted, run it again. It needs the permissions of `redrive`, those of a publisher, and write
     access to the inbox.
 
@@ -399,15 +405,20 @@ def replace_(
     yet, or an AWS request fails; 2 if the file cannot be replaced and nothing was changed; and 130 if interrupted.
     """
     with _dlq(function, consumer, None, dlq_url, archive_bucket, archive=archive, source_queue=source_queue) as dlq:
-        sample = _sample(dlq, None, keep=lambda message: identity in message.ids)
+        sample = _sample(
+            dlq, None, keep=lambda message: identity in message.ids and tenant in {None, message.known_tenant}
+        )
         if not sample.messages:
             outcome = for_consumer(f"find --id {shlex.quote(identity)}", dlq.settings)
             terminal.echo(f"If you have already replaced its file, `{outcome}` shows the outcome.", err=True)
         named = _named(context, sample, identity)
+        if tenant is None:
+            require_certain_tenant(dlq, identity, named, unseen=sample.unseen)
         with Replacement.of(dlq, named, file, content_type=content_type) as replacement:
             if dry_run:
                 show_plan(replacement, as_json=as_json)
                 return
+            show_warnings(replacement)
             with terminal.progress(Console(stderr=True), "") as on_step:
                 result = replacement.run(settle_seconds=settle, on_step=on_step)
         show_result(replacement, result, as_json=as_json)
@@ -492,7 +503,7 @@ def delete(
             if copies.exists():
                 terminal.echo(f"Copies of the deleted messages are in {copies}.", err=True)
             raise
-        selected = selected_messages(sample, exact, deletion.now)
+        selected = _selected(dlq, sample, exact) if dry_run else selected_messages(sample, exact, deletion.now)
         rows = [(*kind, count) for kind, count in Counter(message.kind for message in selected).most_common()]
         table = terminal.table(None, ("reason", "tenant", "type", ">messages"), rows)
         unmatched = _report_unmatched(selection, _ids_of(selected))
@@ -628,7 +639,7 @@ def _next_commands(context: typer.Context, step: Planned) -> Iterator[str]:
 
 def _plan(dlq: DeadLetterQueue, planner: RedrivePlanner, options: RedriveOptions, *, as_json: bool) -> None:
     sample = _sample(dlq, None)
-    selected = selected_messages(sample, options.selection, dlq.runtime.now())
+    selected = _selected(dlq, sample, options.selection)
     planned = planner.plan(selected)
     within_limit = _first(planned, options.max_messages)
     document = views.plan(within_limit, options.limit)
@@ -719,8 +730,16 @@ def _unambiguous(dlq: DeadLetterQueue, selection: Selection) -> Selection:
     """Look up ids without a tenant before anything is changed; returns a selection of the messages that have them."""
     if not selection.can_be_ambiguous:
         return selection
-    selected = selected_messages(_sample(dlq, None), selection, dlq.runtime.now())
+    selected = _selected(dlq, _sample(dlq, None), selection)
     return replace(selection, sqs_ids={message.id for message in selected} or selection.ids)
+
+
+def _selected(dlq: DeadLetterQueue, sample: Sample, selection: Selection) -> list[DeadLetteredMessage]:
+    """The selected messages of a sample, with their IDs checked against the events of other tenants."""
+    selected = selected_messages(sample, selection, dlq.runtime.now())
+    if selection.can_be_ambiguous:
+        check_other_tenants(dlq, list(selection.ids), selected, unseen=sample.unseen)
+    return selected
 
 
 def _sample(dlq: DeadLetterQueue, limit: int | None, **options: Any) -> Sample:  # noqa: ANN401 - of `sample`

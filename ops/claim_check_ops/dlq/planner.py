@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Final, Literal
 
-from claim_check.consume.inbox.rows import awaits_replacement, unknown_state_of
+from claim_check.consume.inbox.rows import unknown_state_of
 from claim_check.errors import ErrorCode, InvalidSetting, Stale
 from claim_check.limits import DAY_SECONDS
 from claim_check.messages.envelope import PinnedClaim
@@ -183,8 +183,8 @@ def _settled_by_inbox(message: DeadLetteredMessage, destination: Queue | None) -
     row = message.row
     if row is None or message.origin != "own":
         return None
-    if message.replaced and awaits_replacement(row):
-        text = "its replacement has not been received yet; if `claim-check dlq replace` was interrupted, repeat it"
+    if message.replaced and row.state != "COMPLETED":
+        text = "its event has another file and is not finished; if no other message is left, repeat `dlq replace`"
         return Planned(message, "stay", destination, "BeingReplaced", text)
     if message.replaced:
         return Planned(message, "done", destination, "Replaced", "its event's file has been replaced")

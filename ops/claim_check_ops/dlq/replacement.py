@@ -32,7 +32,8 @@ from claim_check.retry import Retry
 from claim_check_ops.aws import get_queue
 from claim_check_ops.dlq import replacement_checks as checks
 from claim_check_ops.dlq.messages import redacted
-from claim_check_ops.dlq.replacement_message import content_type_for, outgoing, with_envelope
+from claim_check_ops.dlq.replacement_message import content_type_for, dropped_original, outgoing, with_envelope
+from claim_check_ops.dlq.replacement_warnings import warnings_for
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -70,7 +71,7 @@ def may_need_another_file(message: DeadLetteredMessage) -> bool:
     if row is None or row.state == "COMPLETED" or message.origin != "own" or message.refusal is not None:
         return False
     if message.is_conflict:
-        return message.replaced and awaits_replacement(row)
+        return message.replaced and row.state == "DEAD_LETTERED"
     return bool(row.position.digest) or message.reason in _FILE_ERRORS
 
 
@@ -107,6 +108,9 @@ class Replacement:
         old: The event as it was dead-lettered.
         new: The event with the new file. The key and the compression of a claim are only final once it is written.
         row: The event's inbox row before the replacement.
+        is_dropped: Whether the event is that of a dropped file.
+        is_received: Whether an earlier run has sent this file and the consumer has it, so only old messages are left.
+        warnings: Signs that the replacement is a mistake.
     """
 
     def __init__(
@@ -131,9 +135,13 @@ class Replacement:
         payload = self._inline(content_type) or self._expected_claim(content_type)
         self.new = replace(old, payload=payload, published_at=datetime.fromtimestamp(now, UTC))
         self.row = message.row or dlq.inbox_changes.unreceived_row(old, message.delivery)
+        self.is_dropped = dropped_original(message.delivery, old, dlq.settings) is not None
+        self.is_received = self._is_received(now)
+        self.warnings: list[str] = []
         if not self.is_received:
             checks.check_row(self.row, message, self.new, now=now)
-            checks.check_accepted(dlq, with_envelope(message.delivery, old, self.new), self.new)
+            checks.check_accepted(dlq, with_envelope(message.delivery, old, self.new, bucket=writer.bucket), self.new)
+            self.warnings += warnings_for(dlq, message, old, self.new)
 
     @classmethod
     @contextmanager
@@ -147,7 +155,7 @@ class Replacement:
         """
         messages = checks.messages_of_one_event(named)
         old = checks.checked_event(dlq, messages[0])
-        checks.check_size(dlq, file.stat().st_size)
+        checks.check_file(dlq, file, old)
         writer = PayloadWriter(
             dlq.objects,
             bucket=dlq.settings.bucket,
@@ -159,13 +167,11 @@ class Replacement:
             content_type = content_type or _content_type(dlq, old, file, source)
             yield cls(dlq, messages, source, old=old, content_type=content_type, writer=writer)
 
-    @property
-    def is_received(self) -> bool:
-        """Whether an earlier run has sent this file and the consumer has it, so that only old messages are left."""
+    def _is_received(self, now: float) -> bool:
         has_file = self.row.event_fingerprint == self.new.fingerprint
         if self.row.last_code in {ERASED, SKIPPED} or not has_file:
             return False
-        return self.row.state == "COMPLETED" or (self.message.replaced and self.row.state != "DEAD_LETTERED")
+        return self.row.state == "COMPLETED" or (self.message.replaced and checks.is_in_the_queue(self.row, now))
 
     def run(self, *, settle_seconds: float, on_step: Callable[[str], object] = lambda _: None) -> Result:
         """Replace the file, and wait up to so many seconds for the outcome.
@@ -184,7 +190,7 @@ class Replacement:
         deadline = self._dlq.runtime.monotonic() + settle_seconds
         while True:
             outcome, row = self._outcome(row, sqs_message_id)
-            if outcome not in {"waiting", "loading"} or self._dlq.runtime.monotonic() >= deadline:
+            if outcome not in {"waiting", "loading", "retrying"} or self._dlq.runtime.monotonic() >= deadline:
                 return Result(outcome=outcome, row=row, not_deleted=not_deleted)
             on_step(
                 f"Loading: {row.position.items:,} committed" if outcome == "loading" else "Waiting for the consumer"
@@ -250,7 +256,7 @@ class Replacement:
 
     def _send(self, new: Envelope, row: InboxRow) -> str:
         dlq = self._dlq
-        delivery = with_envelope(self.message.delivery, self.old, new)
+        delivery = with_envelope(self.message.delivery, self.old, new, bucket=self._writer.bucket)
         message = outgoing(delivery, self._queue, reason=self.message.reason, token=row.owner, now=dlq.runtime.now())
         with _step("The file is replaced, but its message was not sent", needs="sqs:SendMessage on the queue"):
             (result,) = send_all(dlq.queue, self._queue.url, [message], retry=_RETRY, runtime=dlq.runtime)

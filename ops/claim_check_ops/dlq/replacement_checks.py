@@ -6,14 +6,17 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING, Final
 
 from claim_check.consume.acceptance import read
-from claim_check.consume.inbox.rows import SKIPPED, is_erased, unknown_state_of
+from claim_check.consume.inbox.rows import SKIPPED, is_erased, is_stuck, unknown_state_of
 from claim_check.consume.payload_reader import check_content_type
 from claim_check.errors import InvalidSetting, Stale, UnsupportedContentType
+from claim_check.limits import SQS_MAX_VISIBILITY_SECONDS
 from claim_check.messages.envelope import Claim
 from claim_check.wire_format import is_webhook_delivery
-from claim_check_ops.dlq.replacement_message import note_for
+from claim_check_ops.dlq.replacement_message import dropped_original
 
 if TYPE_CHECKING:
+    from pathlib import Path
+
     from claim_check.consume.inbox import InboxRow
     from claim_check.messages.delivery import Delivery
     from claim_check.messages.envelope import Envelope
@@ -46,8 +49,8 @@ def messages_of_one_event(named: Sequence[DeadLetteredMessage]) -> list[DeadLett
     if not accepted:
         raise cannot(
             "the message was rejected because the inbox knows other content under its ID",
-            "name the event's own dead-lettered message. If that was deleted, publish its file again with the "
-            "same ID, and replace it once it is dead-lettered",
+            "name the event's own dead-lettered message. If that was deleted, publish the event's original file "
+            "again with the same ID, and run this command once it is dead-lettered",
         )
     return sorted(accepted, key=lambda message: (message.replaced, -message.dead_lettered_at))
 
@@ -78,12 +81,17 @@ def checked_event(dlq: DeadLetterQueue, message: DeadLetteredMessage) -> Envelop
             "it is the delivery to one webhook endpoint, and the others have received the original",
             "publish a new event with the correction",
         )
-    if dlq.settings.payload_access == "none" and note_for(message.delivery, event):
+    if dlq.settings.payload_access == "none" and dropped_original(message.delivery, event, dlq.settings):
         raise cannot(
             "this consumer opens no payloads, so its handler would still read the dropped file",
             "drop the corrected file as a new event, and delete this message",
         )
     return event
+
+
+def is_in_the_queue(row: InboxRow, now: float) -> bool:
+    """Whether the consumer will see the message of a row again. After a long silence, SQS has moved it."""
+    return row.state != "DEAD_LETTERED" and not is_stuck(row, now, after_seconds=SQS_MAX_VISIBILITY_SECONDS)
 
 
 def check_row(row: InboxRow, message: DeadLetteredMessage, new: Envelope, *, now: float) -> None:
@@ -102,7 +110,7 @@ def check_row(row: InboxRow, message: DeadLetteredMessage, new: Envelope, *, now
             "the event is already completed",
             "remove the message with `claim-check dlq redrive`. Sending the file as a new event would process it again",
         )
-    if row.lease_until > now or (message.replaced and row.state != "DEAD_LETTERED"):
+    if row.lease_until > now or (message.replaced and is_in_the_queue(row, now)):
         raise cannot("the event is being processed", "wait until it is completed or dead-lettered again")
     position = row.position
     is_same_type = message.envelope is not None and message.envelope.payload.content_type == new.payload.content_type
@@ -115,8 +123,16 @@ def check_row(row: InboxRow, message: DeadLetteredMessage, new: Envelope, *, now
         )
 
 
-def check_size(dlq: DeadLetterQueue, size: int) -> None:
-    """Check the size of the new file, before it is read."""
+def check_file(dlq: DeadLetterQueue, file: Path, old: Envelope) -> None:
+    """Check the new file, before it is read."""
+    if not file.is_file():
+        raise cannot("the new one is a pipe or a device, which can be read only once", "save it to a file first")
+    size = file.stat().st_size
+    if not size and old.payload.content_length:
+        raise cannot(
+            "the new one is empty, and would complete the event without its data",
+            "pass the whole corrected file, or give the event up with `claim-check dlq delete`",
+        )
     limit = dlq.settings.max_payload_bytes
     if size > limit:
         raise cannot(

@@ -7,15 +7,17 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, Any, Final
 
 from claim_check.consume.attributes import attributes_of, kept_fields
-from claim_check.consume.replacement import REPLACEMENT, replacement_note
+from claim_check.consume.replacement import ORIGINAL, REPLACEMENT, dropped_file, replacement_note
 from claim_check.dead_letters.messages import redriven_copy
+from claim_check.errors import PermanentError
 from claim_check.media_types import UNKNOWN_TYPE, has_extension, media_type_of
-from claim_check.messages.envelope import PinnedClaim, dump, payload_document, to_document
+from claim_check.messages.envelope import Inline, PinnedClaim, dump, payload_document, to_document
 from claim_check.wire_format import ATTRIBUTE_CLAIM_CHECK, ATTRIBUTE_NODE_POINTER, FOREIGN_ATTRIBUTES
 
 if TYPE_CHECKING:
     from claim_check.messages.delivery import Delivery, OutgoingMessage
     from claim_check.messages.envelope import Envelope
+    from claim_check.settings import ConsumerSettings
     from claim_check_ops.aws import Queue
 
 _OF_POINTERS: Final = FOREIGN_ATTRIBUTES | {ATTRIBUTE_CLAIM_CHECK, ATTRIBUTE_NODE_POINTER}
@@ -31,16 +33,28 @@ def content_type_for(name: str, old_type: str) -> str:
     return implied
 
 
-def note_for(delivery: Delivery, old: Envelope) -> dict[str, Any]:
-    """The value of `REPLACEMENT`. A dropped file stays in it, however often it is replaced."""
+def dropped_original(delivery: Delivery, old: Envelope, settings: ConsumerSettings) -> PinnedClaim | None:
+    """The dropped file of an event, even if it has been replaced before."""
+    if isinstance(old.payload, PinnedClaim):
+        return old.payload
+    try:
+        return dropped_file(delivery, old, settings.load_from)
+    except PermanentError:  # a file that the consumer does not trust
+        return None
+
+
+def note_for(delivery: Delivery, old: Envelope, *, bucket: str) -> dict[str, Any]:
+    """The value of `REPLACEMENT`. An object outside the consumer's bucket stays in it, however often it is replaced."""
     if isinstance(old.payload, PinnedClaim):
         return payload_document(old.payload)
+    if not isinstance(old.payload, Inline) and old.payload.bucket != bucket:
+        return {ORIGINAL: {"bucket": old.payload.bucket, "key": old.payload.key}}
     return dict(replacement_note(delivery) or {})
 
 
-def with_envelope(delivery: Delivery, old: Envelope, new: Envelope) -> Delivery:
+def with_envelope(delivery: Delivery, old: Envelope, new: Envelope, *, bucket: str) -> Delivery:
     """A message of any format as an envelope of this library, from which a handler reads the same attributes."""
-    document = to_document(new) | {REPLACEMENT: note_for(delivery, old)}
+    document = to_document(new) | {REPLACEMENT: note_for(delivery, old, bucket=bucket)}
     handlers_attributes = attributes_of(delivery, old)
     if handlers_attributes is not None:
         document |= kept_fields(handlers_attributes)

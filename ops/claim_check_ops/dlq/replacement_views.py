@@ -9,7 +9,6 @@ from rich.filesize import decimal
 
 from claim_check.messages.envelope import Inline
 from claim_check_ops import terminal
-from claim_check_ops.dlq.replacement_message import note_for
 from claim_check_ops.inbox.loads import committed_items
 
 if TYPE_CHECKING:
@@ -23,7 +22,10 @@ _OUTCOMES: Final[dict[Outcome, str]] = {
     "completed": "The file was replaced, and the event is completed.",
     "loading": f"The file was replaced, and its load continues. {_FOLLOW}",
     "waiting": f"The file was replaced, but the consumer has not reported an outcome yet. {_FOLLOW}",
-    "retrying": "The file was replaced, but its first attempt failed. The consumer will retry it.",
+    "retrying": (
+        "The file was replaced, but its latest attempt failed. The consumer retries it if it has attempts left, and "
+        f"otherwise dead-letters it. {_FOLLOW}"
+    ),
     "dead-lettered": "The event was dead-lettered again with the new file. You can replace that one, too.",
     "overtaken": "Another operator has replaced the file in the meantime, so the event continues with theirs.",
 }
@@ -31,8 +33,19 @@ _OUTCOMES: Final[dict[Outcome, str]] = {
 
 def show_plan(replacement: Replacement, *, as_json: bool) -> None:
     """Print what a replacement would do."""
-    lines = [*_consequences(replacement), "Nothing was changed. To replace the file, add --go."]
+    lines = [*_consequences(replacement), *_warnings(replacement)]
+    lines.append("Nothing was changed. To replace the file, add --go.")
     terminal.show({"dryRun": True, **_document(replacement)}, _table(replacement), *lines, as_json=as_json)
+
+
+def show_warnings(replacement: Replacement) -> None:
+    """Print the warnings before anything is changed, while the operator can still interrupt the upload."""
+    for line in _warnings(replacement):
+        terminal.echo(line, err=True)
+
+
+def _warnings(replacement: Replacement) -> list[str]:
+    return [f"WARNING: {text}" for text in replacement.warnings]
 
 
 def show_result(replacement: Replacement, result: Result, *, as_json: bool) -> None:
@@ -65,6 +78,7 @@ def _document(replacement: Replacement) -> dict[str, Any]:
         "committedItems": committed_items(replacement.row),
         "payloadBytes": event.payload.content_length,
         "contentType": event.payload.content_type,
+        "warnings": replacement.warnings,
     }
 
 
@@ -102,7 +116,8 @@ def _consequences(replacement: Replacement) -> Iterator[str]:
             f"The load resumes if the new file begins with the same {items}. Only the consumer can check that; if they "
             "differ, it writes nothing and dead-letters the event again."
         )
-    if note_for(replacement.message.delivery, replacement.old):
+        yield "Data that apply() takes from outside its items, such as a document's header, is not compared."
+    if replacement.is_dropped:
         yield "Your handler reads the new file, but message.payload still names the dropped one, which is not changed."
     elif isinstance(replacement.old.payload, Inline):
         yield "The old payload is deleted with its message. To keep it, run `claim-check dlq export` first."

@@ -30,6 +30,7 @@ from claim_check_ops.erase.rejected import rejected_rows
 from claim_check_ops.erase.report import ErasureReport
 from claim_check_ops.erase.senders import note_payload, senders_locations
 from claim_check_ops.inbox.lookup import idempotency_keys
+from claim_check_ops.inbox.originals import object_of_row
 from claim_check_ops.inventory import Deployment, NoDeployment
 from claim_check_ops.selection import Selection
 
@@ -146,7 +147,7 @@ class Erasure:
 
     def _noting_payloads(self, rows: Iterable[InboxRow]) -> Iterator[InboxRow]:
         for row in rows:
-            note_payload(self._report, self._consumers, row.payload_bucket, row.payload_key)
+            note_payload(self._report, self._consumers, *object_of_row(row))
             yield row
 
     def _known_rows(self, rows: Iterable[InboxRow]) -> Iterator[InboxRow]:

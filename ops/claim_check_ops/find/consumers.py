@@ -22,6 +22,7 @@ from claim_check_ops.find.copies import NOT_RECEIVED_YET, OTHER_CONTENT, note_ab
 from claim_check_ops.find.results import FoundEvent, Gap
 from claim_check_ops.inbox.loads import committed_items, shown_state
 from claim_check_ops.inbox.lookup import tenant_of
+from claim_check_ops.inbox.originals import object_of_message, object_of_row
 from claim_check_ops.terminal import counted
 
 if TYPE_CHECKING:
@@ -150,7 +151,7 @@ class ConsumerSearch:
             sqs_message_id=row.sqs_message_id,
             row_key=row.key,
             committed_items=committed_items(row),
-            file=_file(row.payload_bucket, row.payload_key),
+            file=_file(*object_of_row(row)),
         )
         if event.finished:
             return event
@@ -171,7 +172,6 @@ class ConsumerSearch:
             key = None
         if message.reason == ErrorCode.CONFLICT and self._is_dead_lettered(key):  # its content is the event's by now
             return
-        claim = message.claim
         self._events[key or message.id] = FoundEvent(
             place=self.name,
             time=max(message.dead_lettered_at, row.updated_at if row else 0.0),
@@ -188,7 +188,7 @@ class ConsumerSearch:
             row_key=row.key if row else None,
             dlq_message_id=message.id,
             committed_items=committed_items(row),
-            file=_file(claim.bucket, claim.key) if claim else None,
+            file=_file(*object_of_message(message)),
             command=self.command("dlq", "show", message.id),
         )
 

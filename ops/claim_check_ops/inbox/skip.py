@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 from claim_check.aws import wiring
 from claim_check.consume.inbox import Inbox, last_reason
-from claim_check.consume.inbox.rows import is_overdue
+from claim_check.consume.inbox.rows import PAUSED, is_overdue
 from claim_check.errors import InvalidSetting
 from claim_check_ops import terminal
 from claim_check_ops.deployments import for_consumer
@@ -26,10 +26,11 @@ def skip_event(
     now = time.time()
     named = find(store, identity, consumer=settings.consumer, tenant=tenant, with_rejections=settings.dlq_url is None)
     rows = [row for row in named if can_be_skipped(row, now)]
-    if len(rows) > 1:
-        keys = ", ".join(sorted(row.key for row in rows))
+    failing = rows + [row for row in named if row not in rows and _is_being_retried(row)]
+    if rows and len(failing) > 1:
+        keys = ", ".join(sorted(row.key for row in failing))
         raise InvalidSetting(
-            f"{identity}: {len(rows)} failed events. Fix: add --tenant, or name one by its key: {keys}"
+            f"{identity}: {len(failing)} failed events. Fix: add --tenant, or name one by its key: {keys}"
         )
     if not rows:
         raise InvalidSetting(f"{identity}: 0 failed events. Fix: see `{for_consumer('inbox list', settings)}`")
@@ -37,6 +38,11 @@ def skip_event(
         text = f"{last_reason(rows[0])[0]}, skipped by {terminal.operator()}: {terminal.printable(note) or 'no note'}"
         Inbox(store, consumer=settings.consumer, ttl_seconds=settings.inbox_ttl_seconds).skip(rows[0], note=text)
     return rows[0]
+
+
+def _is_being_retried(row: InboxRow) -> bool:
+    """It may be the event that the operator means, although it cannot be skipped at this moment."""
+    return row.state == "IN_PROGRESS" and row.last_code not in {None, PAUSED}
 
 
 def can_be_skipped(row: InboxRow, now: float) -> bool:

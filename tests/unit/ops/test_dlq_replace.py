@@ -16,10 +16,12 @@ from claim_check.object_keys import parse_object_key
 from claim_check.publish.sender import Published
 from claim_check_ops.dlq.replacement import Unfinished
 from claim_check_ops.dlq.replacement_message import content_type_for
+from claim_check_ops.dlq.tenants import require_certain_tenant
+from claim_check_ops.inbox.originals import object_of_message, object_of_row
 from tests.support.dlq_command import Command
 from tests.support.drop_world import DROPS, LOCATIONS, notification
 from tests.support.foreign_world import FOREIGN, FOREIGN_BUCKET, size, text
-from tests.support.harness import BUCKET, CONSUMER, EVENT_TYPE, TTL_SECONDS
+from tests.support.harness import BUCKET, CONSUMER, EVENT_TYPE, TENANT, TTL_SECONDS
 from tests.support.replacements import BAD, BROKEN, CORRECTED, ReplacementWorld, Row, csv_file, load, save
 
 COMMITTED = dict.fromkeys(range(1, BAD), 1)
@@ -201,16 +203,16 @@ def test_a_position_without_a_digest_takes_only_the_same_file(world):
 # --- The old message ------------------------------------------------------------------------------------------------
 
 
-def test_the_old_message_is_a_duplicate_afterwards(world):
+def test_the_old_message_is_a_duplicate_once_the_event_is_completed(world):
     sent = world.fail()
     world.replace(csv_file(row8=-1))
-    for content in (CORRECTED, None):
-        before = world.row(sent), world.dead_ids()
+    for reasons in (["Conflict", "Negative"], []):
+        before = world.row(sent)
         world.send(sent.envelope)
         world.work()
-        assert (world.row(sent), world.dead_ids()) == before
-        if content:
-            world.replace(content)
+        assert (world.row(sent), sorted(world.reasons())) == (before, reasons)
+        if reasons:
+            world.replace(CORRECTED)
     world.assert_loaded()
     assert json.loads(message_of(world.row(sent)))["payloadRef"]["key"] == world.row(sent).payload_key
 
@@ -232,6 +234,121 @@ def test_an_id_of_two_tenants_is_rejected(world):
     world.work()
     with pytest.raises(InvalidSetting, match="different events have this ID"):
         world.replace(CORRECTED)
+
+
+def test_the_original_revives_an_event_whose_message_was_deleted(world, run, monkeypatch, tmp_path):
+    monkeypatch.chdir(tmp_path)
+    world.fail()
+    world.replace(csv_file(row2=7))
+    run("delete", "--id", "file", "--go")
+    world.fail(BROKEN)
+    assert "BeingReplaced" in run("redrive", "--go", code=1)
+    assert "dlq replace" in run("show", "file")
+    run("replace", "file", world.file(CORRECTED), "--go")
+    world.assert_loaded()
+
+
+# --- Tenants --------------------------------------------------------------------------------------------------------
+
+
+def fail_for(world, tenant, identity="file", **options):
+    event = world.envelope(BROKEN, identity=identity, content_type="text/csv")
+    key = event.payload.key.replace(f"/{TENANT}/", f"/{tenant}/")
+    world.objects._write(BUCKET, key, BROKEN, "text/csv", {})
+    sent = world.send(replace(event, tenant_id=tenant, payload=replace(event.payload, key=key)), **options)
+    world.work()
+    return sent
+
+
+def test_a_repeated_command_does_not_reach_another_tenant(world, run):
+    world.fail()
+    command = "replace", "file", world.file(CORRECTED), "--go"
+    run(*command)
+    other = fail_for(world, "other")
+    before = world.row(other)
+    assert "several tenants use this ID" in run(*command, code=2)
+    assert "is not among" in run(*command, "--tenant", TENANT, code=1)
+    assert world.row(other) == before
+    run(*command, "--tenant", "other")
+
+
+def test_a_message_that_cannot_be_received_may_be_the_one_that_is_meant(world):
+    world.fail()
+    (dead,) = world.dead_ids()
+    dlq = world.dlq()
+    named = dlq.sample().messages
+    with pytest.raises(InvalidSetting, match=f"not received. The message that was found belongs to {TENANT}"):
+        require_certain_tenant(dlq, "file", named, unseen=1)
+    require_certain_tenant(dlq, dead, named, unseen=1)
+
+
+@pytest.mark.parametrize("command", ["replace", "delete", "redrive"])
+def test_the_eleventh_message_of_a_group_makes_an_id_ambiguous(tmp_path, monkeypatch, command):
+    world = ReplacementWorld(tmp_path, fifo=True)
+    for number in range(10):
+        fail_for(world, TENANT, f"earlier-{number}", group="a")
+    fail_for(world, TENANT, group="a")
+    fail_for(world, "other", group="b")
+    before = dict(world.table.rows)
+    arguments = ["file", str(world.file(CORRECTED))] if command == "replace" else ["--id", "file"]
+    assert "add --tenant" in " ".join(
+        Command(world, tmp_path, monkeypatch).run(command, *arguments, "--go", code=2).split()
+    )
+    assert world.table.rows == before
+
+
+def test_an_inbox_that_cannot_be_searched_needs_the_tenant(world, run):
+    world.fail()
+    world.faults.fail("scan", Unavailable("denied"))
+    assert "could not be searched" in run("replace", "file", world.file(CORRECTED), "--go", code=2)
+
+
+def test_other_commands_warn_of_another_tenant(world, run, monkeypatch, tmp_path):
+    monkeypatch.chdir(tmp_path)
+    world.fail()
+    run("delete", "--id", "file", "--go")
+    fail_for(world, "other")
+    for command in (("show", "file"), ("delete", "--id", "file")):
+        assert "all use the ID file. Selected: other" in run(*command)
+
+
+# --- Warnings -------------------------------------------------------------------------------------------------------
+
+
+def test_an_empty_file_is_rejected(world, run):
+    world.fail()
+    assert "is empty" in run("replace", "file", world.file(b""), "--go", code=2)
+
+
+def test_a_much_smaller_file_has_a_warning(world, run):
+    world.fail()
+    assert "WARNING" not in run("replace", "file", world.file(CORRECTED))
+    for mode in ("--dry-run", "--go"):
+        assert "WARNING: The new file is much smaller" in run("replace", "file", world.file(csv_file(5)), mode)
+
+
+def test_a_newer_upload_of_a_dropped_file_has_a_warning(world, run):
+    world.options["load_from"] = LOCATIONS
+    world.send_body(notification(world.drop("acme/orders.csv", BROKEN)))
+    world.work()
+    command = "replace", *world.dead_ids(), world.file(CORRECTED)
+    assert "WARNING" not in run(*command)
+    world.send_body(notification(world.drop("acme/orders.csv", CORRECTED)))
+    assert "A newer upload with the same key exists" in run(*command)
+    world.work()
+    assert "A newer upload with the same key has been loaded" in run(*command)
+
+
+def test_the_command_waits_for_the_last_attempt(world):
+    def crash(_message, _tx):
+        raise ValueError
+
+    world.fail()
+    world.handler = crash
+    assert world.replace(CORRECTED).outcome == "dead-lettered"
+
+
+# --- Other tools ----------------------------------------------------------------------------------------------------
 
 
 def test_its_publisher_sees_the_outcome(world):
@@ -316,7 +433,9 @@ def test_a_dropped_file_keeps_its_key_for_the_handler(tmp_path):
     world.send_body(dropped)
     world.work()
     world.replace(csv_file(row8=-1))
+    assert object_of_message(*world.dlq().sample().messages) == (DROPS, "acme/orders.csv")
     assert world.replace(CORRECTED).succeeded
+    assert object_of_row(world.table.rows[seen[0].effect_token]) == (DROPS, "acme/orders.csv")
     world.send_body(dropped)
     world.work()
     world.assert_loaded()
@@ -353,6 +472,8 @@ def test_a_foreign_message(tmp_path, body, attributes):
     assert world.replace(b'["ok"]', "new").succeeded
     assert metadata(seen[-1]) == metadata(seen[0])
     assert seen[-1].attributes["origin"] == "erp"
+    if body is POINTER:
+        assert object_of_row(world.table.rows[seen[0].effect_token]) == (FOREIGN_BUCKET, "in/1")
 
 
 @pytest.mark.parametrize(

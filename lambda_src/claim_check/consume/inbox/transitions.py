@@ -29,7 +29,6 @@ from claim_check.consume.inbox.rows import (
     SKIPPED,
     InboxRow,
     Position,
-    awaits_replacement,
     replaced_key,
     unknown_state_of,
 )
@@ -218,10 +217,10 @@ class Inbox:
     def _was_replaced(self, row: InboxRow, fingerprint: str) -> bool:
         """Whether a message can be dropped, because one with another payload has taken its place.
 
-        Until that one is received, this may be the event's only message. A consumer may not read rows, but a refused
-        write returns the present one.
+        Until the event is completed, this may be its only message: the other may not have been sent, or may have been
+        deleted. A consumer may not read rows, but a refused write returns the present one.
         """
-        if awaits_replacement(row):
+        if row.state != "COMPLETED":
             return False
         refused = self._table.replace(self._record_of(row, fingerprint), guard=Guard(owner="nobody", state="FAILED"))
         return refused is not None and refused.row is not None
@@ -468,7 +467,7 @@ class Inbox:
         return dataclasses.replace(row, state="DEAD_LETTERED")
 
     def record_replaced(self, row: InboxRow) -> None:
-        """Let messages with the present payload of a row count as duplicates, once the row has another payload."""
+        """Let messages with the present payload of a row count as duplicates, once it is completed with another."""
         record = self._record_of(row, row.event_fingerprint)
         if self._table.replace(record, guard=None) is not None:
             self._table.replace(record, guard=Guard(owner=REPLACING, state="COMPLETED"))  # renews its time to live
