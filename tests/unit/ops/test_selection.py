@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 import shlex
 from dataclasses import replace
 
@@ -13,6 +14,9 @@ from claim_check.messages.delivery import MessageAttribute, OutgoingMessage
 from claim_check.messages.envelope import encode
 from claim_check_ops import aws
 from claim_check_ops.cli import app
+from claim_check_ops.erase.messages import erase_messages
+from claim_check_ops.erase.report import ErasureReport
+from claim_check_ops.selection import Selection
 from tests.support.dlq_command import FAST, Command
 from tests.support.dlq_world import DlqWorld
 from tests.support.harness import documents
@@ -59,6 +63,21 @@ def test_messages_of_another_queue_can_be_named_but_never_count_as_completed(com
     command.world.dead()
     (planned,) = command.run("redrive", "--source-queue", "former", "--to", "documents", "--json")["plan"]
     assert (planned["sqsMessageId"], planned["action"]) == (theirs, "send")
+
+
+@pytest.mark.parametrize("by_event", [False, True])
+def test_the_command_that_an_erasure_suggests_deletes_only_the_other_queues_message(command, by_event):
+    world = command.world
+    completed_here_and_dead_lettered_by(world, "former")
+    (theirs,) = replace(world.dlq(), source_queue="former").sample().messages
+    world.dead()
+    selection = Selection(tenants=[theirs.tenant_id], ids=[theirs.event_id] if by_event else [])
+    lines = []
+    list(erase_messages([world.dlq()], selection, ErasureReport(tenant_id="t-1", dry_run=True), left_to_others=lines))
+    (line,) = lines
+    assert line.startswith("1 message in the dead-letter queue")
+    (suggested,) = re.findall("`claim-check dlq (.*?)`", line)
+    assert command.run(*shlex.split(suggested), "--go", "--json")["messages"] == [theirs.id]
 
 
 def test_a_message_of_unknown_origin_never_counts_as_completed(command):
