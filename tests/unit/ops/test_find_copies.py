@@ -75,6 +75,7 @@ def test_a_former_conflict_does_not_hide_the_failure_of_the_replacement(world):
     world.fail()
     world.fail(still_wrong)
     world.replace(still_wrong)
+    world.queue._queue(world.dlq_url).messages.reverse()  # a standard queue can return the older one last
     assert lines(world) == [("DEAD_LETTERED", "Negative", None, 7)]
 
 
