@@ -142,3 +142,12 @@ def test_an_erased_copy_does_not_come_back(pipeline):
     pipeline.settle()
     assert pipeline.row().message is None
     assert "No blocking or skipped event" in pipeline.run("dlq", "export", identity, "case", code=1)
+
+
+def test_skip_does_not_choose_between_two_tenants_while_one_is_being_retried(pipeline):
+    send(pipeline, "inline")
+    pipeline.fail()
+    row = pipeline.row()
+    key = row.key.replace(f"#{row.tenant_id}#", "#other#")
+    pipeline.world.table.rows[key] = replace(row, key=key, tenant_id="other", state="IN_PROGRESS", lease_until=2.0**32)
+    assert "2 failed events" in pipeline.run("inbox", "skip", row.message_id, "--go", code=2)
