@@ -110,8 +110,8 @@ def send(
     has already committed.
 
     Exits with 0 if every file was published, 1 if any was not, 2 on a usage error (nothing is sent), and 130 if
-    interrupted. With --wait, 0 means that every file completed, 1 also covers dead-lettered files, and 3 means that an
-    outcome was still unknown when the wait ended.
+    interrupted. With --wait, 0 means that every file completed, 1 also covers files that were dead-lettered, skipped,
+    or erased, and 3 means that an outcome was still unknown when the wait ended.
     """
     _check_files(files, for_one={"--id": message_id, "--idempotency-key": idempotency_key})
     with terminal.exit_codes():
@@ -310,7 +310,14 @@ def _wait(awaited: Awaited, sent: list[Sent], *, seconds: float, as_json: bool) 
 
 def _exit_code(sent: Sequence[Sent], *, waited: bool) -> int:
     statuses = {attempt.state.status if attempt.state else None for attempt in sent}
-    if "dead-lettered" in statuses or any(isinstance(attempt.result, Unpublished) for attempt in sent):
+    skipped_or_erased = any(
+        attempt.state.status == "completed" and attempt.state.code for attempt in sent if attempt.state
+    )
+    if (
+        skipped_or_erased
+        or "dead-lettered" in statuses
+        or any(isinstance(attempt.result, Unpublished) for attempt in sent)
+    ):
         return terminal.FAILED
     if waited and statuses != {"completed"}:
         return NO_OUTCOME

@@ -48,10 +48,10 @@ ALARMED_CODES: Final[Mapping[str, Rule]] = {
         "of bucket, DLQ and keys, then redrive the DLQ.",
         ErrorCode.MISSING_PAYLOAD: "A message points at an object that does not exist. Find out what deleted it (a "
         "lifecycle rule, a person, another job), and whether a queue is missing from PayloadBucket.retain_for. Restore "
-        "the object, or supply a copy with `claim-check dlq replace`.",
+        "the object or, if the message is in a DLQ, supply a copy with `claim-check dlq replace`.",
         ErrorCode.CHECKSUM_MISMATCH: "A payload differs from what was published. Treat it as tampering until proven "
-        "otherwise: find the writer in the access logs, keep the object, and supply the correct file with "
-        "`claim-check dlq replace`.",
+        "otherwise: find the writer in the access logs, and keep the object. If the message is in a DLQ, supply the "
+        "correct file with `claim-check dlq replace`. If it blocks its group, follow the runbook.",
         ErrorCode.CLAIM_MISMATCH: "A message names another payload than the domain's own record. Treat it as tampering "
         "until proven otherwise: compare the two, find the sender, and do not redrive the message.",
         ErrorCode.UNTRUSTED_REFERENCE: "A message points outside the bucket, tenant or event type that it may point "

@@ -256,8 +256,13 @@ def export(
         check_other_tenants(dlq, [identity], [message])
         with terminal.progress(Console(stderr=True), f"Exporting {decimal(message.payload_bytes)}"):
             written = export_message(dlq, message, folder)
-        document = {"sqsMessageId": message.id, "folder": str(folder), **terminal.camel_case(asdict(written))}
-        lines = list(views.export_lines(written, folder))
+        document = {
+            "sqsMessageId": message.id,
+            "tenantId": message.known_tenant,
+            "folder": str(folder),
+            **terminal.camel_case(asdict(written)),
+        }
+        lines = list(views.export_lines(message, written, folder))
         if sample.hidden:
             lines.append(views.summary(sample))
         terminal.show(document, *lines, as_json=as_json)

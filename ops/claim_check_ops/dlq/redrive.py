@@ -12,6 +12,7 @@ from contextlib import closing
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final, TypeAlias
 
+from claim_check.consume.inbox import ERASED, SKIPPED
 from claim_check.dead_letters.messages import original_message_id, redriven_copy
 from claim_check.errors import ClaimCheckError
 from claim_check.publish.batching import Item
@@ -255,6 +256,8 @@ class Redrive:
                 )
             self._wait(1.0)
             self._report.update(self._dlq.inbox)
+        if copy.code in {SKIPPED, ERASED}:
+            raise Stopped(f"{name} was {copy.code.lower()} by an operator, not processed")
         if copy.outcome == "failed":
             raise Stopped(f"{name} failed: {copy.code}. Fix the cause first")
 

@@ -8,8 +8,10 @@ from dataclasses import asdict, dataclass, field
 from typing import TYPE_CHECKING, Any, Final, Literal
 
 from claim_check.consume.inbox import is_paused
+from claim_check.consume.inbox.rows import is_withdrawn
 from claim_check.errors import ErrorCode
 from claim_check_ops import terminal
+from claim_check_ops.inbox.lookup import is_given_up
 
 if TYPE_CHECKING:
     from claim_check.consume.inbox import InboxReader, InboxRow
@@ -53,8 +55,16 @@ class Moved:
         """Derive the outcome from the inbox row of the event."""
         if row is None:
             return
+        if is_withdrawn(row):  # the copy is no longer rejected, which says nothing about its handler
+            self.outcome = "open"
+            self.code = None
+            return
         self.paused = is_paused(row) and row.sqs_message_id == self.copy_sqs_message_id
-        if row.state == "COMPLETED":  # with this copy, or with another delivery of the event
+        if is_given_up(row):
+            self.outcome = "failed"
+            self.code = row.last_code
+            self.final = True
+        elif row.state == "COMPLETED":  # with this copy, or with another delivery of the event
             self.outcome = "completed"
             self.code = None
             self.final = True

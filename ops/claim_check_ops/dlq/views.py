@@ -21,6 +21,7 @@ from claim_check.wire_format import COMPRESSED_ENVELOPE_VERSION
 from claim_check_ops import terminal
 from claim_check_ops.dlq.planner import RedrivePlanner
 from claim_check_ops.dlq.replacement import may_need_another_file
+from claim_check_ops.error_texts import common_text
 from claim_check_ops.inbox.loads import LOADED_TWICE, committed_items
 from claim_check_ops.inbox.views import row_document
 from claim_check_ops.terminal import counted, format_duration, iso, wrapped, wrapped_command
@@ -61,6 +62,7 @@ class _Group:
     examples: list[DeadLetteredMessage] = field(default_factory=list)
     tenants: Counter[str] = field(default_factory=Counter)
     types: Counter[str] = field(default_factory=Counter)
+    error: str = ""
     moved_by_sqs: int = 0
     committed_items: dict[str, int] = field(default_factory=dict)
     payload_bytes: int = 0
@@ -84,6 +86,7 @@ class Groups:
         """Count a message."""
         group = self._groups[message.cause]
         at = message.dead_lettered_at
+        group.error = common_text(group.error, message.error) if group.examples else message.error
         if len(group.examples) < _EXAMPLES:
             group.examples.append(message)
         group.tenants[message.tenant_id] += 1
@@ -113,7 +116,7 @@ class Groups:
             replaceable = next((step.message for step in planned if suggests_replace(step)), None)
             yield {
                 "reason": first.reason,
-                "error": first.error or None,
+                "error": group.error or None,
                 "messages": group.types.total(),
                 "movedBySqs": group.moved_by_sqs,
                 "partlyLoaded": len(positions),
@@ -379,9 +382,11 @@ def _envelope(message: DeadLetteredMessage) -> Document | None:
     return {**fields, "payload": {"delivery": "claim" if claim else "inline", **shown}}
 
 
-def export_lines(written: Export, folder: Path) -> Iterator[str]:
+def export_lines(message: DeadLetteredMessage, written: Export, folder: Path) -> Iterator[str]:
     """What an export has written, and how to use it."""
     files = ", ".join(filter(None, (MESSAGE_FILE, ENVELOPE_FILE, written.payload_file)))
+    if message.known_tenant is not None:
+        yield f"Exported {message.event_id or message.id} of tenant {message.known_tenant}."
     yield f"Wrote {files} to {folder}. The message stays where it is."
     if written.problem is not None:
         yield f"The payload could not be saved, so you can't run a handler on this export. {written.problem}."

@@ -15,7 +15,7 @@ from rich.filesize import decimal
 
 from claim_check_ops import terminal
 from claim_check_ops.find.search import MAX_ROWS, search
-from claim_check_ops.inbox.loads import LOADED_TWICE
+from claim_check_ops.inbox.loads import LOADED_TWICE, SENT_AGAIN
 from claim_check_ops.inventory import current_inventory
 from claim_check_ops.options import Consumer, Function, Tenants, Types, moment, parse_duration
 from claim_check_ops.signals import exit_on_sigterm
@@ -167,8 +167,9 @@ def _summary(result: SearchResult, shown: Sequence[FoundEvent], *, show_keys: bo
         yield "The search is incomplete: events may exist that are not listed. See below."
     if len(shown) < len(result.events):
         yield f"Showing {len(shown):,}, unfinished and recent ones first. To see more, raise --limit."
-    if partial := sum(bool(event.committed_items) for event in result.events):
-        yield f"{counted(partial, 'event is', 'events are')} partly loaded, with items committed. {LOADED_TWICE}"
+    if partial := [event for event in result.events if event.committed_items]:
+        advice = LOADED_TWICE if any(event.state == "DEAD_LETTERED" for event in partial) else SENT_AGAIN
+        yield f"{counted(len(partial), 'event is', 'events are')} partly loaded, with items committed. {advice}"
     if not show_keys and any(event.file for event in shown):
         yield "To see the names of files, add --show-keys."
     if result.other_tenants:

@@ -23,7 +23,8 @@ from claim_check_ops.deployments import consumer_settings, for_consumer
 from claim_check_ops.dlq import commands, views
 from claim_check_ops.dlq.pace import Limit
 from claim_check_ops.dlq.redrive import RedriveOptions
-from claim_check_ops.inbox.copies import copy_notice, export_command, has_message, how_to_process, kept_until
+from claim_check_ops.inbox.copies import export_command, has_message, how_to_process
+from claim_check_ops.inbox.deadlines import copy_notice, deadlines_of
 from claim_check_ops.inbox.loads import committed_items, what_stays
 from claim_check_ops.inbox.lookup import MAX_ROWS, find
 from claim_check_ops.inbox.rerun import CompletedEvents, KeptMessages, Rerun, RerunPlanner
@@ -191,11 +192,11 @@ def skip(
 
     The inbox records the event as completed. At its next attempt the message is deleted, and the group continues.
 
-    The inbox row keeps a copy of the message for `dlq export` and `inbox rerun --id`. The command says until when, or
-    warns you if there is no copy, so run it without --go first.
+    The inbox row keeps a copy of the message for `dlq export` and `inbox rerun --id`. The command says how long each
+    of them works, or warns you if it will not, so run it without --go first.
 
-    Items that tx.load has committed stay, and sending the file again as a new event would load them twice. To correct
-    the file of a dead-lettered event, use `dlq replace`.
+    Items that tx.load has committed stay, and sending the file again as a new event would load them twice. A rerun
+    resumes after them.
 
     Exits with 0, with 1 if an AWS service refuses or does not answer, with 2 if there is no such event.
     """
@@ -203,23 +204,30 @@ def skip(
         settings = consumer_settings(current_inventory(), os.environ, function=function, consumer=consumer)
         now = time.time()
         row = skip_event(settings, identity, tenant=tenant, note=note, dry_run=True)
-        if not has_message(row):  # before anything is lost, and with --json too
-            terminal.echo(copy_notice(row, settings, now=now), err=True)
+        deadlines = deadlines_of(row, settings, now=now)
+        notice = copy_notice(row, settings, deadlines)
+        warns = deadlines is None or deadlines.no_rerun is not None
+        if warns:  # before anything is lost, and with --json too
+            terminal.echo(notice, err=True)
         if not dry_run:
             row = skip_event(settings, row.key, note=note)
-    until = kept_until(row, settings, now=now)
-    lines = [] if until is None else [copy_notice(row, settings, now=now)]
-    if warning := what_stays([row]):
+    lines = [] if warns else [notice]
+    if warning := what_stays([row], replaceable=dry_run and settings.dlq_url is not None):
         lines.append(warning)
     if dry_run:
         lines.append("Nothing was skipped. To skip it, add --go.")
     else:
         lines.append("Skipped. At its next attempt, the message is deleted and its group continues.")
-    if until is not None:
+    if deadlines is not None:
         lines += ["To save it and run your handler on it:", *wrapped_command(export_command(row, settings), indent=4)]
-        if not dry_run:
+        if not dry_run and deadlines.no_rerun is None:
             lines += how_to_process(row, settings)
-    document = {"dryRun": dry_run, "row": row_document(row, now=now), "copyKeptUntil": until and iso(until)}
+    document = {
+        "dryRun": dry_run,
+        "row": row_document(row, now=now),
+        "copyKeptUntil": iso(deadlines.copy) if deadlines else None,
+        "rerunUntil": iso(deadlines.rerun) if deadlines and deadlines.rerun else None,
+    }
     terminal.show(document, row_table(row, now=now), *lines, as_json=as_json)
 
 
@@ -262,8 +270,7 @@ def rerun(
     Events whose messages the inbox has not kept are listed with the reason: the message has more than 2 KiB, its
     payload was not verified, or the pipeline has keep_messages=False.
 
-    A completed load starts again at its first item, and a skipped one resumes at its position. To correct the file of a
-    dead-lettered event, use `dlq replace`.
+    A completed load starts again at its first item, and a skipped one resumes at its position.
 
     To continue, run the same command again: events that were completed again are not selected.
 
@@ -299,7 +306,7 @@ def rerun(
             terminal.echo(f"{counted(len(lost), 'event')} {text}", err=True)
             for entry in lost:
                 terminal.echo(f"{entry['messageId']} of tenant {entry['tenantId']}: {entry['reason']}", err=True)
-            if warning := what_stays(row for row in rows if not has_message(row)):
+            if warning := what_stays((row for row in rows if not has_message(row)), replaceable=False):
                 terminal.echo(warning, err=True)
         planner = RerunPlanner(events)
         limit = Limit(rate=rate, bytes_per_second=max_bytes_per_second)

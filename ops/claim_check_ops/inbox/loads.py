@@ -12,11 +12,13 @@ if TYPE_CHECKING:
 
     from claim_check.consume.inbox import InboxRow
 
-LOADED_TWICE: Final = (
-    "Sending or dropping the file again as a new event would load them twice. "
-    "To correct a dead-lettered file and continue its load, use `claim-check dlq replace`."
-)
+SENT_AGAIN: Final = "Sending or dropping the file again as a new event would load them twice."
 """Follows a sentence about the committed items of a load."""
+
+LOADED_TWICE: Final = (
+    f"{SENT_AGAIN} To correct a dead-lettered file and continue its load, use `claim-check dlq replace`."
+)
+"""`SENT_AGAIN` for an event that is in a dead-letter queue, or can get there."""
 
 
 def shown_state(row: InboxRow) -> str:
@@ -34,12 +36,13 @@ def committed_items(row: InboxRow | None) -> int | None:
     return None if row is None else row.position.items or None
 
 
-def what_stays(rows: Iterable[InboxRow | None]) -> str:
+def what_stays(rows: Iterable[InboxRow | None], *, replaceable: bool = True) -> str:
     """A warning for an operator who gives up these events; empty if none of them is partly loaded."""
     items = {row.key: row.position.items for row in rows if row is not None and row.position.items}
     if not items:
         return ""
+    advice = LOADED_TWICE if replaceable else f"{SENT_AGAIN} A new event must contain only the remaining items."
     if len(items) > 1:
-        return f"{len(items)} events are partly loaded. Their committed items stay in your tables. {LOADED_TWICE}"
+        return f"{len(items)} events are partly loaded. Their committed items stay in your tables. {advice}"
     (count,) = items.values()
-    return f"The event is partly loaded. The committed items ({count}) stay in your tables. {LOADED_TWICE}"
+    return f"The event is partly loaded. The committed items ({count}) stay in your tables. {advice}"

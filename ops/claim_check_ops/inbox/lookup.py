@@ -8,7 +8,7 @@ from itertools import islice, product
 from typing import TYPE_CHECKING, Final
 
 from claim_check import tables
-from claim_check.consume.inbox.rows import event_key, is_rejection, is_withdrawn
+from claim_check.consume.inbox.rows import ERASED, SKIPPED, event_key, is_rejection, is_withdrawn
 from claim_check.object_keys import id_hash
 from claim_check.states.lookup import idempotency_keys as idempotency_keys  # noqa: PLC0414 - for other commands
 
@@ -24,6 +24,11 @@ END_OF_TIME: Final = 2.0**33
 def tenant_of(row: InboxRow) -> str:
     """The tenant of a row; an erased row has it only in its key."""
     return row.tenant_id or row.key.partition("#")[2].partition("#")[0]
+
+
+def is_given_up(row: InboxRow) -> bool:
+    """Whether an operator completed a row by skipping or erasing its event, so that it does not mean success."""
+    return row.state == "COMPLETED" and row.last_code in {SKIPPED, ERASED}
 
 
 class EventIds:

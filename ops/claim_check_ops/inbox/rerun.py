@@ -6,6 +6,8 @@ the next call. A skipped message that was rejected has no such row: it is only s
 
 from __future__ import annotations
 
+import hashlib
+import shlex
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, replace
@@ -23,11 +25,12 @@ from claim_check_ops.dlq.planner import Planned, RedrivePlanner
 from claim_check_ops.dlq.queue import DeadLetterQueue
 from claim_check_ops.dlq.redrive import Redrive
 from claim_check_ops.inbox.copies import kept_delivery
-from claim_check_ops.inbox.lookup import END_OF_TIME
+from claim_check_ops.inbox.lookup import END_OF_TIME, is_given_up
 from claim_check_ops.selection import Selection
 
 if TYPE_CHECKING:
     from claim_check.consume.inbox import InboxReader
+    from claim_check.messages.delivery import OutgoingMessage
     from claim_check.settings import ConsumerSettings
     from claim_check_ops.dlq.messages import DeadLetteredMessage, PayloadCheck
     from claim_check_ops.dlq.queue import Source
@@ -35,6 +38,18 @@ if TYPE_CHECKING:
 
 
 _IN_PROGRESS: Final = ("InProgress", "it is being processed again")
+
+_FOR_GOOD: Final = frozenset(
+    {ErrorCode.MISSING_PAYLOAD, ErrorCode.CHECKSUM_MISMATCH, ErrorCode.STALE, "SizeDiffers", "ShortLived"}
+)
+"""Problems that only a new event solves. ``dlq replace`` cannot, because the message is not dead-lettered."""
+
+
+def how_to_republish(row: InboxRow | None) -> str:
+    """How to process an event that cannot be rerun, as the end of a sentence."""
+    if row is not None and row.position.items:
+        return f"publish only the items after the {row.position.items:,} committed ones, under a new ID"
+    return "publish its content under a new ID"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -144,7 +159,22 @@ class RerunPlanner(RedrivePlanner):
         self._owners = {row.owner for row in events.rows}
         self._rejected_ids = events.rejected_ids
 
+    def last_chance(self, message: DeadLetteredMessage, payload: PayloadCheck) -> float | None:
+        """When a message becomes ``Stale`` or ``ShortLived``, epoch seconds; None if it has no envelope."""
+        if message.claim is None:
+            return message.expires_at(self._dlq.settings.inbox_ttl_seconds)
+        queues = {queue.arn: queue for queue in (self._named, self.queue) if queue is not None}
+        queued = sum(queue.retention_seconds for queue in queues.values())
+        return self._dlq.runtime.now() + self._retention_left(message, payload) - queued
+
     def _decide(self, message: DeadLetteredMessage, payload: PayloadCheck) -> Planned:
+        step = self._decide_kept(message, payload)
+        if step.code not in _FOR_GOOD:
+            return step
+        problem = step.text if step.code == ErrorCode.STALE else step.text.partition("; ")[0]
+        return replace(step, text=f"{problem}; {how_to_republish(message.row)}")
+
+    def _decide_kept(self, message: DeadLetteredMessage, payload: PayloadCheck) -> Planned:
         if message.id in self._rejected_ids:
             return self._decide_rejected(message, payload)
         if message.row is None or message.row.owner not in self._owners:  # another call may have been faster
@@ -155,6 +185,11 @@ class RerunPlanner(RedrivePlanner):
         if message.is_conflict:
             text = "a different event has the same idempotency key; export it, and publish its content with a new ID"
             return Planned(message, "stay", None, ErrorCode.CONFLICT, text)
+        if message.row is not None and is_given_up(message.row):
+            text = "its event was erased"
+            if message.row.last_code == SKIPPED:
+                text = f"its event was accepted and then skipped; rerun it with --id {shlex.quote(message.row.key)}"
+            return Planned(message, "stay", None, message.row.last_code or "", text)
         if message.row is not None and message.row.state == "COMPLETED":
             return Planned(message, "stay", None, "AlreadyCompleted", "its event is already completed")
         return super()._decide(message, payload)
@@ -166,6 +201,17 @@ class Rerun(Redrive):
     def _is_rerun(self, message: DeadLetteredMessage) -> bool:
         """The copy of a skipped message is redriven as it was received: no handler has completed it."""
         return not self._was_rejected(message) and (message.row is None or copy_in(message.row) is None)
+
+    def _copy_of(self, step: Planned) -> OutgoingMessage:
+        """A row keeps the same message for every rerun, so each run needs its own deduplication ID.
+
+        If a killed command is repeated, the queue may get two copies, and the inbox ignores the second.
+        """
+        copy = super()._copy_of(step)
+        if copy.deduplication_id is None:
+            return copy
+        unique = hashlib.sha256(f"{copy.deduplication_id}#{self._report.run}".encode()).hexdigest()
+        return replace(copy, deduplication_id=unique)
 
     def _was_rejected(self, message: DeadLetteredMessage) -> bool:
         return message.id in cast("KeptMessages", self._dlq).rejected_ids

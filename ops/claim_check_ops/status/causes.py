@@ -5,11 +5,13 @@ from __future__ import annotations
 import re
 from collections import defaultdict
 from collections.abc import Iterable
+from functools import reduce
 from typing import TYPE_CHECKING, Final
 
 from claim_check.consume.inbox.rows import last_reason
 from claim_check.errors import ErrorCode
 from claim_check_ops.dlq.messages import redacted
+from claim_check_ops.error_texts import common_text
 from claim_check_ops.status.model import Cause
 
 if TYPE_CHECKING:
@@ -49,7 +51,8 @@ def _most_frequent(errors: Iterable[tuple[str, str]], *, estimated: bool) -> tup
         else:
             groups[code, _PARTICULARS.sub("*", text)].append(f"{code}: {text}" if text else code)
     causes = [
-        Cause(count=len(texts), code=code, error=texts[0], estimated=estimated) for (code, _), texts in groups.items()
+        Cause(count=len(texts), code=code, error=reduce(common_text, texts), estimated=estimated)
+        for (code, _), texts in groups.items()
     ]
     causes.sort(key=lambda cause: (-cause.count, cause.error))
     return tuple(causes[:MAX_CAUSES])

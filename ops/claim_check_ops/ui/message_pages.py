@@ -17,7 +17,7 @@ from claim_check_ops.dlq.deletion import Deletion
 from claim_check_ops.dlq.planner import RedrivePlanner
 from claim_check_ops.dlq.queue import Source, find_dlq
 from claim_check_ops.dlq.replacement import may_need_another_file
-from claim_check_ops.inbox.copies import copy_notice
+from claim_check_ops.inbox.deadlines import copy_notice, deadlines_of
 from claim_check_ops.inbox.loads import what_stays
 from claim_check_ops.inbox.lookup import find
 from claim_check_ops.inbox.skip import can_be_skipped, skip_event
@@ -70,8 +70,12 @@ class MessagePages:
             identity=next(filter(None, event_ids), identity),
             busy=busy,
             replaceable={step.message.id for step in dead if may_need_another_file(step.message)},
-            copy_notices={key: copy_notice(row, settings, now=now) for key, row in rows.items()},
-            what_stays={key: what_stays([row]) for key, row in rows.items()},
+            copy_notices={
+                key: copy_notice(row, settings, deadlines_of(row, settings, now=now))
+                for key, row in rows.items()
+                if can_be_skipped(row, now)
+            },
+            what_stays={key: what_stays([row], replaceable=settings.dlq_url is not None) for key, row in rows.items()},
             rows=[
                 (
                     row_values(row, settings, now=now),

@@ -59,11 +59,13 @@ def test_dead_lettered_messages_have_their_cause(command):
         ("Cancelled", ["shop.Cancelled at a.py:3"] * 2, "Cancelled at a.py:3"),
         ("NoStock", ["shop.errors.SoldOut at a.py:3"] * 2, "NoStock: SoldOut at a.py:3"),
         ("HandlerFailed", [f"item {n}: builtins.KeyError at a.py:3" for n in (1, 2)], "KeyError at a.py:3"),
-        ("InvalidPayload", ["line 3: no 'a'", "line 41: no 'b'"], "InvalidPayload: line 3: no 'a'"),
+        ("InvalidPayload", ["line 3: no 'a'", "line 41: no 'b'"], "InvalidPayload: line …: no …"),
+        ("InvalidPayload", ["line 3: no 'a'", "line 1,041: no 'a'"], "InvalidPayload: line …: no 'a'"),
+        ("Stale", ["message a: 5 s ago", "message b c: 5 s ago"], "Stale: message …: 5 s ago"),
         ("MissingPayload", ["see https://s3/a?signature"] * 2, "MissingPayload: see (URL)"),
         ("MissingPayload", [f"no {KEY}-other"] * 2, "MissingPayload: no key "),
     ],
-    ids=["own error", "own code", "items of loads", "other values", "URL", "object key"],
+    ids=["own error", "own code", "items of loads", "other values", "one value", "other lengths", "URL", "object key"],
 )
 def test_messages_that_failed_in_the_same_way_are_one_cause(command, code, texts, expected):
     rows = [row("DEAD_LETTERED", f"e-{n}", last_code=code, last_message=text) for n, text in enumerate(texts)]

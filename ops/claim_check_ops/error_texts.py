@@ -1,0 +1,26 @@
+"""One error text for a group of messages that failed in the same way."""
+
+from __future__ import annotations
+
+import re
+from itertools import takewhile
+from typing import Final
+
+_PLACEHOLDER: Final = "…"
+_TOKEN: Final = re.compile(r"'[^']*'|\"[^\"]*\"|[\w.,-]*\d[\w-]*|\w+|.", re.DOTALL)
+
+
+def common_text(first: str, second: str) -> str:
+    """A text that is true of both errors, with a placeholder where they differ. It can be merged with a third."""
+    if first == second:
+        return first
+    ours, theirs = _TOKEN.findall(first), _TOKEN.findall(second)
+    if len(ours) == len(theirs):
+        return "".join(one if one == other else _PLACEHOLDER for one, other in zip(ours, theirs, strict=True))
+    start = _common_start(ours, theirs)
+    end = _common_start(ours[len(start) :][::-1], theirs[len(start) :][::-1])
+    return "".join([*start, _PLACEHOLDER, *reversed(end)])
+
+
+def _common_start(ours: list[str], theirs: list[str]) -> list[str]:
+    return [one for one, _ in takewhile(lambda pair: pair[0] == pair[1], zip(ours, theirs, strict=False))]

@@ -1,0 +1,163 @@
+"""The commands tell the truth about a skipped event: it was not processed, and a rerun has a deadline."""
+
+import json
+from dataclasses import replace
+from datetime import UTC, datetime
+from pathlib import Path
+from types import SimpleNamespace
+
+import pytest
+
+from claim_check.consume.inbox.rows import ERASED, SKIPPED, WITHDRAWN, Position
+from claim_check.errors import AccessDenied
+from claim_check.states.event_state import state_of
+from claim_check_ops import send
+from claim_check_ops.dlq.report import Moved
+from claim_check_ops.dlq.views import Groups
+from claim_check_ops.inbox.skip import skip_event
+from claim_check_ops.terminal import iso
+from tests.support.blocking_pipeline import BlockingPipeline
+from tests.support.dlq_world import DAY, SOURCE_SECONDS, DlqWorld
+from tests.support.harness import TTL_SECONDS
+from tests.support.status_world import row
+
+RERUN = ("inbox", "rerun", "--id", "e-1")
+
+
+@pytest.fixture
+def pipeline(monkeypatch, tmp_path):
+    monkeypatch.chdir(tmp_path)
+    return BlockingPipeline(monkeypatch)
+
+
+def block(pipeline, *, inline=True, age=0):
+    """Let the event ``e-1`` fail, and return when it was published."""
+    world = pipeline.world
+    published = int(world.clock.now()) - age
+    envelope = world.envelope(b"{}", identity="e-1", inline=inline)
+    sent = world.send(replace(envelope, published_at=datetime.fromtimestamp(published, UTC)))
+    pipeline.fail()
+    return sent, published
+
+
+def test_a_rerun_that_is_skipped_fails_and_the_next_one_is_delivered(pipeline):
+    world = pipeline.world
+    block(pipeline)
+    pipeline.run("inbox", "skip", "e-1", "--go")
+    pipeline.settle()
+
+    def skip_again():
+        skip_event(pipeline.settings, "e-1", note="")
+        world.deliver(pipeline.consumer(pipeline.record))
+
+    world.busy.meanwhile = skip_again
+    printed = pipeline.run(*RERUN, "--go", code=1)
+    assert "Outcome: 1 failed: Skipped." in printed
+    assert "skipped by an operator, not processed" in printed
+    assert pipeline.seen == []
+
+    world.busy.meanwhile = lambda: world.deliver(pipeline.consumer(pipeline.record))
+    assert "Outcome: 1 completed." in pipeline.run(*RERUN, "--go")
+    assert len(pipeline.seen) == 1
+
+
+def test_repeating_an_interrupted_rerun_processes_the_event_once(pipeline):
+    def interrupt():
+        raise KeyboardInterrupt
+
+    block(pipeline)
+    pipeline.run("inbox", "skip", "e-1", "--go")
+    pipeline.settle()
+    pipeline.world.busy.meanwhile = interrupt
+    for _ in range(2):
+        pipeline.run(*RERUN, "--go", code=130)
+    pipeline.world.busy.meanwhile = lambda: None
+    pipeline.settle()
+    assert len(pipeline.seen) == 1
+
+
+@pytest.mark.parametrize(
+    "code, outcome",
+    [(None, "completed"), (SKIPPED, "failed: Skipped"), (ERASED, "failed: Erased"), (WITHDRAWN, "open")],
+)
+def test_a_redriven_copy_succeeds_only_if_its_handler_does(code, outcome):
+    copy = Moved("m", "e", "copy", "queue", 0)
+    copy.update(replace(row("COMPLETED", "e", last_code=code), key="dead-letter#copy", sqs_message_id="copy"))
+    assert copy.outcome_text == outcome
+
+
+@pytest.mark.parametrize("code, exit_code", [(None, 0), (SKIPPED, 1), (ERASED, 1)])
+def test_send_wait_succeeds_only_if_the_handler_does(code, exit_code):
+    sent = SimpleNamespace(result=None, state=state_of(row("COMPLETED", "e", last_code=code), 0))
+    assert send._exit_code([sent], waited=True) == exit_code
+
+
+@pytest.mark.parametrize("inline, queued, why", [(True, 0, "Stale"), (False, SOURCE_SECONDS, "ShortLived")])
+def test_a_rerun_works_until_the_date_that_skip_states(pipeline, inline, queued, why):
+    clock = pipeline.world.clock
+    _, published = block(pipeline, inline=inline, age=2 * DAY)
+    last = published + TTL_SECONDS - queued
+    assert f"You can rerun it until {iso(last)}." in pipeline.run("inbox", "skip", "e-1")
+    assert json.loads(pipeline.run("inbox", "skip", "e-1", "--go", "--json"))["rerunUntil"] == iso(last)
+    clock.advance(last - clock.now() - 1)
+    pipeline.run(*RERUN)
+    clock.advance(2)
+    (step,) = json.loads(pipeline.run(*RERUN, "--json", code=1))["plan"]
+    assert step["why"] == why
+    assert step["text"].endswith("; publish its content under a new ID")
+    assert "dlq replace" not in step["text"]
+
+
+@pytest.mark.parametrize("lost", [False, True])
+def test_skip_warns_if_no_rerun_will_work(pipeline, lost):
+    sent, _ = block(pipeline, inline=False, age=0 if lost else TTL_SECONDS - DAY)
+    if lost:
+        pipeline.world.lose_payload(sent)
+    failed = pipeline.row()
+    pipeline.world.table.rows[failed.key] = replace(failed, fingerprint=failed.fingerprint_at(Position(1, 7, "d")))
+    skipped = pipeline.run("inbox", "skip", "e-1", "--go")
+    assert "Warning: A rerun will not work" in skipped
+    assert "inbox rerun" not in skipped
+    for printed in (skipped, pipeline.run(*RERUN, "--json", code=1)):
+        assert "publish only the items after the 7 committed ones" in printed
+        assert "dlq replace" not in printed
+
+
+def test_skip_needs_no_access_to_the_queue(pipeline, monkeypatch):
+    def denied(*_):
+        raise AccessDenied("sqs:GetQueueAttributes")
+
+    block(pipeline, inline=False)
+    monkeypatch.setattr("claim_check_ops.inbox.rerun.get_queue", denied)
+    assert "could not be determined" in pipeline.run("inbox", "skip", "e-1", "--go")
+    assert pipeline.row().last_code == SKIPPED
+
+
+def test_export_does_not_choose_between_a_skipped_and_a_blocking_tenant(pipeline):
+    world = pipeline.world
+    for tenant in ("acme", "globex"):
+        world.send(replace(world.envelope(f'"{tenant}"'.encode(), identity="e-1", inline=True), tenant_id=tenant))
+        pipeline.fail()
+        if tenant == "acme":
+            pipeline.run("inbox", "skip", "e-1", "--go")
+            pipeline.settle()
+    printed = pipeline.run("dlq", "export", "e-1", "case", code=2)
+    assert "e-1 is ambiguous" in printed
+    assert not Path("case").exists()
+    assert len(world.table.rows) == 2
+    for event in world.table.rows.values():
+        assert event.key in printed
+        assert f"e-1 of tenant {event.tenant_id}" in pipeline.run("dlq", "export", event.key, event.tenant_id)
+        assert json.loads(Path(event.tenant_id, "payload").read_text()) == event.tenant_id
+
+
+def test_a_group_of_dead_letters_shows_only_what_its_errors_share():
+    world = DlqWorld()
+    world.dead(3)
+    texts = "line 2: column 'amount' is bad", "line 3: column 'qty' is bad", "line 2: column 'qty' is bad"
+    for dead, text in zip(list(world.table.rows.values()), texts, strict=True):
+        world.table.rows[dead.key] = replace(dead, last_message=text)
+    groups = Groups(world.dlq())
+    for message in world.dlq().sample().messages:
+        groups.add(message)
+    assert [group["error"] for group in groups.documents(lambda *_: "")] == ["line …: column … is bad"]
