@@ -66,7 +66,7 @@ class Consumer(DlqWorld):
     def rerun(self, handler=None):
         """Send the message of the one row as the command does."""
         (row,) = self.table.rows.values()
-        (delivery,) = InboxSource([row], "documents").take(1)
+        (delivery,) = InboxSource([row], self.dlq().settings).take(1)
         self.inbox().rerun(row)
         self.send_body(delivery.body, attributes={**delivery.attributes, "redrive": text('{"rerun":true}')})
         self.settle(lambda: self.consumer(handler))
