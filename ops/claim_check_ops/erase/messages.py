@@ -17,6 +17,7 @@ from claim_check_ops.dlq.queue import WINDOW, DeadLetterQueue
 from claim_check_ops.dlq.views import WHY_UNSEEN
 from claim_check_ops.erase.report import ErasureReport
 from claim_check_ops.erase.senders import note_payload
+from claim_check_ops.inbox.originals import object_of_message
 from claim_check_ops.selection import Selection
 from claim_check_ops.terminal import counted
 
@@ -106,8 +107,8 @@ def _note_payloads(
     """Not those of untrusted claims, which can point to the payloads of another tenant."""
     consumers = [dlq.settings for dlq in dlqs]
     for message in messages:
-        if message.claim is not None and not isinstance(message.refusal, UntrustedReference):
-            note_payload(report, consumers, message.claim.bucket, message.claim.key)
+        if not isinstance(message.refusal, UntrustedReference):
+            note_payload(report, consumers, *object_of_message(message))
 
 
 def _may_have_tenant(message: DeadLetteredMessage, selection: Selection, foreign: ForeignMessages | None) -> bool:

@@ -3,6 +3,7 @@
 import json
 from dataclasses import replace
 from datetime import UTC, datetime
+from types import SimpleNamespace
 
 import pytest
 
@@ -17,7 +18,8 @@ from claim_check.publish.sender import Published
 from claim_check_ops.dlq.replacement import Unfinished
 from claim_check_ops.dlq.replacement_message import content_type_for
 from claim_check_ops.dlq.tenants import require_certain_tenant
-from claim_check_ops.inbox.originals import object_of_message, object_of_row
+from claim_check_ops.erase.messages import _note_payloads
+from claim_check_ops.inbox.originals import object_of_row
 from tests.support.dlq_command import Command
 from tests.support.drop_world import DROPS, LOCATIONS, notification
 from tests.support.foreign_world import FOREIGN, FOREIGN_BUCKET, size, text
@@ -433,7 +435,9 @@ def test_a_dropped_file_keeps_its_key_for_the_handler(tmp_path):
     world.send_body(dropped)
     world.work()
     world.replace(csv_file(row8=-1))
-    assert object_of_message(*world.dlq().sample().messages) == (DROPS, "acme/orders.csv")
+    report = SimpleNamespace(senders_objects=set())
+    _note_payloads(world.dlq().sample().messages, [world.dlq()], report)
+    assert report.senders_objects == {(DROPS, "acme/orders.csv")}, "an erasure names the partner's file"
     assert world.replace(CORRECTED).succeeded
     assert object_of_row(world.table.rows[seen[0].effect_token]) == (DROPS, "acme/orders.csv")
     world.send_body(dropped)
