@@ -11,6 +11,7 @@ from claim_check.errors import ErrorCode, InvalidSetting, Stale
 from claim_check.limits import DAY_SECONDS
 from claim_check.messages.envelope import PinnedClaim
 from claim_check_ops.aws import Queue, find_queue, location
+from claim_check_ops.inbox.lookup import is_given_up
 
 if TYPE_CHECKING:
     from claim_check_ops.dlq.messages import DeadLetteredMessage, PayloadCheck, PayloadState
@@ -93,6 +94,15 @@ class RedrivePlanner:
             for message, check in zip(messages, checks, strict=True)
         ]
 
+    def last_chance(self, message: DeadLetteredMessage, payload: PayloadCheck) -> float | None:
+        """When a message becomes ``Stale`` or ``ShortLived``, epoch seconds; None if that is not known."""
+        if message.claim is None:
+            return message.expires_at(self._dlq.settings.inbox_ttl_seconds)
+        destination = self._destination(message)
+        if destination is None:
+            return None
+        return self._dlq.runtime.now() + self._retention_left(message, payload) - self._queued_seconds(destination)
+
     def _as_consumer(self, message: DeadLetteredMessage, payload: PayloadCheck) -> PayloadCheck:
         """What the consumer will find: its permissions count, if they are known, and not those of the operator."""
         if message.claim is None or payload.state not in {"readable", "denied"}:
@@ -136,8 +146,7 @@ class RedrivePlanner:
         if destination is None:
             text = "the queue it came from is unknown or has another dead-letter queue; name a queue with --to"
             return "NoDestination", text
-        queues = {queue.arn: queue for queue in (destination, self.queue)}  # only one without a dead-letter queue
-        needed = sum(queue.retention_seconds for queue in queues.values())
+        needed = self._queued_seconds(destination)
         left = self._retention_left(message, payload)
         if left >= needed:
             return None
@@ -146,6 +155,11 @@ class RedrivePlanner:
             f"{needed / DAY_SECONDS:.1f} days; save it with `claim-check dlq export`, and {_RESTORE}"
         )
         return "ShortLived", text
+
+    def _queued_seconds(self, destination: Queue) -> int:
+        """How long a copy can stay in its queue and then in the dead-letter queue, if there is one."""
+        queues = {queue.arn: queue for queue in (destination, self.queue)}
+        return sum(queue.retention_seconds for queue in queues.values())
 
     def _retention_left(self, message: DeadLetteredMessage, payload: PayloadCheck) -> float:
         """Seconds until the payload is deleted."""
@@ -189,7 +203,8 @@ def _settled_by_inbox(message: DeadLetteredMessage, destination: Queue | None) -
     if message.replaced:
         return Planned(message, "done", destination, "Replaced", "its event's file has been replaced")
     if row.state == "COMPLETED" and not message.is_conflict:
-        return Planned(message, "done", destination, "AlreadyCompleted", "its event is already completed")
+        text = f"its event was {str(row.last_code).lower()}" if is_given_up(row) else "its event is already completed"
+        return Planned(message, "done", destination, "AlreadyCompleted", text)
     return None
 
 

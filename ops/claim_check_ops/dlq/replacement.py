@@ -43,7 +43,7 @@ if TYPE_CHECKING:
     from claim_check_ops.dlq.messages import DeadLetteredMessage
     from claim_check_ops.dlq.queue import DeadLetterQueue, Source
 
-Outcome = Literal["completed", "loading", "waiting", "retrying", "dead-lettered", "overtaken"]
+Outcome = Literal["completed", "loading", "waiting", "retrying", "dead-lettered", "overtaken", "skipped", "erased"]
 """``loading``: the consumer has committed items of the new file. ``overtaken``: another replacement has won."""
 
 _FILE_ERRORS: Final = frozenset(
@@ -55,6 +55,7 @@ _FILE_ERRORS: Final = frozenset(
         ErrorCode.UNSUPPORTED_CONTENT_TYPE,
     }
 )
+_GIVEN_UP: Final[dict[str | None, Outcome]] = {SKIPPED: "skipped", ERASED: "erased"}
 _RETRY: Final = Retry(attempts=4, base=0.5, cap=2.0)
 _POLL_SECONDS: Final = 1.0
 _DERIVED_GENERATION: Final = 1
@@ -286,7 +287,7 @@ class Replacement:
         if row.event_fingerprint != self.new.fingerprint:
             return "overtaken", row
         if row.state == "COMPLETED":
-            return "completed", row
+            return _GIVEN_UP.get(row.last_code, "completed"), row
         if rejection_key in rows:
             return "dead-lettered", rows[rejection_key]
         if row.sqs_message_id == sqs_message_id and not awaits_replacement(row):

@@ -28,6 +28,11 @@ _OUTCOMES: Final[dict[Outcome, str]] = {
     ),
     "dead-lettered": "The event was dead-lettered again with the new file. You can replace that one, too.",
     "overtaken": "Another operator has replaced the file in the meantime, so the event continues with theirs.",
+    "skipped": (
+        "The file was replaced, but an operator skipped the event before it was completed. "
+        "To process it after all, use `claim-check inbox rerun --id`."
+    ),
+    "erased": "The file was replaced, but an operator erased the event, so its outcome is not known.",
 }
 
 

@@ -159,14 +159,6 @@ class RerunPlanner(RedrivePlanner):
         self._owners = {row.owner for row in events.rows}
         self._rejected_ids = events.rejected_ids
 
-    def last_chance(self, message: DeadLetteredMessage, payload: PayloadCheck) -> float | None:
-        """When a message becomes ``Stale`` or ``ShortLived``, epoch seconds; None if it has no envelope."""
-        if message.claim is None:
-            return message.expires_at(self._dlq.settings.inbox_ttl_seconds)
-        queues = {queue.arn: queue for queue in (self._named, self.queue) if queue is not None}
-        queued = sum(queue.retention_seconds for queue in queues.values())
-        return self._dlq.runtime.now() + self._retention_left(message, payload) - queued
-
     def _decide(self, message: DeadLetteredMessage, payload: PayloadCheck) -> Planned:
         step = self._decide_kept(message, payload)
         if step.code not in _FOR_GOOD:

@@ -85,6 +85,20 @@ def test_the_operator_sees_a_rejection_and_tries_again(world, run):
     assert "find --id file" in run("replace", "file", world.file(CORRECTED), "--go", code=1)
 
 
+@pytest.mark.parametrize("outcome", ["skipped", "erased"])
+def test_an_event_that_is_given_up_meanwhile_is_not_reported_as_success(world, run, outcome):
+    def give_up():
+        (row,) = (row for row in world.table.rows.values() if row.message_id == "file")
+        if outcome == "skipped":
+            world.inbox().skip(row, note="")
+        else:
+            world.inbox().erase(row)
+
+    world.fail()
+    world.busy.meanwhile = give_up
+    assert f"an operator {outcome} the event" in run("replace", "file", world.file(CORRECTED), "--go", code=1)
+
+
 def test_a_stopped_consumer_is_not_reported_as_success(world, run):
     world.fail()
     world.busy.meanwhile = lambda: None

@@ -12,6 +12,7 @@ from claim_check.consume.inbox.rows import ERASED, SKIPPED, WITHDRAWN, Position
 from claim_check.errors import AccessDenied
 from claim_check.states.event_state import state_of
 from claim_check_ops import send
+from claim_check_ops.dlq.planner import RedrivePlanner
 from claim_check_ops.dlq.report import Moved
 from claim_check_ops.dlq.views import Groups
 from claim_check_ops.inbox.skip import skip_event
@@ -149,6 +150,14 @@ def test_export_does_not_choose_between_a_skipped_and_a_blocking_tenant(pipeline
         assert event.key in printed
         assert f"e-1 of tenant {event.tenant_id}" in pipeline.run("dlq", "export", event.key, event.tenant_id)
         assert json.loads(Path(event.tenant_id, "payload").read_text()) == event.tenant_id
+
+
+def test_a_redrive_plan_does_not_call_a_skipped_event_completed():
+    world = DlqWorld()
+    world.dead(1)
+    world.inbox().skip(*world.table.rows.values(), note="")
+    (step,) = RedrivePlanner(world.dlq()).plan(world.dlq().sample().messages)
+    assert (step.action, step.text) == ("done", "its event was skipped")
 
 
 def test_a_group_of_dead_letters_shows_only_what_its_errors_share():
