@@ -11,7 +11,7 @@ import subprocess
 import sys
 import tomllib
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
 
 ROOT: Final = Path(__file__).resolve().parents[1]
 WORK: Final = ROOT / ".build" / "docs"
@@ -29,11 +29,15 @@ _FENCE: Final = re.compile(r"^```.*?^```$", re.DOTALL | re.MULTILINE)
 def navigation() -> dict[str, list[Path]]:
     """The sections of the site with their pages, as the settings list them."""
     sections = tomllib.loads(SETTINGS.read_text(encoding="utf-8"))["project"]["nav"]
-    return {
-        name: [ROOT / path for entry in entries for path in entry.values()]
-        for section in sections
-        for name, entries in section.items()
-    }
+    return {name: _pages(entries) for section in sections for name, entries in section.items()}
+
+
+def _pages(entries: list[dict[str, Any]]) -> list[Path]:
+    """An entry is a page, or a group of entries."""
+    found = []
+    for target in (target for entry in entries for target in entry.values()):
+        found += [ROOT / target] if isinstance(target, str) else _pages(target)
+    return found
 
 
 def sources() -> list[Path]:

@@ -34,6 +34,7 @@ def measure(stand: Stand) -> Iterator[Figure]:
     theirs = work_off(stand, consumer, MESSAGES, slowdown=SLOWDOWN)
     tuned = work_off(stand, [*consumer, str(POLLERS)], MESSAGES, slowdown=SLOWDOWN)
     how = (
+        "fanferro is an SQS consumer library for Python whose core is written in Rust. "
         f"Both sides drain a backlog of 1 KiB messages, ten at a time; {latencies(SLOWDOWN)}. fanferro {VERSION} is "
         "given a DynamoDB inbox built on aiobotocore, so both make two conditional writes per message. This library "
         "uses its default settings in every row."

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import re
+import runpy
 import threading
-import tomllib
 from collections.abc import Iterator
 from functools import partial
 from http.server import SimpleHTTPRequestHandler, ThreadingHTTPServer
@@ -51,9 +51,8 @@ def browser(site: str, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Bro
 
 
 def test_every_page_is_in_the_navigation_once() -> None:
-    sections = tomllib.loads((DOCS / "site" / "zensical.toml").read_text(encoding="utf-8"))["project"]["nav"]
-    entries = [entry for section in sections for entries in section.values() for entry in entries]
-    assert sorted(Path(path) for entry in entries for path in entry.values()) == sorted(PAGES)
+    listed = runpy.run_path(str(DOCS / "generate_site.py"))["sources"]()
+    assert sorted(page.relative_to(ROOT) for page in listed) == sorted(PAGES)
 
 
 def test_every_page_is_on_the_site_and_in_llms_txt(site: str) -> None:
@@ -81,6 +80,11 @@ def test_the_search_finds_an_error_code(site: str, browser: Browser) -> None:
 def test_the_first_result_for_install_is_the_install_page(site: str, browser: Browser) -> None:
     open_first_result(site, browser, "install")
     assert browser.evaluate("location.pathname") == "/docs/install.html"
+
+
+def test_the_search_answers_how_long_a_failure_is_retried(site: str, browser: Browser) -> None:
+    open_first_result(site, browser, "how long is a failure retried")
+    assert browser.evaluate("location.pathname") == "/docs/guides/retries.html"
 
 
 @pytest.mark.parametrize("page", sorted(PAGES), ids=str)
