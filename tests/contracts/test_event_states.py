@@ -84,7 +84,7 @@ def test_only_the_state_of_a_row_is_read(store):
 
 
 def test_a_missing_table_is_reported_with_its_fix(clients):
-    with pytest.raises(ReadRefused, match=r"ResourceNotFoundException\. Fix: .*grant_read_state"):
+    with pytest.raises(ReadRefused, match=r"NotFoundException \(dynamodb:GetItem on \w+\)\. Fix: .*grant_read_state"):
         DynamoDbInbox(clients.dynamodb, "missing").state_row("key")
 
 

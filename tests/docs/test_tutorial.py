@@ -134,7 +134,7 @@ def test_the_tutorial(tutorial: Tutorial, monkeypatch: pytest.MonkeyPatch) -> No
         elif block.language == "text":
             for line in block.text.splitlines():
                 pattern = ".*".join(re.escape(part.strip()) for part in line.split("…"))
-                assert re.search(f"^ *{pattern}$", printed, re.MULTILINE), f"{block}: {line}\n{printed}"
+                assert re.search(f"^ *{pattern} *$", printed, re.MULTILINE), f"{block}: {line}\n{printed}"
     assert failed == ["claim-check send august.csv", "claim-check send september.csv", "claim-check status"]
     assert len(tutorial.python(PROJECT / "look.py").splitlines()) == 3
     assert tutorial.dead_letters() == []
