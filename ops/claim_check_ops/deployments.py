@@ -517,8 +517,7 @@ def _only(kind: _Kind, matches: list[Deployment]) -> Deployment:
     choices = kind.choices(matches)
     if len(choices) > 1:
         raise DeploymentNotFound(
-            f"There are {len(choices)} {kind.noun}s. Fix: name one with {kind.option} or --function: "
-            f"{', '.join(choices)}"
+            f"There is more than one {kind.noun}. Fix: name one with {kind.option} or --function: {', '.join(choices)}"
         )
     return max(matches, key=lambda function: kind.most_complete in function.variables)
 

@@ -44,7 +44,7 @@ def test_the_corrected_file(shop):
     assert partly_loaded["rows"] == BAD_ROW - 1
 
     Path("orders.csv").write_bytes(orders({7: 0}))
-    assert "does not begin with the 1470 items" in run(suggested_replacement(), "--go", code=1)
+    assert "does not begin with the 1,470 items" in run(suggested_replacement(), "--go", code=1)
     assert shop.applied() == partly_loaded
 
     Path("orders.csv").write_bytes(orders({}))

@@ -121,7 +121,7 @@ def test_the_commands_of_the_status_and_those_that_they_print(broken_shop):
     following += printed_commands(run(broken_shop, f"claim-check dlq show o-1 --consumer {ORDERS}"))
     assert [line.split()[2] for line in following] == ["redrive", "redrive", "export", "redrive"]
     for line in following:
-        assert re.search("1 messages with|Wrote", run(broken_shop, line))
+        assert re.search(r"1 message \(|Wrote", run(broken_shop, line))
     with pytest.raises(Cancelled):
         run_exported(handle, "FOLDER")
 

@@ -97,7 +97,7 @@ def test_a_completed_event_is_processed_again(documents: Deployment) -> None:
     wait_until(lambda: time.time() > corrected, what="that time")
     options = ("--before", iso(corrected), "--type", "Export", "--id", event, *who(documents))
     code, out = run(documents, "inbox", "rerun", *options)
-    assert (code, "1 messages" in out) == (0, True), out
+    assert (code, "1 message (" in out) == (0, True), out
     code, out = run(documents, "inbox", "rerun", *options, "--go", "--json")
     assert (code, json.loads(out)["outcomes"]) == (0, {"completed": 1}), out
     after = row(documents, event, "COMPLETED")

@@ -40,20 +40,20 @@ _IN_ITERATOR: Final = (
     "the iterator of tx.load() has {}, which it would do again after an interruption. Fix: do that in apply(batch, tx)"
 )
 _OTHER_ITEMS: Final = (
-    "the items of tx.load() differ from the {} that an earlier attempt committed, so nothing more was written. Fix: "
+    "the items of tx.load() differ from the {:,} that an earlier attempt committed, so nothing more was written. Fix: "
     "pass the same items in the same order in each attempt, and create IDs and timestamps in apply(batch, tx). If "
     "you have changed the iterator, or which rows a model rejects, undo that and deal with bad items in apply; "
     f"{SKIP_FIX}"
 )
 _WITHOUT_DATA: Final = (
-    "the file has changed, and the {} committed items cannot show that their data is the same: tx.load() was given "
-    "plain values, such as offsets or keys, instead of records. Nothing of the new file was written. Fix: deploy a "
+    "the file has changed, and the {:,} committed items cannot show that their data is the same: tx.load() was given "
+    "plain values, such as offsets or keys, instead of records. None of the new file was loaded. Fix: deploy a "
     "handler whose apply corrects or skips the bad item, then run claim-check dlq replace with the exact file that "
     "these items came from"
 )
 _READ_DIFFERENTLY: Final = (
-    "dates or numbers in the {} committed rows would be read differently in the new file, so nothing of it was "
-    "written. Fix: run claim-check dlq replace with a file that keeps the old order of day and month, and the old "
+    "dates or numbers in the {:,} committed rows would be read differently in the new file, so none of it was "
+    "loaded. Fix: run claim-check dlq replace with a file that keeps the old order of day and month, and the old "
     "decimal mark. If the committed values are the wrong ones, remove them from your tables, delete the message, and "
     "publish the file under a new ID"
 )

@@ -42,7 +42,7 @@ _IF_COMPRESSED: Final = (
 )
 
 _RESTORE_FILE: Final = (
-    "Restore this one with claim-check dlq replace; dropping it again would repeat what a partial load has committed"
+    "Restore this one with claim-check dlq replace; uploading it again would repeat what a partial load has committed"
 )
 
 _DEFAULT_TYPES: Final = ("binary/octet-stream", "application/octet-stream", "")

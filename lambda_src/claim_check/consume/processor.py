@@ -55,7 +55,7 @@ if TYPE_CHECKING:
     from claim_check.settings import ConsumerSettings
 
 _NO_RECEIVES_LEFT: Final = (
-    "the message reached its maximum receive count after the load committed {} items. Fix: redrive it to resume "
+    "the message reached its maximum receive count after the load committed {:,} items. Fix: redrive it to resume "
     "from there; for files of this size, raise the timeout or max_receive_count, or use a worker"
 )
 

@@ -22,7 +22,7 @@ PAUSE_SECONDS: Final = 2.0
 SKIP_FIX: Final = "or complete the event as it is with claim-check inbox skip"
 
 _REPLACEMENT_DIFFERS: Final = (
-    "the new file does not begin with the {} items that are already committed, so nothing of it was written. "
+    "the new file does not begin with the {:,} items that are already committed, so none of it was loaded. "
     "Fix: run claim-check dlq replace again, with a file that changes only later items. If an earlier replacement "
     "committed items, start from that file. Earlier rows that were rejected must stay rejected. "
     "Publishing it under a new ID would load these items twice"
@@ -140,8 +140,8 @@ class Progress:
     def _check_reached(self, reached: Position) -> None:
         if reached.loops < self.start.loops or reached.items < self.start.items:
             raise self.other_items(
-                f"an earlier attempt committed {self.start.items} items of a load, but the handler returned after "
-                f"{reached.items}. Fix: load the same items in each attempt, {SKIP_FIX}"
+                f"an earlier attempt committed {self.start.items:,} items of a load, but the handler returned after "
+                f"{reached.items:,}. Fix: load the same items in each attempt, {SKIP_FIX}"
             )
 
     def other_items(self, text: str) -> Exception:

@@ -100,7 +100,7 @@ def _summary(settings: ConsumerSettings, counts: Mapping[str, int], remembered_s
         sentences.append(f"{unfinished}; see `{for_consumer('inbox list', settings)}`.")
         sentences.append(
             "To correct a dead-lettered file, use `claim-check dlq replace`: "
-            "dropping it again creates a new event, which repeats what a partial load has committed."
+            "uploading it again creates a new event, which repeats what a partial load has committed."
         )
     if counts["tooOld"]:
         sentences.append(

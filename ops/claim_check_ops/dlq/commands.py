@@ -634,12 +634,20 @@ def _next_commands(context: typer.Context, step: Planned) -> Iterator[str]:
         }
         yield "To run your handler on it:" if has_payload else "To save the message:"
         yield from wrapped_command(_command(context, "export", message.id, "FOLDER"), indent=4)
+    replacing = []
+    if views.suggests_replace(step):
+        replacing = ["To continue with a corrected or restored file:"]
+        replacing += wrapped_command(_command(context, "replace", message.id, "FILE"), indent=4)
+    replace_first = bool(replacing) and message.reason == ErrorCode.INVALID_PAYLOAD
+    if replace_first:
+        yield from replacing
     if step.action != "stay":
+        if replace_first:
+            yield views.REDRIVE_NEEDS_A_CHANGE
         yield "To preview a redrive:" if step.action == "send" else f"It is obsolete: {step.text}. To remove it:"
         yield from wrapped_command(_command(context, "redrive", "--id", message.id), indent=4)
-    if views.suggests_replace(step):
-        yield "To continue with a corrected or restored file:"
-        yield from wrapped_command(_command(context, "replace", message.id, "FILE"), indent=4)
+    if not replace_first:
+        yield from replacing
 
 
 def _plan(dlq: DeadLetterQueue, planner: RedrivePlanner, options: RedriveOptions, *, as_json: bool) -> None:
@@ -665,10 +673,10 @@ def _first(planned: Sequence[Planned], count: int | None) -> list[Planned]:
     return [step for step in planned if step.message.id not in beyond]
 
 
-def show_report(report: Report, *, as_json: bool, **document: object) -> None:
+def show_report(report: Report, *, as_json: bool, verb: views.Verb = "redrive", **document: object) -> None:
     """Print what a redrive did, and exit with the code for it."""
-    stayed = [views.stayed_table(report.stayed)] if report.stayed else []
-    lines = views.report_lines(report)
+    stayed = [views.stayed_table(report.stayed, verb)] if report.stayed else []
+    lines = views.report_lines(report, verb)
     if report.stopped is not None:
         lines.append("To continue, run the same command again.")
     terminal.show({"dryRun": False, **document, **report.document()}, *stayed, *lines, as_json=as_json)

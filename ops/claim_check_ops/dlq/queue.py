@@ -176,9 +176,11 @@ class DeadLetterQueue:
         url = url or settings.dlq_url
         if url is None:
             raise InvalidSetting(
-                f"Consumer {settings.consumer} has no dead-letter queue: failed messages block their group. "
-                f"Fix: find them with `{deployments.for_consumer('inbox list', settings)}`, "
-                "or name a queue with --dlq-url"
+                f"Consumer {settings.consumer} has no dead-letter queue: failed messages block their group, and "
+                "can't be redriven or given another file. Fix: deploy a handler that accepts the message, or skip it "
+                "and publish the corrected data as a new event, without any items that are already committed. "
+                f"`{deployments.for_consumer('inbox list', settings)}` prints the command to skip it. "
+                "To read a former dead-letter queue, pass --dlq-url"
             )
         clients = clients or shared()
         runtime = Runtime()

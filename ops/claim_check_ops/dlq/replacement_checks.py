@@ -118,8 +118,8 @@ def check_row(row: InboxRow, message: DeadLetteredMessage, new: Envelope, *, now
         raise cannot(
             f"its committed items ({position.items:,}) were loaded with tx.resumable(), which can only continue with "
             "the same content type and the SHA-256 that was published",
-            f"fix the handler and redrive, or send only the items after the first {position.items} as a new event; the "
-            "whole file would load these twice",
+            f"fix the handler and redrive, or send only the items after the first {position.items:,} as a new event; "
+            "the whole file would load these twice",
         )
 
 

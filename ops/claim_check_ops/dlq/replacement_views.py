@@ -127,6 +127,6 @@ def _consequences(replacement: Replacement) -> Iterator[str]:
     elif isinstance(replacement.old.payload, Inline):
         yield "The old payload is deleted with its message. To keep it, run `claim-check dlq export` first."
     else:
-        yield "The old object stays in S3 until it expires. message.payload names the new one."
+        yield "The old object stays in S3 until it expires. From now on, the event uses the new file."
     if replacement.message.delivery.sequence_number is not None:
         yield "The event is processed after the messages already queued in its group."

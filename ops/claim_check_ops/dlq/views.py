@@ -7,7 +7,8 @@ import re
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any, Final
+from itertools import compress
+from typing import TYPE_CHECKING, Any, Final, Literal
 
 from rich.filesize import decimal
 from rich.text import Text
@@ -45,12 +46,16 @@ WHY_UNSEEN: Final = (
     "behind other messages in their FIFO groups, or they were deleted within the last minute"
 )
 
+REDRIVE_NEEDS_A_CHANGE: Final = "A redrive sends the same file, so it helps only after the handler has changed."
+
 _NAMES: Final = 3
 _EXAMPLES: Final = 10
 
 _DEPEND_ON_SETTINGS: Final = frozenset({ErrorCode.INVALID_ENVELOPE, ErrorCode.UNTRUSTED_REFERENCE})
 
-_ACTIONS: Final = {"send": "redrive", "stay": "leave", "done": "delete"}
+Verb = Literal["redrive", "rerun"]
+
+_PARTICIPLES: Final = {"redrive": "redriven", "rerun": "rerun"}
 
 _FLAGS_IN_STATE: Final = frozenset({"stateIsKnown", "overdue", "paused"})
 _FIELD_WORDS: Final = {"id": "ID", "sqs": "SQS", "v": "version", "ref": "reference", "refusal": "rejection"}
@@ -65,6 +70,7 @@ class _Group:
     error: str = ""
     moved_by_sqs: int = 0
     committed_items: dict[str, int] = field(default_factory=dict)
+    loads: list[DeadLetteredMessage] = field(default_factory=list)
     payload_bytes: int = 0
     first_at: float = math.inf
     last_at: float = 0.0
@@ -93,6 +99,8 @@ class Groups:
         group.types[message.event_type] += 1
         group.moved_by_sqs += message.dead_lettered is None
         if message.row is not None and (items := committed_items(message.row)):
+            if message.row.key not in group.committed_items and len(group.loads) < _EXAMPLES:
+                group.loads.append(message)
             group.committed_items[message.row.key] = items
         group.payload_bytes += message.payload_bytes
         group.first_at = min(group.first_at, at)
@@ -121,6 +129,7 @@ class Groups:
                 "movedBySqs": group.moved_by_sqs,
                 "partlyLoaded": len(positions),
                 "committedItems": positions[0] if len(positions) == 1 else None,
+                "partlyLoadedEvents": [_load_document(message, command) for message in group.loads],
                 "firstAt": iso(group.first_at),
                 "lastAt": iso(group.last_at),
                 "tenants": len(group.tenants),
@@ -135,6 +144,17 @@ class Groups:
                 "next": command("show", first.id) if can_be_sent_back == "no" else command("redrive", *selected),
                 "replace": None if replaceable is None else command("replace", replaceable.id, "FILE"),
             }
+
+
+def _load_document(message: DeadLetteredMessage, command: Callable[..., str]) -> Document:
+    return {
+        "sqsMessageId": message.id,
+        "messageId": message.event_id,
+        "tenantId": message.tenant_id,
+        "committedItems": committed_items(message.row),
+        "error": message.error or None,
+        "replace": command("replace", message.id, "FILE") if may_need_another_file(message) else None,
+    }
 
 
 def suggests_replace(step: Planned) -> bool:
@@ -156,10 +176,35 @@ def group_lines(document: Document) -> Iterator[str]:
     yield from wrapped(": ".join(filter(None, (f"{document['messages']:,} {document['reason']}", document["error"]))))
     for line in group_facts(document):
         yield from wrapped(line, indent=4)
+    if file_is_at_fault(document):
+        which = "the file" if document["messages"] == 1 else "each file (--messages lists their IDs)"
+        yield from wrapped(f"Correct {which} and replace it:", indent=4)
+        yield from wrapped_command(document["replace"], indent=6)
+        if document["canBeSentBack"] != "no":
+            yield from wrapped(REDRIVE_NEEDS_A_CHANGE, indent=4)
     yield from wrapped_command(document["next"], indent=6)
-    if document["replace"]:
+    if document["replace"] and not file_is_at_fault(document):
         yield from wrapped("If the file is at fault, replace it with a corrected or restored one:", indent=4)
         yield from wrapped_command(document["replace"], indent=6)
+    if document["messages"] > 1:
+        yield from _load_lines(document)
+
+
+def file_is_at_fault(document: Document) -> bool:
+    """Whether a group needs other files rather than a redrive."""
+    return document["reason"] == ErrorCode.INVALID_PAYLOAD and bool(document["replace"])
+
+
+def _load_lines(document: Document) -> Iterator[str]:
+    loads = document["partlyLoadedEvents"]
+    for load in loads:
+        items = counted(load["committedItems"], "item")
+        event = f"{load['messageId'] or load['sqsMessageId']} of tenant {load['tenantId']}"
+        yield from wrapped(f"Partly loaded: {event}, {items} committed. {load['error'] or ''}".rstrip(), indent=4)
+        if load["replace"]:
+            yield from wrapped_command(load["replace"], indent=6)
+    if more := document["partlyLoaded"] - len(loads):
+        yield from wrapped(f"{counted(more, 'more is', 'more are')} partly loaded; --messages lists all.", indent=4)
 
 
 def group_facts(document: Document) -> Iterator[str]:
@@ -167,13 +212,11 @@ def group_facts(document: Document) -> Iterator[str]:
     names = ", ".join(document["tenantIds"]) + (", …" if document["tenants"] > _NAMES else "")
     times = " to ".join(dict.fromkeys((document["firstAt"], document["lastAt"])))
     yield times if names == terminal.NOTHING else f"{times}, {counted(document['tenants'], 'tenant')} ({names})"
-    if document["committedItems"]:
+    if document["committedItems"] and document["messages"] == 1:
         yield f"Partly loaded: {counted(document['committedItems'], 'item is', 'items are')} committed. {LOADED_TWICE}"
     elif document["partlyLoaded"]:
-        yield (
-            f"{counted(document['partlyLoaded'], 'event is', 'events are')} partly loaded; --messages lists the "
-            f"committed items of each. {LOADED_TWICE}"
-        )
+        events = counted(document["partlyLoaded"], "event is", "events are")
+        yield f"{events} partly loaded, with items committed; see below. {LOADED_TWICE}"
     verdict = {"yes": "Can be redriven", "some": "Some can be redriven", "no": "Cannot be redriven"}
     why = f" ({', '.join(document['why'])})" if document["why"] else ""
     depends_on_settings = _DEPEND_ON_SETTINGS.intersection(document["why"])
@@ -263,6 +306,8 @@ def _cell(key: str, value: Any) -> object:  # noqa: ANN401 - JSON
     """A value with its unit."""
     if value is None or isinstance(value, Text):
         return value
+    if key == "committedItems":
+        return f"{value:,}"
     if key.endswith("Bytes"):
         return decimal(value)
     if key.endswith("Seconds"):
@@ -315,10 +360,10 @@ def summary_table(
         "payload": _payload_in_words(message, is_missing=is_missing),
         "dead-lettered": when,
         "attempts": message.attempts or None,
-        "committed items": committed_items(message.row),
+        "committed items": f"{items:,}" if (items := committed_items(message.row)) else None,
         "redrives": message.delivery.redrive_round or None,
         "retention ends in": format_duration(left) if left > 0 else None,
-        "SQS message": f"{message.id} (in the {message.source})",
+        "SQS message": f"{message.id} (in the {'dead-letter queue' if message.source == 'queue' else message.source})",
     }
     if message.refusal is not None and str(message.refusal) != message.error:
         facts["would be rejected"] = f"{message.refusal.code}: {message.refusal}"
@@ -423,41 +468,45 @@ def plan(planned: Sequence[Planned], limit: Limit) -> Document:
     }
 
 
-def plan_table(document: Document) -> Table:
+def plan_table(document: Document, verb: Verb = "redrive") -> Table:
     """Number of messages by what a redrive would do, why, and the queue; with the explanation of the first one."""
     groups: dict[tuple[str, str | None, str | None], list[Document]] = {}
+    actions = {"send": verb, "stay": "leave", "done": "delete"}
     for step in document["plan"]:
-        key = _ACTIONS[step["action"]], step["why"], step["queue"] if step["action"] == "send" else None
+        key = actions[step["action"]], step["why"], step["queue"] if step["action"] == "send" else None
         groups.setdefault(key, []).append(step)
-    rows = (
+    rows = [
         (*key, len(steps), decimal(sum(step["payloadBytes"] for step in steps)), steps[0]["text"])
         for key, steps in sorted(groups.items(), key=lambda item: -len(item[1]))
-    )
-    return terminal.table("Plan", ("action", "why", "queue", ">messages", ">payload", "explanation"), rows)
+    ]
+    headings = "action", "why", "queue", ">messages", ">payload", "explanation"
+    is_used = [not rows or any(row[column] for row in rows) for column in range(len(headings))]
+    return terminal.table("Plan", compress(headings, is_used), (compress(row, is_used) for row in rows))
 
 
-def dry_run(document: Document) -> str:
+def dry_run(document: Document, verb: Verb = "redrive") -> str:
     """What would be sent, and how to send it."""
     completed = sum(step["action"] == "done" for step in document["plan"])
     if document["messages"]:
-        return f"Nothing was sent. {estimate(document)} To start, add --go."
+        return f"Nothing was sent. {estimate(document, verb)} To start, add --go."
     if completed:
         return f"There is nothing to send. To delete {counted(completed, 'obsolete message')}, add --go."
     return "There is nothing to send."
 
 
-def estimate(document: Document) -> str:
+def estimate(document: Document, verb: Verb = "redrive") -> str:
     """How much a redrive would send, and how long it takes at least."""
     limits = f"{document['rate']:.15g} per second"
     if document["maxBytesPerSecond"] is not None:
         limits += f" and {decimal(int(document['maxBytesPerSecond']))}/s"
     messages = f"{counted(document['messages'], 'message')} ({decimal(document['payloadBytes'])} of payload)"
+    sentence = f"{messages} would be {_PARTICIPLES[verb]}."
     if document["seconds"] < 1:
-        return f"{messages} would be redriven."
-    return f"{messages} would be redriven. At {limits}, that takes at least {format_duration(document['seconds'])}."
+        return sentence
+    return f"{sentence} At {limits}, that takes at least {format_duration(document['seconds'])}."
 
 
-def stayed_table(stayed: Sequence[Stayed]) -> Table:
+def stayed_table(stayed: Sequence[Stayed], verb: Verb = "redrive") -> Table:
     """Messages that stay, by reason."""
     by_code: dict[str, list[Stayed]] = {}
     for entry in stayed:
@@ -466,14 +515,14 @@ def stayed_table(stayed: Sequence[Stayed]) -> Table:
         (code, len(entries), entries[0].text, ", ".join(entry.message.id for entry in entries[:3]))
         for code, entries in sorted(by_code.items(), key=lambda item: -len(item[1]))
     )
-    return terminal.table("Not redriven", ("why", ">messages", "explanation", "first IDs"), rows)
+    return terminal.table(f"Not {_PARTICIPLES[verb]}", ("why", ">messages", "explanation", "first IDs"), rows)
 
 
-def report_lines(report: Report) -> list[str]:
+def report_lines(report: Report, verb: Verb = "redrive") -> list[str]:
     """What a redrive did, in sentences."""
     took = f" in {format_duration(report.seconds)}" if report.seconds >= 1 else ""
     sent = f"{counted(len(report.moved), 'message')} ({decimal(report.payload_bytes)} of payload){took}"
-    lines = [f"Redrive {report.run} sent {sent if report.moved else 'no messages'}."]
+    lines = [f"{verb.capitalize()} {report.run} sent {sent if report.moved else 'no messages'}."]
     if outcomes := report.outcomes():
         names = {"open": "not known yet"}
         counts = ", ".join(f"{number:,} {names.get(name, name)}" for name, number in outcomes.items())

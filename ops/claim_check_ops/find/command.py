@@ -160,7 +160,8 @@ def _summary(result: SearchResult, shown: Sequence[FoundEvent], *, show_keys: bo
     if result.events:
         states = Counter(event.state for event in result.events).most_common()
         totals = ", ".join(f"{count:,} {state}" for state, count in states)
-        yield f"{counted(len(result.events), 'match', 'matches')} in {places}: {totals}."
+        found_in = ", ".join(dict.fromkeys(event.place for event in result.events))
+        yield f"{counted(len(result.events), 'match', 'matches')} in {found_in}: {totals}."
     elif result.complete:
         yield f"No matching event is recorded in {places}."
     if not result.complete:

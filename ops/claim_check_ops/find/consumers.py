@@ -97,7 +97,7 @@ class ConsumerSearch:
         sample = self.reading.receive(
             dlq,
             DEAD_LETTERS,
-            on_progress=lambda read, total: self.reading.on_progress(f"{self.name}: {read} of {total} dead letters"),
+            on_progress=lambda read, _: self.reading.on_progress(f"{self.name}: {counted(read, 'dead letter')} read"),
         )
         selection = self.reading.selection
         for message in sample.messages:

@@ -28,8 +28,9 @@ from claim_check_ops.inbox.deadlines import copy_notice, deadlines_of
 from claim_check_ops.inbox.loads import committed_items, what_stays
 from claim_check_ops.inbox.lookup import MAX_ROWS, find
 from claim_check_ops.inbox.rerun import CompletedEvents, KeptMessages, Rerun, RerunPlanner
+from claim_check_ops.inbox.scan import find_completed
 from claim_check_ops.inbox.skip import skip_event
-from claim_check_ops.inbox.views import row_document, row_table, state_in_words
+from claim_check_ops.inbox.views import after_skip, row_document, row_table, state_in_words
 from claim_check_ops.inventory import current_inventory
 from claim_check_ops.options import (
     BytesPerSecond,
@@ -58,7 +59,7 @@ Identity = Annotated[
     str,
     typer.Argument(
         help="Idempotency key of an event (its id, unless the producer set another one), SQS message id, or key of an "
-        "inbox row. Completed events are found only with --tenant and the idempotency key.",
+        "inbox row. In a large inbox, finding a completed event needs --tenant and the idempotency key.",
         metavar="ID",
     ),
 ]
@@ -91,14 +92,14 @@ def show(
             tenant=tenant,
             max_rows=max_rows,
             with_rejections=settings.dlq_url is None,
-        )
+        ) or find_completed(reader, identity, consumer=settings.consumer, tenant=tenant, max_rows=max_rows)
     now = time.time()
     tables = [row_table(row, now=now) for row in matching]
     terminal.show({"rows": [row_document(row, now=now) for row in matching]}, *tables, as_json=as_json)
     if not matching:
         text = f"No event with this ID was found in the inbox of {settings.service or settings.consumer}."
         if not tenant:
-            text += " To find completed work, use --tenant and the idempotency key."
+            text += " Completed events are only partly searched without --tenant and the idempotency key."
         if settings.foreign is not None:
             text += " The idempotency key of a CloudEvent is SOURCE#ID."
         terminal.echo(f"{text} To search all rows, outboxes, and dead-letter queues:", err=True)
@@ -157,7 +158,10 @@ def list_rows(
     cells = [_cells(row, now) for row in rows]
     if any(map(committed_items, rows)):
         headings.append(">committed items")
-        cells = [(*line, committed_items(row)) for line, row in zip(cells, rows, strict=True)]
+        cells = [
+            (*line, f"{row.position.items:,}" if row.position.items else None)
+            for line, row in zip(cells, rows, strict=True)
+        ]
     tables = [terminal.table(None, headings, cells)] if rows else []
     terminal.show(document, *tables, as_json=as_json)
     if as_json:
@@ -170,7 +174,9 @@ def list_rows(
         terminal.echo("To save the first failed message and run your handler on it:", err=True)
         terminal.echo(f"  {export_command(blocking[0], settings)}", err=True)
         terminal.echo("To see what skipping it would do:", err=True)
-        terminal.echo(f"  {for_consumer(f'inbox skip {shlex.quote(blocking[0].key)}', settings)}", err=True)
+        terminal.echo(
+            f"  {for_consumer(f'inbox skip {shlex.quote(blocking[0].key)} --note REASON', settings)}", err=True
+        )
     if tenant or not rows:
         terminal.echo("This command lists only unfinished events. To include completed ones:", err=True)
         find_all = for_consumer(f"find {_options(tenant=tenant, since='24h')}", settings)
@@ -215,9 +221,9 @@ def skip(
     if warning := what_stays([row], replaceable=dry_run and settings.dlq_url is not None):
         lines.append(warning)
     if dry_run:
-        lines.append("Nothing was skipped. To skip it, add --go.")
+        lines.append(f"Nothing was skipped. To skip it, add {'' if note else '--note REASON '}--go.")
     else:
-        lines.append("Skipped. At its next attempt, the message is deleted and its group continues.")
+        lines.append(f"Skipped. {after_skip(row)}")
     if deadlines is not None:
         lines += ["To save it and run your handler on it:", *wrapped_command(export_command(row, settings), indent=4)]
         if not dry_run and deadlines.no_rerun is None:
@@ -314,13 +320,15 @@ def rerun(
             planned = planner.plan(events.sample().messages)
             document = views.plan(planned, limit)
             document |= {"dryRun": True, "notKept": lost}
-            terminal.show(document, views.plan_table(document), views.dry_run(document), as_json=as_json)
+            terminal.show(
+                document, views.plan_table(document, "rerun"), views.dry_run(document, "rerun"), as_json=as_json
+            )
             failed = any(entry.action == "stay" for entry in planned)
         else:
             options = RedriveOptions(selection=Selection(), limit=limit)
             with commands.progress_bar(len(events.rows)) as on_progress:
                 report = Rerun(events, planner, options, run=secrets.token_hex(6), on_progress=on_progress).run()
-            commands.show_report(report, as_json=as_json, notKept=lost)
+            commands.show_report(report, as_json=as_json, verb="rerun", notKept=lost)
             failed = False
         if lost or unknown or failed or (before is None and not rows):
             raise typer.Exit(terminal.FAILED)

@@ -5,14 +5,14 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from claim_check.consume.inbox import is_paused
-from claim_check.consume.inbox.rows import awaits_replacement
+from claim_check.consume.inbox.rows import SKIPPED, awaits_replacement
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
     from claim_check.consume.inbox import InboxRow
 
-SENT_AGAIN: Final = "Sending or dropping the file again as a new event would load them twice."
+SENT_AGAIN: Final = "Sending or uploading the file again as a new event would load them twice."
 """Follows a sentence about the committed items of a load."""
 
 LOADED_TWICE: Final = (
@@ -25,7 +25,10 @@ def shown_state(row: InboxRow) -> str:
     """The state of a row for people.
 
     A paused load is stored as ``FAILED``, and an event as ``DEAD_LETTERED`` until its replacement is received.
+    A skipped event is stored as ``COMPLETED``.
     """
+    if row.state == "COMPLETED" and row.last_code == SKIPPED:
+        return "SKIPPED"
     if awaits_replacement(row):
         return "REPLACED"
     return "PAUSED" if is_paused(row) else row.state
@@ -43,6 +46,6 @@ def what_stays(rows: Iterable[InboxRow | None], *, replaceable: bool = True) -> 
         return ""
     advice = LOADED_TWICE if replaceable else f"{SENT_AGAIN} A new event must contain only the remaining items."
     if len(items) > 1:
-        return f"{len(items)} events are partly loaded. Their committed items stay in your tables. {advice}"
+        return f"{len(items):,} events are partly loaded. Their committed items stay in your tables. {advice}"
     (count,) = items.values()
-    return f"The event is partly loaded. The committed items ({count}) stay in your tables. {advice}"
+    return f"The event is partly loaded. The committed items ({count:,}) stay in your tables. {advice}"

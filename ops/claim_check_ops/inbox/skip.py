@@ -7,11 +7,12 @@ from typing import TYPE_CHECKING
 
 from claim_check.aws import wiring
 from claim_check.consume.inbox import Inbox, last_reason
-from claim_check.consume.inbox.rows import PAUSED, is_overdue
+from claim_check.consume.inbox.rows import PAUSED, SKIPPED, is_overdue
 from claim_check.errors import InvalidSetting
 from claim_check_ops import terminal
 from claim_check_ops.deployments import for_consumer
 from claim_check_ops.inbox.lookup import find
+from claim_check_ops.inbox.scan import find_completed
 
 if TYPE_CHECKING:
     from claim_check.consume.inbox import InboxRow
@@ -33,7 +34,14 @@ def skip_event(
             f"{identity}: {len(failing)} failed events. Fix: add --tenant, or name one by its key: {keys}"
         )
     if not rows:
-        raise InvalidSetting(f"{identity}: 0 failed events. Fix: see `{for_consumer('inbox list', settings)}`")
+        known = named or find_completed(store, identity, consumer=settings.consumer, tenant=tenant)
+        if known and all(row.state == "COMPLETED" and row.last_code == SKIPPED for row in known):
+            when = terminal.iso(known[0].updated_at)
+            raise InvalidSetting(f"{identity} was already skipped at {when} ({known[0].last_message})")
+        raise InvalidSetting(
+            f"{identity}: no event with this ID is waiting for a retry. "
+            f"Fix: see `{for_consumer('inbox list', settings)}`"
+        )
     if not dry_run:
         text = f"{last_reason(rows[0])[0]}, skipped by {terminal.operator()}: {terminal.printable(note) or 'no note'}"
         Inbox(store, consumer=settings.consumer, ttl_seconds=settings.inbox_ttl_seconds).skip(rows[0], note=text)

@@ -85,4 +85,17 @@ def row_table(row: InboxRow, *, now: float) -> Table:
     """A row for the terminal: what matters most comes first, and what does not apply is left out."""
     values = row_fields(row, now=now)
     values["payloadBytes"] = None if row.payload_bytes is None else decimal(row.payload_bytes)
-    return terminal.fields({label: values[name] or None for name, label in _LABELS.items()})
+    values["committedItems"] = values["committedItems"] and f"{values['committedItems']:,}"
+    labels = _LABELS
+    if values["state"] == "SKIPPED":
+        values["lastCode"] = None
+        labels = _LABELS | {"lastMessage": "note"}
+    return terminal.fields({label: values[name] or None for name, label in labels.items()})
+
+
+def after_skip(row: InboxRow) -> str:
+    """What happens after a skip, given the row as it was before."""
+    when = f"within {DEFAULT_BACKOFF.cap / 60:.0f} minutes"
+    if row.state == "FAILED":
+        when += f" of the last one (by {iso(row.updated_at + DEFAULT_BACKOFF.cap)})"
+    return f"The message is deleted and its group continues at the next attempt, {when}."

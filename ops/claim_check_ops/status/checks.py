@@ -15,6 +15,7 @@ from claim_check.aws.webhooks import deliver
 from claim_check.consume.inbox.rows import DELETED, RERUN, is_overdue, is_paused, is_rejection, is_stuck
 from claim_check.errors import ErrorCode
 from claim_check.limits import DEFAULT_STUCK_SECONDS
+from claim_check.retry import DEFAULT_BACKOFF
 from claim_check.settings import ConsumerSettings
 from claim_check.webhooks.endpoints import FAILURES, Endpoint
 from claim_check_ops.status import next_steps
@@ -31,7 +32,7 @@ from claim_check_ops.status.facts import (
     QueueFacts,
 )
 from claim_check_ops.status.model import Finding
-from claim_check_ops.terminal import counted, format_duration
+from claim_check_ops.terminal import counted, format_duration, iso
 
 if TYPE_CHECKING:
     from claim_check.consume.inbox import InboxRow
@@ -112,6 +113,7 @@ def check_queue(facts: QueueFacts) -> Iterator[Finding]:
     yield from running_redrives(facts.redrives, facts.functions.selector)
     yield from handler_triggers_itself(facts)
     yield from no_worker_polls(facts)
+    yield from skipped_message(facts)
     yield from stalled(facts)
     yield from stuck_messages(facts)
     yield from handler_hangs(facts)
@@ -160,19 +162,38 @@ def _minutes_without_worker(facts: QueueFacts) -> int:
     return 0 if facts.functions.names else facts.unpolled_minutes
 
 
+def skip_could_explain(facts: QueueFacts) -> bool:
+    """Whether messages wait for no visible reason, as they do between a skip and the next attempt."""
+    return _may_await_skipped_message(facts) and any((*stalled(facts), *old_messages(facts)))
+
+
+def _may_await_skipped_message(facts: QueueFacts) -> bool:
+    is_blocking = isinstance(facts.settings, ConsumerSettings) and not facts.settings.dlq_url
+    return is_blocking and not facts.rows and facts.queue is not None and facts.queue.in_flight > 0
+
+
+def skipped_message(facts: QueueFacts) -> Iterator[Finding]:
+    """A skipped message stays in the queue until its next attempt. It is only a note."""
+    if facts.continues_by is not None:
+        yield Finding(
+            f"a message was skipped; its group continues at the next attempt, by {iso(facts.continues_by)}",
+            severity="note",
+        )
+
+
 def stalled(facts: QueueFacts) -> Iterator[Finding]:
     """Messages have waited for a while, none has left the queue, and no handler holds a lease."""
-    if facts.queue is None or facts.functions.metrics is None:
+    if facts.queue is None or facts.functions.metrics is None or facts.continues_by is not None:
         return
     if _minutes_without_worker(facts) and not facts.rows:
         return  # reported by `no_worker_polls`
     due = facts.queue.visible + facts.queue.in_flight
     progressing = any(facts.metrics.deleted[-_QUIET_MINUTES:])
     if due and not progressing and not facts.leased and _have_waited(facts):
-        yield Finding(
-            f"{_messages_are(due)} waiting, and none is being completed",
-            next_steps.read_log(facts.functions.first, facts.functions.selector),
-        )
+        what = f"{_messages_are(due)} waiting, and none is being completed"
+        if _may_await_skipped_message(facts):
+            what += f"; if you just skipped one, its group continues within {DEFAULT_BACKOFF.cap / 60:.0f} minutes"
+        yield Finding(what, next_steps.read_log(facts.functions.first, facts.functions.selector))
 
 
 def _have_waited(facts: QueueFacts) -> bool:
@@ -266,7 +287,7 @@ def old_messages(facts: QueueFacts) -> Iterator[Finding]:
     if _stuck_rows(facts):
         return  # reported by `stuck_messages`
     age = facts.oldest_seconds or 0
-    if not facts.waiting or age <= facts.stuck_after:
+    if not facts.waiting or age <= facts.stuck_after or facts.continues_by is not None:
         return
     command = next_steps.read_log(facts.functions.first, facts.functions.selector)
     if facts.functions.first is None and facts.leased >= facts.waiting:

@@ -18,15 +18,18 @@ from botocore.exceptions import ClientError
 
 from claim_check.aws import wiring
 from claim_check.aws.endpoint_table import DynamoDbEndpoints
-from claim_check.consume.inbox.rows import UNFINISHED
+from claim_check.consume.inbox.rows import SKIPPED, UNFINISHED
 from claim_check.errors import ClaimCheckError
 from claim_check.messages.delivery import queue_name
 from claim_check.outbox.rows import own_destinations
+from claim_check.retry import DEFAULT_BACKOFF
 from claim_check.settings import ConsumerSettings, DeadLetterSettings, IngestSettings, RelaySettings, WebhookSettings
 from claim_check.tables import is_database_url
 from claim_check_ops import aws
 from claim_check_ops.deployments import COMPONENT_KINDS, ComponentSettings, deployed, selector, settings_of
 from claim_check_ops.dlq.announcement import Running, running
+from claim_check_ops.inbox import lookup
+from claim_check_ops.inbox.scan import some_completed_rows
 from claim_check_ops.inventory import Deployment, Inventory, current_inventory
 from claim_check_ops.status import checks
 from claim_check_ops.status.facts import (
@@ -174,7 +177,7 @@ def read_component(kind: type[ComponentSettings], functions: Sequence[Deployment
     function_names = [function.name for function in functions if function.name]
     if isinstance(settings, ConsumerSettings | IngestSettings):
         queue_facts = _read_queue(settings, component.name, function_names, region, option)
-        queue_facts = replace(queue_facts, log_group=first.log_group)
+        queue_facts = replace(queue_facts, log_group=first.log_group, continues_by=_read_skips(queue_facts))
         _set_queue_numbers(component, queue_facts)
         findings = checks.check_queue(queue_facts)
     elif isinstance(settings, RelaySettings):
@@ -218,6 +221,17 @@ def _read_queue(
         now=time.time(),
         stuck_after=region.stuck_after,
     )
+
+
+def _read_skips(facts: QueueFacts) -> float | None:
+    """The latest time for the next attempt of a recently skipped message. The scan runs only if it could matter."""
+    settings = facts.settings
+    if not isinstance(settings, ConsumerSettings) or not checks.skip_could_explain(facts):
+        return None
+    store = wiring.inbox_table(settings.inbox_table)
+    delay = DEFAULT_BACKOFF.cap
+    rows = some_completed_rows(store, settings.consumer, after=facts.now - delay, max_rows=lookup.MAX_ROWS)
+    return max((row.updated_at + delay for row in rows if row.last_code == SKIPPED), default=None)
 
 
 def _read_dlq(sqs: SQSClient, url: str | None) -> aws.Queue | None:

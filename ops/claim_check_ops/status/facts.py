@@ -118,6 +118,7 @@ class QueueFacts:
         rows: Unfinished rows of the inbox. An ingest has none.
         dead_rows: Dead-lettered rows of the inbox; they are only read if the dead-letter queue has messages.
         log_group: Where a worker logs, if that is known.
+        continues_by: When the group of a recently skipped message continues at the latest, in epoch seconds.
         now: When this was read, in epoch seconds.
         stuck_after: Seconds after which a message is too old, and unfinished work is stuck.
     """
@@ -132,6 +133,7 @@ class QueueFacts:
     stuck_after: float
     dead_rows: Sequence[InboxRow] = ()
     log_group: str | None = None
+    continues_by: float | None = None
 
     @property
     def metrics(self) -> Metrics:

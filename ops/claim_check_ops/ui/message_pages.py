@@ -21,7 +21,7 @@ from claim_check_ops.inbox.deadlines import copy_notice, deadlines_of
 from claim_check_ops.inbox.loads import what_stays
 from claim_check_ops.inbox.lookup import find
 from claim_check_ops.inbox.skip import can_be_skipped, skip_event
-from claim_check_ops.inbox.views import row_table
+from claim_check_ops.inbox.views import after_skip, row_table
 from claim_check_ops.inventory import current_inventory
 from claim_check_ops.selection import Selection
 from claim_check_ops.ui.addresses import function_name, optional, required
@@ -93,8 +93,8 @@ class MessagePages:
     def skip(self) -> str:
         """``claim-check inbox skip --go``."""
         settings = consumer_settings(current_inventory(), os.environ, function=function_name())
-        skip_event(settings, required("id"), note=required("note"))
-        return result_page("Skipped", "The message is deleted at its next attempt. Your reason is in its inbox row.")
+        row = skip_event(settings, required("id"), note=required("note"))
+        return result_page("Skipped", f"{after_skip(row)} Your reason is in its inbox row.")
 
     def delete(self) -> str:
         """``claim-check dlq delete --go``."""

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 
 from claim_check import tables
@@ -55,6 +55,18 @@ class FakeInboxReader:
             for row in page:
                 if row.consumer == consumer and row.state == "COMPLETED" and after <= row.updated_at < before:
                     yield row
+
+    def changed_rows(
+        self, *, after: float, tenants: Collection[str], on_skipped: Callable[[int], object]
+    ) -> Iterator[InboxRow]:
+        """Rows that were changed since a time."""
+        with self.faults.around("scan"):
+            rows = list(self.rows_by_key.values())
+        for row in rows:
+            if row.updated_at >= after and (not tenants or row.tenant_id in tenants):
+                yield row
+            else:
+                on_skipped(1)
 
     def replace(self, row: InboxRow, *, guard: Guard | None) -> Refused | None:
         """A guarded write, for the commands that change rows."""

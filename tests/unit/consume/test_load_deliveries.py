@@ -51,7 +51,7 @@ def test_a_load_is_dead_lettered_with_its_reason_at_its_last_receive_and_a_redri
     world, sent, consumer = after_continuations(10, max_receive_count=10)
     state = state_of(world.row(sent), world.clock.now())
     assert (state.status, state.code) == ("dead-lettered", "DeadlineExceeded")
-    assert f"committed {state.items} items. Fix: redrive it" in world.row(sent).last_message
+    assert f"committed {state.items:,} items. Fix: redrive it" in world.row(sent).last_message
     world.redrive()
     world.settle(lambda: consumer)
     assert_loaded(world.table.applied, ITEMS)

@@ -17,7 +17,7 @@ from claim_check.consume.inbox.rows import Position
 from claim_check.errors import Unavailable
 from claim_check.settings import RelaySettings
 from claim_check.testing.clock import START
-from claim_check_ops.dlq.messages import MessageInspector, PayloadCheck
+from claim_check_ops.dlq.messages import DeadLetteredMessage, MessageInspector, PayloadCheck
 from claim_check_ops.dlq.queue import DeadLetterQueue
 from claim_check_ops.find import consumers
 from claim_check_ops.ui import dead_letter_pages, formats, message_pages, outbox_pages, pages, receiver
@@ -280,7 +280,7 @@ def test_giving_up_a_paused_load_says_what_stays(console):
     console.command.rows(paused)
     shown = text(console.get("/message", id="a"))
     assert "saves a copy in the inbox row before it deletes the message" in shown
-    assert "The committed items (4200) stay in your tables." in shown
+    assert "The committed items (4,200) stay in your tables." in shown
     assert "failed" not in shown.lower()
 
 
@@ -382,3 +382,25 @@ def test_an_error_names_its_cause_once_and_its_fix(console):
     assert re.search("Function missing does not exist .* Fix: check", shown)
     assert shown.count("account") == 1
     assert "Page not found" in console.get("/nothing", status=404)
+
+
+def test_a_skipped_event_is_not_shown_as_completed(console):
+    skipped = row("COMPLETED", "a", last_code="Skipped", last_message="skipped by ann: bad total")
+    console.command.rows(skipped)
+    page = console.get("/message", id=skipped.key)
+    assert "Message a Skipped" in text(page)
+    assert "skipped, not processed. skipped by ann: bad total" in text(page)
+    with console.client.get(values(page, r'rel="icon" href="([^"]*)"')[0]) as icon:
+        assert icon.mimetype == "image/svg+xml"
+
+
+def test_a_group_of_invalid_files_offers_replace_first_and_names_its_partial_load(console):
+    console.world.dead(2)
+    first, second = console.world.table.rows.values()
+    console.world.table.rows[second.key] = replace(second, fingerprint=second.fingerprint_at(Position(1, 1699)))
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(DeadLetteredMessage, "reason", "InvalidPayload")
+        shown = text(console.get("/consumer"))
+    assert shown.index("dlq replace") < shown.index("only after the handler has changed") < shown.index("dlq redrive")
+    assert f"Partly loaded: {second.message_id} of tenant {second.tenant_id}, 1,699 items committed" in shown
+    assert f"Partly loaded: {first.message_id} " not in shown

@@ -83,7 +83,9 @@ def test_the_only_pipeline_is_found_by_its_functions(deploy: Deploy) -> None:
 
 def test_of_several_pipelines_one_must_be_named(deploy: Deploy) -> None:
     deploy(one=A, two=B)
-    with pytest.raises(DeploymentNotFound, match=r"2 pipelines.*--pipeline.*https://sqs/0/a \(one\), https://sqs/0/b"):
+    with pytest.raises(
+        DeploymentNotFound, match=r"more than one pipeline.*--pipeline.*https://sqs/0/a \(one\), https://sqs/0/b"
+    ):
         producer_settings(Inventory(), {})
     assert producer_settings(Inventory(), {}, queue_url="https://sqs/0/b").bucket == "b"
     with pytest.raises(
@@ -151,7 +153,9 @@ def test_everything_else_is_found_with_the_consumers(deploy: Deploy) -> None:
 def test_one_of_several_consumers_must_be_named(deploy: Deploy) -> None:
     deploy(one=consumer("documents"), two=consumer("audit"))
     assert consumer_settings(Inventory(), {}, consumer="audit").consumer == "audit"
-    with pytest.raises(DeploymentNotFound, match=r"2 consumers.*--consumer.*audit \(two\), documents \(one\)"):
+    with pytest.raises(
+        DeploymentNotFound, match=r"more than one consumer.*--consumer.*audit \(two\), documents \(one\)"
+    ):
         consumer_settings(Inventory(), {})
 
 
@@ -188,7 +192,7 @@ def test_an_ingest_is_named_configured_or_the_only_one(deploy: Deploy) -> None:
     with pytest.raises(DeploymentNotFound, match="is not part of any ingest"):
         ingest_settings(Inventory(), {}, function="other")
     deploy(f=ingest("a"), g=ingest("b"))
-    with pytest.raises(DeploymentNotFound, match=r"2 ingests.*--ingest"):
+    with pytest.raises(DeploymentNotFound, match=r"more than one ingest.*--ingest"):
         ingest_settings(Inventory(), {})
 
 

@@ -8,6 +8,7 @@ from claim_check.consume.inbox import PAUSED
 from claim_check.consume.inbox.rows import Position
 from tests.support.dlq_command import Command
 from tests.support.dlq_world import DlqWorld, broken
+from tests.support.replacements import ReplacementWorld, csv_file
 
 EXPLANATION = "the message reached its maximum receive count before the load finished; a redrive resumes after item 420"
 
@@ -41,7 +42,31 @@ def test_list_and_show_explain_it(run):
     shown = run("show", message["sqsMessageId"])
     assert EXPLANATION in shown
     assert "committed items 420" in shown
+    assert "(in the dead-letter queue)" in shown
 
 
 def test_delete_says_that_committed_items_stay(run):
     assert "The committed items (420) stay in your tables." in run("delete", "--reason", PAUSED)
+
+
+def test_a_partly_loaded_file_stands_out_in_its_group(tmp_path, monkeypatch):
+    world = ReplacementWorld(tmp_path)
+    for number in range(11):
+        world.send(world.envelope(csv_file(1, row1=-1), identity=f"small-{number}", content_type="text/csv"))
+    world.work()
+    world.fail()
+    [load] = [message for message in world.dlq().sample().messages if message.event_id == "file"]
+    listed = " ".join(Command(world, tmp_path, monkeypatch).run("list").replace("\\", "").split())
+    heading, _, loads = listed.partition("Partly loaded: file of tenant")
+    assert "12 " in heading
+    assert "item 1 " not in heading
+    assert "items committed" in loads
+    assert f"dlq replace {load.id} FILE" in loads
+
+
+def test_replace_comes_first_if_the_file_is_invalid(tmp_path, monkeypatch):
+    world = ReplacementWorld(tmp_path)
+    world.fail(csv_file(row1="x", row2="x"))
+    command = Command(world, tmp_path, monkeypatch)
+    for printed in (command.run("list"), command.run("show", "file")):
+        assert printed.index("dlq replace") < printed.index("A redrive sends the same") < printed.index("dlq redrive")

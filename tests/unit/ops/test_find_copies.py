@@ -3,8 +3,10 @@
 import pytest
 
 from claim_check_ops.dlq.queue import DeadLetterQueue
+from claim_check_ops.find.command import _summary
 from claim_check_ops.find.consumers import ConsumerSearch
 from claim_check_ops.find.reading import Reading
+from claim_check_ops.find.results import SearchResult
 from claim_check_ops.selection import Selection
 from tests.support.replacements import CORRECTED, ReplacementWorld, csv_file
 
@@ -19,14 +21,14 @@ def world(tmp_path, monkeypatch):
     return world
 
 
-def events(world):
+def events(world, on_progress=lambda _: None):
     reading = Reading(
         selection=Selection(),
         since=None,
         before=None,
         now=world.clock.now(),
         max_rows=100,
-        on_progress=lambda _: None,
+        on_progress=on_progress,
         receive=DeadLetterQueue.sample,
     )
     search = ConsumerSearch(reading=reading, settings=world.dlq().settings, option="")
@@ -86,3 +88,13 @@ def test_an_event_whose_replacement_is_queued_is_not_dead_lettered(world):
     assert lines(world) == [("REPLACED", None, "the new file has not been received yet", 5)]
     world.work()
     assert lines(world) == [("COMPLETED", None, None, None)]
+
+
+def test_progress_names_no_estimated_total_and_the_summary_only_places_with_matches(world):
+    world.dead(2)
+    progress = []
+    found = events(world, progress.append)
+    place = found[0].place
+    assert progress[-1] == f"{place}: 2 dead letters read"
+    result = SearchResult(events=found, searched=[place, "other"], gaps=[], other_tenants=[])
+    assert next(_summary(result, found, show_keys=False)) == f"2 matches in {place}: 2 DEAD_LETTERED."

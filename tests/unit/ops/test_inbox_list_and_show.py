@@ -44,7 +44,7 @@ def test_one_row_is_shown(command: Command) -> None:
 def test_a_row_that_is_not_there_is_told(command: Command) -> None:
     code, _, err = command.run("inbox", "show", "nobody")
     assert code == 1
-    assert "To find completed work, use --tenant" in err
+    assert "only partly searched without --tenant" in err
     code, out, err = command.run("inbox", "show", "nobody", "--tenant", "t-1", "--json")
     assert (code, json.loads(out)) == (1, {"rows": []})
     assert "use --tenant" not in err

@@ -307,7 +307,7 @@ def test_a_group_continues_when_the_event_that_blocks_it_is_skipped(monkeypatch:
     assert "Skipped" in command.run(identity, "--go", name="skip")
     world.settle(lambda: world.consumer(handler, dead_letter=False))
     assert [world.effects(one) for one in (blocking, behind)] == [0, 1]
-    assert "0 failed events" in command.run(identity, "--go", name="skip", code=2)
+    assert "was already skipped" in command.run(identity, "--go", name="skip", code=2)
 
 
 def test_a_skipped_event_is_rerun_if_it_is_named(command: Command) -> None:

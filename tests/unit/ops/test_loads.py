@@ -18,7 +18,7 @@ from tests.support.status_world import reader, row
 
 POSITION = "f" * 64 + "@1/4200"
 PAUSED_ROW = row("FAILED", "a", last_code=PAUSED, fingerprint=POSITION)
-STAYS = "The event is partly loaded. The committed items (4200) stay in your tables."
+STAYS = "The event is partly loaded. The committed items (4,200) stay in your tables."
 
 
 @pytest.fixture

@@ -9,10 +9,11 @@ from types import SimpleNamespace
 import pytest
 
 from claim_check.consume.inbox.rows import ERASED, SKIPPED, WITHDRAWN, Position
-from claim_check.errors import AccessDenied
+from claim_check.errors import AccessDenied, InvalidSetting
 from claim_check.states.event_state import state_of
 from claim_check_ops import send
 from claim_check_ops.dlq.planner import RedrivePlanner
+from claim_check_ops.dlq.queue import DeadLetterQueue
 from claim_check_ops.dlq.report import Moved
 from claim_check_ops.dlq.views import Groups
 from claim_check_ops.inbox.skip import skip_event
@@ -22,6 +23,7 @@ from tests.support.dlq_world import DAY, SOURCE_SECONDS, DlqWorld
 from tests.support.harness import TTL_SECONDS
 from tests.support.status_world import row
 
+DLQ_OF = DeadLetterQueue.of  # the fixture replaces it
 RERUN = ("inbox", "rerun", "--id", "e-1")
 
 
@@ -170,3 +172,32 @@ def test_a_group_of_dead_letters_shows_only_what_its_errors_share():
     for message in world.dlq().sample().messages:
         groups.add(message)
     assert [group["error"] for group in groups.documents(lambda *_: "")] == ["line …: column … is bad"]
+
+
+def test_a_skip_says_when_the_group_continues_and_is_shown_with_its_note(pipeline):
+    block(pipeline)
+    assert "--note REASON" in pipeline.run("inbox", "list")
+    assert "add --note REASON --go" in pipeline.run("inbox", "skip", "e-1")
+    [failed] = pipeline.world.table.rows.values()
+    skipped = pipeline.run("inbox", "skip", "e-1", "--note", "bad total", "--go")
+    assert f"within 15 minutes of the last one (by {iso(failed.updated_at + 900)})" in skipped
+    shown = " ".join(pipeline.run("inbox", "show", "e-1").split())
+    assert shown.startswith("event e-1 state SKIPPED note HandlerFailed, skipped by")
+    assert "bad total" in shown
+    assert "was already skipped" in pipeline.run("inbox", "skip", "e-1", "--go", code=2)
+
+
+def test_a_rerun_is_not_called_a_redrive(pipeline):
+    block(pipeline)
+    pipeline.run("inbox", "skip", "e-1", "--go")
+    pipeline.settle()
+    planned = pipeline.run(*RERUN)
+    assert "would be rerun" in planned
+    assert "explanation" not in planned
+    pipeline.world.busy.meanwhile = lambda: pipeline.world.deliver(pipeline.consumer(pipeline.record))
+    assert "redriv" not in (planned + pipeline.run(*RERUN, "--go")).lower()
+
+
+def test_replace_without_a_dead_letter_queue_says_what_to_do_instead(pipeline):
+    with pytest.raises(InvalidSetting, match="skip it and publish the corrected data as a new event"):
+        DLQ_OF(pipeline.settings, archive_bucket=None)

@@ -20,10 +20,12 @@ from claim_check.tables import InboxState, OutboxState
 from claim_check.testing.clock import START
 from claim_check.webhooks.endpoints import FAILURES, Endpoint
 from claim_check_ops import aws
+from claim_check_ops.inbox import lookup
 from claim_check_ops.inventory import Deployment
 from claim_check_ops.status.checks import active_alarms
 from claim_check_ops.status.collect import read_alarms, read_component, unread_queues
 from claim_check_ops.status.model import Component, Finding
+from claim_check_ops.terminal import iso
 from tests.support.fakes.aws_clients import FakeCloudWatch, FakeSqs
 from tests.support.fakes.outbox_table import FakeOutboxTable
 from tests.support.status_world import (
@@ -439,3 +441,28 @@ def test_dead_lettered_messages_do_not_count_as_out(deleted, dead_lettered, done
         }
     )
     assert (found.curves["done"], found.out_per_minute) == (done, sum(done) / 10)
+
+
+def after_a_skip(*rows: InboxRow, depth: dict[str, object] = IN_FLIGHT) -> Component:
+    metrics = {("documents", "ApproximateAgeOfOldestMessage"): [7200.0]}
+    return seen(*rows, variables={"CLAIM_CHECK_DLQ_URL": ""}, queues={QUEUE: depth}, metrics=metrics)
+
+
+def test_a_group_that_waits_for_a_skipped_message_needs_nobody() -> None:
+    found = after_a_skip(row("COMPLETED", "a", last_code="Skipped"))
+    what = f"a message was skipped; its group continues at the next attempt, by {iso(START + 840)}"
+    assert found.findings == [Finding(what, severity="note")]
+
+
+def test_a_skip_explains_only_its_own_wait() -> None:
+    skipped = row("COMPLETED", "a", last_code="Skipped")
+    assert problems(after_a_skip(skipped, depth=VISIBLE))
+    assert problems(after_a_skip(row("COMPLETED", "a")))
+    assert problems(after_a_skip(row("COMPLETED", "a", last_code="Skipped", consumer="other")))
+    assert problems(after_a_skip(row("COMPLETED", "a", last_code="Skipped", updated_at=START - 901)))
+
+
+def test_a_skip_that_the_scan_does_not_reach_is_named_as_a_possible_cause(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(lookup, "MAX_ROWS", 1)
+    found = after_a_skip(row("COMPLETED", "a"), row("COMPLETED", "b"), row("COMPLETED", "c", last_code="Skipped"))
+    assert any("if you just skipped one, its group continues within 15 minutes" in what for what in problems(found))

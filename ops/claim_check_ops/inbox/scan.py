@@ -1,0 +1,47 @@
+"""A bounded look at completed rows, which no index has. It is only ever a hint, so it doesn't fail."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from typing import TYPE_CHECKING
+
+from botocore.exceptions import BotoCoreError, ClientError
+
+from claim_check.consume.inbox.rows import is_withdrawn
+from claim_check.errors import ClaimCheckError
+from claim_check_ops.inbox.lookup import MAX_ROWS, EventIds, tenant_of
+
+if TYPE_CHECKING:
+    from claim_check.consume.inbox import InboxRow, InboxStore
+
+
+class _LimitReached(Exception):
+    """Ends the scan."""
+
+
+def some_completed_rows(store: InboxStore, consumer: str, *, after: float, max_rows: int) -> list[InboxRow]:
+    """A consumer's completed rows among the first ``max_rows`` of the table; none if the scan is denied."""
+    read = 0
+
+    def count(rows: int) -> None:
+        nonlocal read
+        read += rows
+        if read > max_rows:
+            raise _LimitReached
+
+    found = []
+    with suppress(_LimitReached, ClaimCheckError, ClientError, BotoCoreError):
+        for row in store.changed_rows(after=after, tenants=(), on_skipped=count):
+            count(1)
+            if row.consumer == consumer and row.state == "COMPLETED":
+                found.append(row)
+    return found
+
+
+def find_completed(
+    store: InboxStore, identity: str, *, consumer: str, tenant: str | None, max_rows: int = MAX_ROWS
+) -> list[InboxRow]:
+    """Those of `some_completed_rows` that an ID means."""
+    ids = EventIds([identity])
+    rows = some_completed_rows(store, consumer, after=0.0, max_rows=max_rows)
+    return [row for row in rows if ids.of(row) and tenant in {None, tenant_of(row)} and not is_withdrawn(row)]
