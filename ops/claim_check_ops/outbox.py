@@ -59,7 +59,7 @@ def list_rows(
 ) -> None:
     """List messages that were not sent.
 
-    Exits with 0, or with 2 if the command is used wrongly or an AWS service refuses or does not answer.
+    Exits with 0 on success, and 2 on a usage or AWS error.
     """
     with exit_codes(failed=WRONG_USE):
         found = list(islice(_failed_rows(outbox, function).rows(state), limit + 1))
@@ -83,8 +83,7 @@ def retry(
 
     FIFO groups keep their order. Failed messages that are too old, or whose payload no longer exists, are not sent.
 
-    Exits with 0 if all will be sent, 1 if some will not, 2 if the command is used wrongly or an AWS service refuses or
-    does not answer.
+    Exits with 0 if all will be sent, 1 if some will not, and 2 on a usage or AWS error.
     """
     _decide(FailedRows.retry, keys, every=every, hurry=True, outbox=outbox, function=function, as_json=as_json)
 
@@ -101,8 +100,7 @@ def discard(
 ) -> None:
     """Discard failed messages: they are never sent, and their message groups continue without them.
 
-    Exits with 0 if all were discarded, 1 if some were not, 2 if the command is used wrongly or an AWS service refuses
-    or does not answer.
+    Exits with 0 if all were discarded, 1 if some were not, and 2 on a usage or AWS error.
     """
     _decide(FailedRows.discard, keys, every=every, ask=not yes, outbox=outbox, function=function, as_json=as_json)
 
@@ -119,7 +117,7 @@ def relay(
     The settings come from the environment variables of the relay's Lambda function. Logs and metrics are printed as
     JSON lines. Messages in PostgreSQL are sent at once, those in DynamoDB within a second or so.
 
-    Exits with 0 after a signal, 1 if the table refuses, 2 if a setting is wrong.
+    Exits with 0 after a signal, 1 if the table rejects its requests, and 2 if a setting is invalid.
     """
     with exit_codes(), health(health_file) as alive:
         sweep = Sweep(wiring.relay(RelaySettings.from_environment(os.environ)), alive=alive)

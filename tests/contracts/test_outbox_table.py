@@ -390,7 +390,7 @@ class Hand:
 
 
 @pytest.mark.parametrize("group", [False, True], ids=["row", "group"])
-def test_another_relay_takes_over_when_the_lease_has_ended(case: Case, group: bool) -> None:  # noqa: FBT001
+def test_another_relay_takes_over_when_the_lease_has_ended(case: Case, *, group: bool) -> None:
     row, behind = two() if group else (row_of(), row_of())
     case.stage(row)
     stalled = Hand(case, row)
@@ -434,7 +434,7 @@ def test_a_backoff_is_ended_and_the_group_keeps_its_order(case: Case) -> None:
 
 
 @pytest.mark.parametrize("group", [False, True], ids=["row", "group"])
-def test_ending_a_backoff_takes_no_row_from_a_relay(case: Case, group: bool) -> None:  # noqa: FBT001
+def test_ending_a_backoff_takes_no_row_from_a_relay(case: Case, *, group: bool) -> None:
     """The operator's clock is behind, so that the row seems to wait."""
     row = replace(row_of(group_name()) if group else row_of(), due_at=NOW)
     case.stage(row)

@@ -173,8 +173,8 @@ class Reconciliation(ABC):
             remaining_seconds: Time until this process ends.
 
         Raises:
-            AccessDenied: The bucket refuses to show an object.
-            ReadRefused: A table or the bucket refuses.
+            AccessDenied: Access to an object was denied.
+            ReadRefused: A table or the bucket rejected a read.
             Unavailable: A service did not answer; the next call continues.
         """
         return self._call(remaining_seconds, only_if_due=True)

@@ -20,7 +20,7 @@ from claim_check.errors import InvalidSetting
 from claim_check.limits import DEFAULT_STUCK_SECONDS
 from claim_check_ops import terminal
 from claim_check_ops.deployments import consumer_settings, for_consumer
-from claim_check_ops.dlq import commands, views
+from claim_check_ops.dlq import redrive_commands, views
 from claim_check_ops.dlq.pace import Limit
 from claim_check_ops.dlq.redrive import RedriveOptions
 from claim_check_ops.inbox.copies import export_command, has_message, how_to_process
@@ -80,7 +80,7 @@ def show(
 ) -> None:
     """Show what the inbox knows about an event or message.
 
-    Exits with 0 if it was found, 1 if not, 2 if the command is used wrongly or the inbox cannot be read.
+    Exits with 0 if the event was found, 1 if not, and 2 on a usage error or if the inbox can't be read.
     """
     with terminal.exit_codes(failed=terminal.WRONG_USE):
         settings = consumer_settings(current_inventory(), os.environ, function=function, consumer=consumer)
@@ -134,7 +134,7 @@ def list_rows(
 
     To include completed events, use `claim-check find`.
 
-    Exits with 0, or with 2 if the command is used wrongly or the inbox cannot be read.
+    Exits with 0 on success, and 2 on a usage error or if the inbox can't be read.
     """
 
     def wanted(row: InboxRow) -> bool:
@@ -204,7 +204,7 @@ def skip(
     Items that tx.load has committed stay, and sending the file again as a new event would load them twice. A rerun
     resumes after them.
 
-    Exits with 0, with 1 if an AWS service refuses or does not answer, with 2 if there is no such event.
+    Exits with 0 on success, 1 on an AWS error, and 2 if there is no such event.
     """
     with terminal.exit_codes():
         settings = consumer_settings(current_inventory(), os.environ, function=function, consumer=consumer)
@@ -280,8 +280,8 @@ def rerun(
 
     To continue, run the same command again: events that were completed again are not selected.
 
-    Exits with 0 if all selected events are done, with 1 if some are not or an AWS service refuses or does not answer,
-    with 2 if the command is used wrongly, with 130 if it was interrupted.
+    Exits with 0 if all selected events are done, 1 if some are not or on an AWS error, 2 on a usage error, and 130 if
+    interrupted.
     """
     if before is None and not identity:
         raise typer.BadParameter("pass --before, or name a skipped event with --id")
@@ -326,9 +326,9 @@ def rerun(
             failed = any(entry.action == "stay" for entry in planned)
         else:
             options = RedriveOptions(selection=Selection(), limit=limit)
-            with commands.progress_bar(len(events.rows)) as on_progress:
+            with redrive_commands.progress_bar(len(events.rows)) as on_progress:
                 report = Rerun(events, planner, options, run=secrets.token_hex(6), on_progress=on_progress).run()
-            commands.show_report(report, as_json=as_json, verb="rerun", notKept=lost)
+            redrive_commands.show_report(report, as_json=as_json, verb="rerun", notKept=lost)
             failed = False
         if lost or unknown or failed or (before is None and not rows):
             raise typer.Exit(terminal.FAILED)

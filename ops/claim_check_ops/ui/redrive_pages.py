@@ -12,12 +12,12 @@ from flask import abort, redirect, render_template, request
 from claim_check.errors import InvalidSetting
 from claim_check_ops.dlq import views
 from claim_check_ops.dlq.announcement import stop_all
-from claim_check_ops.dlq.commands import DEFAULT_RATE
 from claim_check_ops.dlq.order import order_warning, out_of_order
 from claim_check_ops.dlq.pace import Limit
 from claim_check_ops.dlq.planner import RedrivePlanner
 from claim_check_ops.dlq.queue import find_dlq
 from claim_check_ops.dlq.redrive import RedriveOptions
+from claim_check_ops.dlq.redrive_commands import DEFAULT_RATE
 from claim_check_ops.options import MIN_RATE, parse_bytes_per_second
 from claim_check_ops.selection import Selection
 from claim_check_ops.ui.addresses import function_name, link, optional, repeated, required

@@ -18,7 +18,7 @@ from claim_check.limits import DEFAULT_STUCK_SECONDS
 from claim_check.settings import ConsumerSettings
 from claim_check_ops.aws import explained
 from claim_check_ops.deployments import consumer_function
-from claim_check_ops.dlq.commands import DEFAULT_SAMPLE
+from claim_check_ops.dlq.inspect_commands import DEFAULT_SAMPLE
 from claim_check_ops.dlq.queue import find_dlq
 from claim_check_ops.inventory import current_inventory
 from claim_check_ops.status.collect import collect_status, redrives_of

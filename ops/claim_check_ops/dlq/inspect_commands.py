@@ -1,0 +1,329 @@
+"""``dlq list``, ``show``, and ``export``, which change nothing."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from dataclasses import asdict
+from functools import partial
+from pathlib import Path
+from typing import Annotated, Final
+
+import typer
+from rich.console import Console
+from rich.filesize import decimal
+from rich.table import Table
+
+from claim_check.errors import ErrorCode, InvalidSetting
+from claim_check_ops import terminal
+from claim_check_ops.deployments import for_consumer
+from claim_check_ops.dlq import views
+from claim_check_ops.dlq.export import check_new, export_message
+from claim_check_ops.dlq.invocation import (
+    Identity,
+    command_for_same_queue,
+    exit_if_incomplete,
+    messages_with_id,
+    open_dlq,
+    receive_sample,
+    report_unmatched,
+)
+from claim_check_ops.dlq.messages import DeadLetteredMessage, Unreadable
+from claim_check_ops.dlq.options import (
+    Archive,
+    ArchiveBucket,
+    Causes,
+    Count,
+    DlqUrl,
+    Errors,
+    Everything,
+    Ids,
+    Ingest,
+    Newer,
+    Older,
+    Reasons,
+    SourceQueue,
+)
+from claim_check_ops.dlq.planner import Planned, RedrivePlanner
+from claim_check_ops.dlq.queue import DeadLetterQueue, Sample
+from claim_check_ops.dlq.tenants import check_other_tenants
+from claim_check_ops.inbox.copies import messages_to_export
+from claim_check_ops.options import (
+    Consumer,
+    Function,
+    Tenants,
+    Types,
+)
+from claim_check_ops.selection import Selection
+from claim_check_ops.terminal import AsJson, counted, wrapped_command
+
+DEFAULT_SAMPLE: Final = 1000
+
+
+def list_(
+    context: typer.Context,
+    *,
+    reason: Reasons = None,
+    error: Errors = None,
+    cause: Causes = None,
+    tenant: Tenants = None,
+    event_type: Types = None,
+    identity: Ids = None,
+    older_than: Older = None,
+    newer_than: Newer = None,
+    limit: Count = DEFAULT_SAMPLE,
+    everything: Everything = False,
+    messages: Annotated[bool, typer.Option("--messages", help="Also print a line for each message.")] = False,
+    function: Function = None,
+    consumer: Consumer = None,
+    ingest: Ingest = None,
+    dlq_url: DlqUrl = None,
+    source_queue: SourceQueue = None,
+    archive: Archive = True,
+    archive_bucket: ArchiveBucket = None,
+    as_json: AsJson = False,
+) -> None:
+    """List dead-lettered messages, grouped by error, with the next command to run for each group.
+
+    Listing changes nothing. Messages are received and made visible again right away, even after Ctrl-C. From a FIFO
+    queue, SQS returns at most ten messages per message group.
+
+    The filters are the same as for `redrive`, and apply only to the messages that were read (see --all).
+
+    Whether a group can be redriven is judged from its first ten messages; `redrive` without --go checks every message.
+    When retention ends, the payload is deleted and the inbox row expires. If SQS itself moved a message, its reason
+    comes from the inbox, and is `Untraced` if the inbox has no record of it.
+
+    Exits with 0 on success, 1 if an AWS request fails, and 2 on a usage error.
+    """
+    selection = Selection(
+        reasons=reason or (),
+        errors=error or (),
+        causes=cause or (),
+        tenants=tenant or (),
+        types=event_type or (),
+        ids=identity or (),
+        older_than=older_than,
+        newer_than=newer_than,
+    )
+    with open_dlq(
+        function, consumer, ingest, dlq_url, archive_bucket, archive=archive, source_queue=source_queue
+    ) as dlq:
+        by_cause = views.Groups(dlq)
+        rows = []
+        claims = []
+        seen_ids: set[str] = set()
+
+        def count(message: DeadLetteredMessage) -> None:
+            if not selection.matches(message, now=dlq.runtime.now()):
+                return
+            seen_ids.update(message.ids.intersection(selection.ids))
+            by_cause.add(message)
+            if messages and message.claim is not None:
+                claims.append(message)
+            if messages or as_json:
+                rows.append(
+                    views.message_document(
+                        message, now=dlq.runtime.now(), retention_seconds=dlq.settings.inbox_ttl_seconds
+                    )
+                )
+
+        sample = receive_sample(dlq, None if everything else limit, keep=count)
+        rows = views.with_missing_payloads(rows, claims, dlq)
+        groups = list(by_cause.documents(partial(command_for_same_queue, context), _filters(selection)))
+        selected = sum(group["messages"] for group in groups)
+        document = {
+            "seen": sample.seen,
+            "selected": selected,
+            "about": sample.totals,
+            "countedAll": sample.counted_all,
+            "complete": sample.complete,
+            "hidden": sorted(sample.hidden),
+            "otherQueues": dict(sample.other_queues),
+            "groups": groups,
+            "messages": rows,
+        }
+        lines = [line for group in groups for line in views.group_lines(group)]
+        tables = [views.messages_table(rows)] if messages and rows else []
+        summary = views.summary(sample)
+        if selection != Selection():
+            summary = f"{counted(selected, 'message matches', 'messages match')}. {summary}"
+        terminal.show(document, *lines, *tables, summary, as_json=as_json)
+        report_unmatched(selection, seen_ids)
+        exit_if_incomplete(sample)
+
+
+def show(
+    context: typer.Context,
+    identity: Identity,
+    *,
+    details: Annotated[
+        bool, typer.Option("--details", help="Also print all fields of the message, its envelope and its inbox row.")
+    ] = False,
+    reveal: Annotated[bool, typer.Option("--reveal", help="Print the body, with its payload or object key.")] = False,
+    function: Function = None,
+    consumer: Consumer = None,
+    ingest: Ingest = None,
+    dlq_url: DlqUrl = None,
+    source_queue: SourceQueue = None,
+    archive: Archive = True,
+    archive_bucket: ArchiveBucket = None,
+    as_json: AsJson = False,
+) -> None:
+    """Show why a message was dead-lettered, and what to run next.
+
+    The payload and the object key are printed only with --reveal. For all other fields, use --details or --json.
+
+    Exits with 0 on success, 1 if the message was not found, and 2 on a usage error.
+    """
+    with open_dlq(
+        function, consumer, ingest, dlq_url, archive_bucket, archive=archive, source_queue=source_queue
+    ) as dlq:
+        sample = receive_sample(
+            dlq, None, visit=lambda _, messages: any(identity in message.ids for message in messages)
+        )
+        named = messages_with_id(context, sample, identity)
+        check_other_tenants(dlq, [identity], named)
+        now = dlq.runtime.now()
+        retention = dlq.settings.inbox_ttl_seconds
+        rows = [views.details(message, now=now, retention_seconds=retention, reveal=reveal) for message in named]
+        parts: list[Table | str] = []
+        for step, row in zip([] if as_json else RedrivePlanner(dlq).plan(named), rows, strict=False):
+            is_missing = step.code == ErrorCode.MISSING_PAYLOAD
+            facts = views.summary_table(step.message, now=now, retention_seconds=retention, is_missing=is_missing)
+            parts += [views.headline(step.message), facts]
+            if details:
+                parts += ["", views.details_table(row)]
+            elif reveal:
+                parts += ["", terminal.fields({"body": row["body"]})]
+            parts += ["", *_next_commands(context, step), ""]
+        if sample.hidden:
+            parts.append(views.summary(sample))
+        terminal.show({"messages": rows}, *parts, as_json=as_json)
+        exit_if_incomplete(sample)
+
+
+def export(
+    context: typer.Context,
+    identity: Identity,
+    folder: Annotated[Path, typer.Argument(help="A folder that does not exist yet.", metavar="FOLDER")],
+    *,
+    function: Function = None,
+    consumer: Consumer = None,
+    ingest: Ingest = None,
+    dlq_url: DlqUrl = None,
+    source_queue: SourceQueue = None,
+    archive: Archive = True,
+    archive_bucket: ArchiveBucket = None,
+    as_json: AsJson = False,
+) -> None:
+    """Write a failed message and its payload to private files, so that you can run your handler on it.
+
+    The message can be dead-lettered, blocking its FIFO group, or skipped with `inbox skip`. The last two are read from
+    the inbox, so the order of the group and the message's receive count are not affected.
+
+    The message stays where it is. The payload is read with your credentials, from locations that the consumer trusts,
+    and is saved only if it matches its claim. Pass the folder to `claim_check.testing.run_exported`.
+
+    Exits with 0 on success, 1 if the message was not found, its payload could not be saved, or an AWS request fails,
+    2 on a usage error, and 130 if interrupted.
+    """
+    with terminal.exit_codes():
+        check_new(folder)
+    with open_dlq(
+        function, consumer, ingest, dlq_url, archive_bucket, archive=archive, source_queue=source_queue, required=False
+    ) as dlq:
+        sample, named = _to_export(context, dlq, identity)
+        message = _only_one(named, identity)
+        check_other_tenants(dlq, [identity], [message])
+        with terminal.progress(Console(stderr=True), f"Exporting {decimal(message.payload_bytes)}"):
+            written = export_message(dlq, message, folder)
+        document = {
+            "sqsMessageId": message.id,
+            "tenantId": message.known_tenant,
+            "folder": str(folder),
+            **terminal.camel_case(asdict(written)),
+        }
+        lines = list(views.export_lines(message, written, folder))
+        if sample.hidden:
+            lines.append(views.summary(sample))
+        terminal.show(document, *lines, as_json=as_json)
+        exit_if_incomplete(sample, failed=written.problem is not None)
+
+
+def _filters(selection: Selection) -> list[str]:
+    """The options of a selection that the reason and the cause of a group do not imply."""
+    values = {
+        "--tenant": selection.tenants,
+        "--type": selection.types,
+        "--id": selection.ids,
+        "--error": selection.errors,
+    }
+    words = [word for option, given in values.items() for value in given for word in (option, value)]
+    for option, seconds in (("--older-than", selection.older_than), ("--newer-than", selection.newer_than)):
+        if seconds is not None:
+            words += [option, f"{seconds:.3f}".rstrip("0").rstrip(".") + "s"]
+    return words
+
+
+def _to_export(context: typer.Context, dlq: DeadLetterQueue, identity: str) -> tuple[Sample, list[DeadLetteredMessage]]:
+    """The messages with an ID in the dead-letter queue, or else in the inbox; exits if there is none."""
+    sample = Sample()
+    if not dlq.is_missing:
+        sample = receive_sample(
+            dlq,
+            None,
+            keep=lambda message: identity in message.ids,
+            visit=lambda _, messages: any(message.id == identity for message in messages),  # other IDs are not unique
+        )
+    if not sample.messages and dlq.ingest is None and (kept := messages_to_export(dlq, identity)):
+        return sample, kept
+    if dlq.is_missing:
+        terminal.echo(
+            f"No blocking or skipped event has the ID {identity}. "
+            f"Fix: take an ID from `{for_consumer('inbox list', dlq.settings)}`. Consumers up to version 0.3 "
+            "do not record a message that they reject, such as an invalid one; their log has the reason",
+            err=True,
+        )
+        raise typer.Exit(terminal.FAILED)
+    return sample, messages_with_id(context, sample, identity)
+
+
+def _only_one(named: Sequence[DeadLetteredMessage], identity: str) -> DeadLetteredMessage:
+    """The message that an id means: the latest, if they are copies of one.
+
+    Raises:
+        InvalidSetting: They differ.
+    """
+    candidates = [message for message in named if message.id == identity] or named
+    if len({(message.inbox_key, message.delivery.body) for message in candidates}) > 1:
+        choices = ", ".join(f"{message.id} (tenant {message.tenant_id}, {message.reason})" for message in candidates)
+        raise InvalidSetting(f"{identity}: {len(candidates)} messages have this ID. Fix: name one of these: {choices}")
+    return max(candidates, key=lambda message: message.dead_lettered_at)
+
+
+def _next_commands(context: typer.Context, step: Planned) -> Iterator[str]:
+    """The commands that can work for a message; none of them changes anything."""
+    message = step.message
+    if step.action == "stay":
+        yield f"It cannot be redriven: {step.text}."
+    if not isinstance(message.refusal, Unreadable):
+        has_payload = message.refusal is None and step.code not in {
+            ErrorCode.MISSING_PAYLOAD,
+            ErrorCode.CHECKSUM_MISMATCH,
+        }
+        yield "To run your handler on it:" if has_payload else "To save the message:"
+        yield from wrapped_command(command_for_same_queue(context, "export", message.id, "FOLDER"), indent=4)
+    replacing = []
+    if views.suggests_replace(step):
+        replacing = ["To continue with a corrected or restored file:"]
+        replacing += wrapped_command(command_for_same_queue(context, "replace", message.id, "FILE"), indent=4)
+    replace_first = bool(replacing) and message.reason == ErrorCode.INVALID_PAYLOAD
+    if replace_first:
+        yield from replacing
+    if step.action != "stay":
+        if replace_first:
+            yield views.REDRIVE_NEEDS_A_CHANGE
+        yield "To preview a redrive:" if step.action == "send" else f"It is obsolete: {step.text}. To remove it:"
+        yield from wrapped_command(command_for_same_queue(context, "redrive", "--id", message.id), indent=4)
+    if not replace_first:
+        yield from replacing

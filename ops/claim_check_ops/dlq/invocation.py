@@ -1,0 +1,116 @@
+"""What the ``dlq`` commands share: opening the queue, finding the selected messages, and the exit code."""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Collection, Iterable, Iterator
+from contextlib import contextmanager
+from dataclasses import replace
+from typing import Annotated, Any
+
+import typer
+from rich.console import Console
+
+from claim_check_ops import terminal
+from claim_check_ops.dlq import views
+from claim_check_ops.dlq.messages import DeadLetteredMessage
+from claim_check_ops.dlq.queue import DeadLetterQueue, Sample, find_dlq, selected_messages
+from claim_check_ops.dlq.tenants import check_other_tenants
+from claim_check_ops.selection import Selection
+from claim_check_ops.signals import exit_on_sigterm
+
+Identity = Annotated[str, typer.Argument(help="Event ID or SQS message ID.", metavar="ID")]
+
+
+@contextmanager
+def open_dlq(
+    function: str | None,
+    consumer: str | None,
+    ingest: str | None,
+    url: str | None,
+    archive_bucket: str | None,
+    *,
+    archive: bool,
+    source_queue: str | None = None,
+    required: bool = True,
+) -> Iterator[DeadLetterQueue]:
+    """The dead-letter queue that the options name; errors become exit codes."""
+    with terminal.exit_codes(), exit_on_sigterm():
+        dlq = find_dlq(function, consumer, url, archive_bucket, archive=archive, ingest=ingest, required=required)
+        try:
+            yield replace(dlq, source_queue=source_queue)
+        except KeyboardInterrupt:
+            terminal.echo("Interrupted. The messages that this command was holding are visible again.", err=True)
+            raise typer.Exit(terminal.INTERRUPTED) from None
+
+
+def command_for_same_queue(context: typer.Context, name: str, *arguments: str) -> str:
+    """A command for the same queue as the current one."""
+    options = []
+    for parameter in ("consumer", "ingest", "function", "dlq_url", "source_queue", "archive_bucket"):
+        if value := context.params.get(parameter):
+            options += [f"--{parameter.replace('_', '-')}", value]
+    if not context.params["archive"]:
+        options.append("--no-archive")
+    local = ["--local"] if context.find_root().params.get("local") else []
+    return shlex.join(["claim-check", *local, "dlq", name, *arguments, *options])
+
+
+def receive_sample(dlq: DeadLetterQueue, limit: int | None, **options: Any) -> Sample:  # noqa: ANN401 - of `sample`
+    """Receive messages, with a progress line on a terminal."""
+    with Console(stderr=True).status("Receiving") as status:
+        return dlq.sample(
+            limit,
+            **options,
+            on_progress=lambda number, total: status.update(f"Receiving: {number} of {total}"),
+        )
+
+
+def exit_if_incomplete(sample: Sample, *, failed: bool = False) -> None:
+    """Exit with 1 if the command has failed, or has left messages hidden."""
+    if failed or sample.hidden:
+        raise typer.Exit(terminal.FAILED)
+
+
+def messages_with_id(context: typer.Context, sample: Sample, identity: str) -> list[DeadLetteredMessage]:
+    """The messages with an id; exits if there is none."""
+    named = [message for message in sample.messages if identity in message.ids]
+    if named:
+        return named
+    unseen = f" About {sample.unseen:,} more could not be received: {views.WHY_UNSEEN}." if sample.unseen else ""
+    fix = f" Fix: take an ID from `{command_for_same_queue(context, 'list', '--messages')}`" if sample.seen else ""
+    terminal.echo(
+        f"{identity} is not among the dead-lettered messages ({sample.seen:,} searched).{unseen}{fix}", err=True
+    )
+    raise typer.Exit(terminal.FAILED)
+
+
+def report_unmatched(selection: Selection, seen_ids: Collection[str]) -> list[str]:
+    """Print and return the values of --id that selected nothing."""
+    unmatched = selection.ids_not_among(seen_ids)
+    for identity in unmatched:
+        terminal.echo(
+            f"--id {identity}: no selected message has this ID. Fix: check the ID and the other options", err=True
+        )
+    return unmatched
+
+
+def ids_of(messages: Iterable[DeadLetteredMessage]) -> set[str]:
+    """Every ID by which these messages can be named."""
+    return {identity for message in messages for identity in message.ids}
+
+
+def unambiguous(dlq: DeadLetterQueue, selection: Selection) -> Selection:
+    """Look up ids without a tenant before anything is changed; returns a selection of the messages that have them."""
+    if not selection.can_be_ambiguous:
+        return selection
+    selected = checked_selection(dlq, receive_sample(dlq, None), selection)
+    return replace(selection, sqs_ids={message.id for message in selected} or selection.ids)
+
+
+def checked_selection(dlq: DeadLetterQueue, sample: Sample, selection: Selection) -> list[DeadLetteredMessage]:
+    """The selected messages of a sample, with their IDs checked against the events of other tenants."""
+    selected = selected_messages(sample, selection, dlq.runtime.now())
+    if selection.can_be_ambiguous:
+        check_other_tenants(dlq, list(selection.ids), selected, unseen=sample.unseen)
+    return selected

@@ -1,0 +1,249 @@
+"""``dlq redrive`` and ``dlq stop``."""
+
+from __future__ import annotations
+
+import secrets
+from collections.abc import Iterator, Sequence
+from contextlib import closing, contextmanager
+from dataclasses import asdict, replace
+from typing import Annotated, Final, cast
+
+import typer
+from rich.console import Console
+from rich.filesize import decimal
+from rich.progress import BarColumn, MofNCompleteColumn, Progress, TextColumn, TimeRemainingColumn
+
+from claim_check_ops import terminal
+from claim_check_ops.dlq import views
+from claim_check_ops.dlq.announcement import Announcement, stop_all
+from claim_check_ops.dlq.invocation import (
+    checked_selection,
+    exit_if_incomplete,
+    ids_of,
+    open_dlq,
+    receive_sample,
+    report_unmatched,
+    unambiguous,
+)
+from claim_check_ops.dlq.messages import DeadLetteredMessage
+from claim_check_ops.dlq.options import (
+    Archive,
+    ArchiveBucket,
+    Causes,
+    DlqUrl,
+    Errors,
+    Ids,
+    Ingest,
+    Newer,
+    Older,
+    Reasons,
+    SourceQueue,
+)
+from claim_check_ops.dlq.order import order_warning, out_of_order
+from claim_check_ops.dlq.pace import Limit
+from claim_check_ops.dlq.planner import Planned, RedrivePlanner
+from claim_check_ops.dlq.queue import DeadLetterQueue
+from claim_check_ops.dlq.redrive import OnProgress, Redrive, RedriveOptions
+from claim_check_ops.dlq.report import Report
+from claim_check_ops.dlq.role import ConsumerRole
+from claim_check_ops.options import (
+    BytesPerSecond,
+    Consumer,
+    Function,
+    Go,
+    Rate,
+    Tenants,
+    Types,
+    parse_duration,
+)
+from claim_check_ops.selection import Selection
+from claim_check_ops.terminal import AsJson
+
+DEFAULT_RATE: Final = 10.0
+
+
+def redrive(
+    *,
+    reason: Reasons = None,
+    error: Errors = None,
+    cause: Causes = None,
+    tenant: Tenants = None,
+    event_type: Types = None,
+    identity: Ids = None,
+    older_than: Older = None,
+    newer_than: Newer = None,
+    dry_run: Go = True,
+    rate: Rate = DEFAULT_RATE,
+    max_bytes_per_second: BytesPerSecond = None,
+    limit: Annotated[int | None, typer.Option(min=1, help="Maximum number of messages to redrive.")] = None,
+    to: Annotated[
+        str | None, typer.Option(help="Name of the queue to send to. Default: the queue that each message came from.")
+    ] = None,
+    canary: Annotated[
+        bool, typer.Option("--canary/--no-canary", help="Redrive one message first, and wait until it completes.")
+    ] = True,
+    canary_timeout: Annotated[
+        float, typer.Option(parser=parse_duration, metavar="AGE", help="How long the first message may take.")
+    ] = cast("float", "2m"),  # `parse_duration` parses the default, too
+    check_role: Annotated[bool, typer.Option(help="Ask IAM whether the consumer's role may read the payloads.")] = True,
+    max_failures: Annotated[int, typer.Option(min=0, help="Stop when more messages than this fail again.")] = 5,
+    settle: Annotated[
+        float,
+        typer.Option(
+            parser=parse_duration, metavar="AGE", help="How long to wait for the outcome of the last messages."
+        ),
+    ] = cast("float", "30s"),
+    function: Function = None,
+    consumer: Consumer = None,
+    ingest: Ingest = None,
+    dlq_url: DlqUrl = None,
+    source_queue: SourceQueue = None,
+    archive: Archive = True,
+    archive_bucket: ArchiveBucket = None,
+    as_json: AsJson = False,
+) -> None:
+    """Redrive dead-lettered messages to the queues they came from. Without --go, print what would be done.
+
+    A message stays in the dead-letter queue if the consumer would reject it before calling the handler, if its payload
+    is missing, inaccessible, changed, or about to expire, or if it was dead-lettered after the redrive began. Messages
+    whose events are already completed are deleted.
+
+    Each message is sent as a copy with the same body, attributes, trace header, and message group, except that the
+    `redrive` attribute replaces `deadLettered`. The original is deleted once SQS has accepted the copy. To continue an
+    interrupted redrive, run the same command again.
+
+    With --ingest, there is no canary, and the command does not wait for outcomes.
+
+    Exits with 0 if all selected messages were handled; 1 if some were left, failed, or could not be received, an --id
+    matches nothing, or the redrive stopped; 2 on a usage error, before anything is changed; and 130 if interrupted.
+    """
+    selection = Selection(
+        reasons=reason or (),
+        errors=error or (),
+        causes=cause or (),
+        tenants=tenant or (),
+        types=event_type or (),
+        ids=identity or (),
+        older_than=older_than,
+        newer_than=newer_than,
+    )
+    options = RedriveOptions(
+        selection=selection,
+        limit=Limit(rate=rate, bytes_per_second=max_bytes_per_second),
+        max_messages=limit,
+        canary_seconds=canary_timeout if canary else None,
+        max_failures=max_failures,
+        settle_seconds=settle,
+    )
+    with open_dlq(
+        function, consumer, ingest, dlq_url, archive_bucket, archive=archive, source_queue=source_queue
+    ) as named_dlq:
+        dlq = named_dlq if check_role else replace(named_dlq, role=ConsumerRole())
+        planner = _RecordingPlanner(dlq, selection, to=to)
+        if dlq.ingest is not None:  # outcomes are read from an inbox
+            options = replace(options, canary_seconds=None, settle_seconds=0.0)
+        run = secrets.token_hex(6)
+        if dry_run:
+            _plan(dlq, planner, options, as_json=as_json)
+        else:
+            options = replace(options, selection=unambiguous(dlq, selection))
+            with (
+                progress_bar(min(planner.queue.total, limit or planner.queue.total)) as on_progress,
+                closing(Announcement(dlq, run)) as tag,
+            ):
+                report = Redrive(dlq, planner, options, run=run, on_progress=on_progress, heartbeat=tag.beat).run()
+            if report.not_selected and report.did_nothing:
+                raise selection.without_match(report.not_selected, unseen=report.unseen)
+            read_all = report.stopped is None and len(report.moved) != limit
+            unmatched = report_unmatched(selection, planner.seen_ids) if read_all else []
+            show_report(report, as_json=as_json, unmatchedIds=unmatched)
+            if unmatched:
+                raise typer.Exit(terminal.FAILED)
+
+
+def stop(
+    *,
+    function: Function = None,
+    consumer: Consumer = None,
+    ingest: Ingest = None,
+    dlq_url: DlqUrl = None,
+    as_json: AsJson = False,
+) -> None:
+    """Stop all redrives from a dead-letter queue, including other operators'. `claim-check status` lists them.
+
+    They stop within seconds, release the messages that they hold, and print their reports.
+
+    Exits with 0 on success, 1 if an AWS request fails, and 2 on a usage error.
+    """
+    with open_dlq(function, consumer, ingest, dlq_url, None, archive=False) as dlq:
+        redrives = stop_all(dlq)
+    lines = [f"Stopping {redrive}." for redrive in redrives] or ["No redrive is running."]
+    terminal.show({"stopping": [asdict(redrive) for redrive in redrives]}, *lines, as_json=as_json)
+
+
+class _RecordingPlanner(RedrivePlanner):
+    """Records which ids of a selection a redrive has come across."""
+
+    def __init__(self, dlq: DeadLetterQueue, selection: Selection, *, to: str | None) -> None:
+        super().__init__(dlq, to=to)
+        self._wanted = selection.ids
+        self.seen_ids: set[str] = set()
+
+    def plan(self, messages: Sequence[DeadLetteredMessage]) -> list[Planned]:
+        self.seen_ids |= ids_of(messages).intersection(self._wanted)
+        return super().plan(messages)
+
+
+def _plan(dlq: DeadLetterQueue, planner: RedrivePlanner, options: RedriveOptions, *, as_json: bool) -> None:
+    sample = receive_sample(dlq, None)
+    selected = checked_selection(dlq, sample, options.selection)
+    planned = planner.plan(selected)
+    within_limit = _first(planned, options.max_messages)
+    document = views.plan(within_limit, options.limit)
+    ahead = out_of_order(sample.messages, within_limit)
+    role = [str(dlq.role)] if any(message.claim for message in selected) else []
+    lines = views.summary(sample), *role, *filter(None, [order_warning(ahead)]), views.dry_run(document)
+    unmatched = report_unmatched(options.selection, ids_of(selected))
+    result = {"dryRun": True, **document, "unmatchedIds": unmatched, "outOfOrder": ahead}
+    tables = [views.plan_table(document)] if planned else []
+    terminal.show(result, *tables, *lines, as_json=as_json)
+    exit_if_incomplete(sample, failed=bool(unmatched) or any(step.action == "stay" for step in planned))
+
+
+def _first(planned: Sequence[Planned], count: int | None) -> list[Planned]:
+    """A plan in which at most ``count`` messages are sent."""
+    sent = [step for step in planned if step.action == "send"]
+    beyond = {step.message.id for step in sent[count:]} if count is not None else set()
+    return [step for step in planned if step.message.id not in beyond]
+
+
+def show_report(report: Report, *, as_json: bool, verb: views.Verb = "redrive", **document: object) -> None:
+    """Print what a redrive did, and exit with the code for it."""
+    stayed = [views.stayed_table(report.stayed, verb)] if report.stayed else []
+    lines = views.report_lines(report, verb)
+    if report.stopped is not None:
+        lines.append("To continue, run the same command again.")
+    terminal.show({"dryRun": False, **document, **report.document()}, *stayed, *lines, as_json=as_json)
+    if report.interrupted:
+        raise typer.Exit(terminal.INTERRUPTED)
+    if not report.succeeded:
+        raise typer.Exit(terminal.FAILED)
+
+
+@contextmanager
+def progress_bar(messages: int) -> Iterator[OnProgress]:
+    """A progress bar, on a terminal only."""
+    columns = (TextColumn("{task.description}"), BarColumn(), MofNCompleteColumn(), TextColumn("{task.fields[size]}"))
+    console = Console(stderr=True)
+    with Progress(
+        *columns, TimeRemainingColumn(), console=console, transient=True, disable=not console.is_terminal
+    ) as progress:
+        task = progress.add_task("starting", total=messages or None, size="")
+        sent_bytes = 0
+
+        def update(step: str, messages: int, payload_bytes: int) -> None:
+            nonlocal sent_bytes
+            sent_bytes += payload_bytes
+            progress.update(task, description=step, advance=messages, size=decimal(sent_bytes))
+
+        yield update

@@ -1,0 +1,197 @@
+"""``dlq replace`` and ``dlq delete``, for messages that a redrive cannot help."""
+
+from __future__ import annotations
+
+import shlex
+from collections import Counter
+from pathlib import Path
+from typing import Annotated, cast
+
+import typer
+from rich.console import Console
+
+from claim_check_ops import terminal
+from claim_check_ops.deployments import for_consumer
+from claim_check_ops.dlq import views
+from claim_check_ops.dlq.deletion import Deletion
+from claim_check_ops.dlq.invocation import (
+    Identity,
+    checked_selection,
+    exit_if_incomplete,
+    ids_of,
+    messages_with_id,
+    open_dlq,
+    receive_sample,
+    report_unmatched,
+    unambiguous,
+)
+from claim_check_ops.dlq.options import (
+    Archive,
+    ArchiveBucket,
+    Causes,
+    DlqUrl,
+    Errors,
+    Ids,
+    Ingest,
+    Newer,
+    Older,
+    Reasons,
+    SourceQueue,
+)
+from claim_check_ops.dlq.queue import selected_messages
+from claim_check_ops.dlq.replacement import Replacement
+from claim_check_ops.dlq.replacement_views import show_plan, show_result, show_warnings
+from claim_check_ops.dlq.tenants import require_certain_tenant
+from claim_check_ops.inbox.loads import what_stays
+from claim_check_ops.options import (
+    Consumer,
+    Function,
+    Go,
+    Note,
+    Tenants,
+    Types,
+    parse_duration,
+)
+from claim_check_ops.selection import Selection
+from claim_check_ops.terminal import AsJson, counted
+
+
+def replace_(
+    context: typer.Context,
+    identity: Identity,
+    file: Annotated[
+        Path, typer.Argument(help="The corrected or restored file.", metavar="FILE", exists=True, dir_okay=False)
+    ],
+    *,
+    tenant: Annotated[str | None, typer.Option(help="The event's tenant, if others may use the same ID.")] = None,
+    dry_run: Go = True,
+    content_type: Annotated[
+        str | None, typer.Option(help="Media type. Default: the event's, unless the file's extension implies another.")
+    ] = None,
+    settle: Annotated[
+        float, typer.Option(parser=parse_duration, metavar="AGE", help="How long to wait for the outcome.")
+    ] = cast("float", "2m"),
+    function: Function = None,
+    consumer: Consumer = None,
+    dlq_url: DlqUrl = None,
+    source_queue: SourceQueue = None,
+    archive: Archive = True,
+    archive_bucket: ArchiveBucket = None,
+    as_json: AsJson = False,
+) -> None:
+    """Give a dead-lettered event a corrected or restored file. Without --go, print what would be done.
+
+    The event keeps its IDs, tenant, type, domainRef, attributes, and message group. Its old message is deleted, and the
+    consumer ignores any copy of it. The old object stays in S3, and other consumers are not affected.
+
+    A partial load resumes after its committed items. If the file changes any of them, the consumer writes nothing and
+    dead-letters the event again; you can then replace the file with another one.
+
+    With an event ID and no --tenant, it searches the inbox, and stops unless it can rule out other tenants.
+
+    If the command is interrupted, run it again. It needs the permissions of `redrive`, those of a publisher, and write
+    access to the inbox.
+
+    Exits with 0 if the event is completed or its load is advancing; 1 if it was not found, failed again, has no outcome
+    yet, or an AWS request fails; 2 if the file cannot be replaced and nothing was changed; and 130 if interrupted.
+    """
+    with open_dlq(function, consumer, None, dlq_url, archive_bucket, archive=archive, source_queue=source_queue) as dlq:
+        sample = receive_sample(
+            dlq, None, keep=lambda message: identity in message.ids and tenant in {None, message.known_tenant}
+        )
+        if not sample.messages:
+            outcome = for_consumer(f"find --id {shlex.quote(identity)}", dlq.settings)
+            terminal.echo(f"If you have already replaced its file, `{outcome}` shows the outcome.", err=True)
+        named = messages_with_id(context, sample, identity)
+        if tenant is None:
+            require_certain_tenant(dlq, identity, named, unseen=sample.unseen)
+        with Replacement.of(dlq, named, file, content_type=content_type) as replacement:
+            if dry_run:
+                show_plan(replacement, as_json=as_json)
+                return
+            show_warnings(replacement)
+            with terminal.progress(Console(stderr=True), "") as on_step:
+                result = replacement.run(settle_seconds=settle, on_step=on_step)
+        show_result(replacement, result, as_json=as_json)
+        exit_if_incomplete(sample, failed=not result.succeeded)
+
+
+def delete(
+    *,
+    reason: Reasons = None,
+    error: Errors = None,
+    cause: Causes = None,
+    tenant: Tenants = None,
+    event_type: Types = None,
+    identity: Ids = None,
+    older_than: Older = None,
+    newer_than: Newer = None,
+    dry_run: Go = True,
+    note: Note = "",
+    function: Function = None,
+    consumer: Consumer = None,
+    ingest: Ingest = None,
+    dlq_url: DlqUrl = None,
+    source_queue: SourceQueue = None,
+    archive: Archive = True,
+    archive_bucket: ArchiveBucket = None,
+    as_json: AsJson = False,
+) -> None:
+    """Delete dead-lettered messages, including archived ones. Without --go, print what would be deleted.
+
+    Each message is first backed up to a new JSON Lines file in the current folder. Payloads stay in S3 until they
+    expire. If you have write access to the inbox, each message's row records your note and expires after a day.
+    The row of a partial load keeps its original expiry time.
+
+    Items that tx.load has committed stay, and sending the file again as a new event would load them twice. Use
+    `replace` to correct the file instead.
+
+    Exits with 0 on success; 1 if some messages could not be received or deleted, an --id matches nothing, or an AWS
+    request fails; 2 on a usage error, before anything is deleted; and 130 if interrupted.
+    """
+    selection = Selection(
+        reasons=reason or (),
+        errors=error or (),
+        causes=cause or (),
+        tenants=tenant or (),
+        types=event_type or (),
+        ids=identity or (),
+        older_than=older_than,
+        newer_than=newer_than,
+    )
+    if selection == Selection():
+        raise typer.BadParameter("select the messages to delete, for example with --reason or --id")
+    with open_dlq(
+        function, consumer, ingest, dlq_url, archive_bucket, archive=archive, source_queue=source_queue
+    ) as dlq:
+        exact = selection if dry_run else unambiguous(dlq, selection)
+        deletion = Deletion(dlq, exact, note)
+        copies = deletion.copies
+        refused = deletion.refused
+        try:
+            sample = receive_sample(dlq, None) if dry_run else receive_sample(dlq, None, visit=deletion.visit)
+        except KeyboardInterrupt:
+            if copies.exists():
+                terminal.echo(f"Copies of the deleted messages are in {copies}.", err=True)
+            raise
+        selected = checked_selection(dlq, sample, exact) if dry_run else selected_messages(sample, exact, deletion.now)
+        rows = [(*kind, count) for kind, count in Counter(message.kind for message in selected).most_common()]
+        table = terminal.table(None, ("reason", "tenant", "type", ">messages"), rows)
+        unmatched = report_unmatched(selection, ids_of(selected))
+        document = {
+            "dryRun": dry_run,
+            "unmatchedIds": unmatched,
+            "messages": [message.id for message in selected],
+            "notDeleted": sorted(refused),
+            "unseen": sample.unseen,
+        }
+        where = str(copies) if copies.exists() else None
+        done = f"Deleted {len(selected) - len(refused):,} of {counted(len(selected), 'selected message')}."
+        if where:
+            done += f" A backup is in {where}."
+        todo = f"Nothing was deleted. To delete {counted(len(selected), 'message')}, add --go."
+        lines = [what_stays(message.row for message in selected), views.summary(sample)]
+        parts = [table, *filter(None, lines), todo if dry_run else done] if selected else lines[1:]
+        terminal.show({**document, "copies": where}, *parts, as_json=as_json)
+        found_all = identity and set(identity) <= {message.id for message in selected}
+        exit_if_incomplete(sample, failed=bool(refused or unmatched or (sample.unseen and not found_all)))
