@@ -80,6 +80,6 @@ def test_the_guide(embedded_aws, variables, monkeypatch, capsys):
     assert report["deleted"]["dead-lettered messages of exports"] == 1
     undecoded, payloads = report["notDeleted"]
     assert "cannot be decoded here" in undecoded
-    assert payloads.startswith(f"1 payloads in {BUCKET}")
+    assert payloads.startswith(f"1 payload in {BUCKET}")
     assert f"s3://{BUCKET}/exports/acme/" in report["notReached"][-1]
     assert embedded_aws.s3.head_object(Bucket=BUCKET, Key=claim["key"])["ContentLength"] == claim["size"]

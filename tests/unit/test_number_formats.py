@@ -21,7 +21,7 @@ class Sizes(Settings):
 
 
 def test_the_error_of_a_setting_has_its_exact_limits() -> None:
-    with pytest.raises(InvalidSetting, match="at least 5242880 and at most 5368709120 is needed"):
+    with pytest.raises(InvalidSetting, match=r"at least 5242880 and at most 5368709120$"):
         Sizes.from_environment({"CLAIM_CHECK_PART_BYTES": "1"})
 
 
