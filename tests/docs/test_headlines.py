@@ -11,8 +11,8 @@ TOLERANCE = 0.15
 
 HEADLINES = {
     r"peaks at about (\d+) MiB": ("ten payloads of 100 MB", r"([\d.]+) MiB"),
-    r"takes about ([\d.]+) times as long as with Powertools": ("Time for a batch of ten", r"([\d.]+) ?[x×]"),  # noqa: RUF001 - either sign
-    r"runs at about ([\d.]+) times the speed": ("loaded per second into PostgreSQL", r"([\d.]+) ?[x×]"),  # noqa: RUF001 - either sign
+    r"takes about (\d+)% of the time it takes with Powertools": ("Time for a batch of ten", r"([\d.]+) ?[x×]"),  # noqa: RUF001 - either sign
+    r"runs at about (\d+)% of the speed": ("loaded per second into PostgreSQL", r"([\d.]+) ?[x×]"),  # noqa: RUF001 - either sign
 }
 """For each sentence of the README: what identifies its row in the benchmarks, and the figure in that row."""
 
@@ -24,4 +24,5 @@ def test_a_headline_is_about_what_was_measured(sentence: str) -> None:
     benchmarks = (DOCS / "benchmarks.md").read_text(encoding="utf-8")
     row = re.search(rf"^\|[^|]*{name} \|.*$", benchmarks, re.MULTILINE)
     assert row, f"no row matches {name!r}"
-    assert float(stated) == pytest.approx(float(re.findall(figure, row[0])[0]), rel=TOLERANCE)
+    measured = float(re.findall(figure, row[0])[0]) * (100 if "%" in sentence else 1)
+    assert float(stated) == pytest.approx(measured, rel=TOLERANCE)
