@@ -203,7 +203,7 @@ def test_without_one_the_inboxes_of_all_consumers_of_the_bucket_are_used() -> No
         ),
         (
             [DEPLOYED, {**DEPLOYED, "CLAIM_CHECK_RECONCILER_NAME": "other"}],
-            "2 reconcilers. Fix: name one with --reconciler or --function",
+            "more than one reconciler. Fix: name one with --reconciler or --function",
         ),
     ],
     ids=["none", "two buckets", "two inboxes of one name", "two reconcilers"],
