@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import os
 import threading
+import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from functools import partial
@@ -135,6 +136,7 @@ def test_a_load_that_release_0_3_has_paused_is_finished(pipeline, tmp_path):
     )
     assert (unfinished_row(pipeline).last_code, unfinished_row(pipeline).position.items) == ("Paused", INTERRUPTED_AT)
     check_loaded(pipeline, INTERRUPTED_AT, finished=False)
+    assert pipeline.aws.hidden_until(pipeline.queue_url)[message["MessageId"]] > time.time() + SECONDS / 2
     pipeline.in_flight.append(message)
     consume(pipeline, load_as_in_0_3)
     check_loaded(pipeline, ROWS)

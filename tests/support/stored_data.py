@@ -243,11 +243,15 @@ class Pipeline:
                     self.aws.sqs.delete_message(QueueUrl=self.queue_url, ReceiptHandle=message["ReceiptHandle"])
 
     def _record(self, message):
+        """A message as Lambda passes it, but with a receipt handle that SQS does not know.
+
+        With the real one, a function would schedule a retry, and the message would return in the middle of a test.
+        """
         return {
             "eventSource": "aws:sqs",
             "eventSourceARN": self._arn(self.queue_url),
             "messageId": message["MessageId"],
-            "receiptHandle": message.get("ReceiptHandle", "restored"),
+            "receiptHandle": "unknown",
             "body": message["Body"],
             "attributes": message["Attributes"],
             "messageAttributes": {
