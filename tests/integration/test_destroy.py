@@ -14,6 +14,7 @@ from claim_check_cdk import PayloadBucket
 from claim_check_ops.local import CdkCli, EmbeddedAws
 from demo.waiting import wait_until
 from tests.support.cloudformation import deploy_assembly, destroy_stack
+from tests.support.projects import SHARED_BUILDS, synthesize_project
 
 pytestmark = pytest.mark.integration
 
@@ -44,15 +45,24 @@ def send_and_wait(aws: EmbeddedAws, outputs: Mapping[str, str]) -> str:
 
 
 @pytest.mark.slow
-def test_deploy_send_destroy_and_deploy_again(embedded_aws: EmbeddedAws, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_deploy_send_destroy_and_deploy_again(
+    embedded_aws: EmbeddedAws, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The real command line bootstraps, deploys, sees no difference, and destroys."""
     aws = embedded_aws
     monkeypatch.delenv("AWS_PROFILE", raising=False)
     for name, value in aws.environment().items():
         monkeypatch.setenv(name, value)
-    cli = CdkCli(aws, DISPOSABLE, app=str(CdkCli(aws, DISPOSABLE).synth()))
+    # Without staging, the CDK deletes the code of the function that empties buckets.
+    assembly = synthesize_project(DISPOSABLE, tmp_path, SHARED_BUILDS | {"aws:cdk:disable-asset-staging": False})
+    lines: list[str] = []
+    cli = CdkCli(aws, DISPOSABLE, app=str(assembly), on_line=lines.append)
     cli.bootstrap()
     before = inventory(aws)
     outputs = cli.deploy()["Disposable"]
+    assert any("Disposable" in line for line in lines)
+    assert "python3.14" in {function["Runtime"] for function in aws.lambda_.list_functions()["Functions"]}
+    assert "There were no differences" in cli.diff()
     key = send_and_wait(aws, outputs)
     aws.s3.delete_object(Bucket=outputs["PayloadBucket"], Key=key)  # leaves a version and a delete marker
     aws.s3.put_object(Bucket=outputs["LogBucket"], Key="payload-bucket/log", Body=b"the emulator writes no access logs")
@@ -60,7 +70,7 @@ def test_deploy_send_destroy_and_deploy_again(embedded_aws: EmbeddedAws, monkeyp
     cli.destroy()
     assert inventory(aws) == before
 
-    send_and_wait(aws, cli.deploy()["Disposable"])
+    send_and_wait(aws, deploy_assembly(aws, assembly)["Disposable"].outputs)
 
 
 def deploy_bucket(aws: EmbeddedAws, folder: Path, name: str, *, destroy: bool) -> str:

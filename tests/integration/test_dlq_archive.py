@@ -7,8 +7,8 @@ says that everything is old enough. The thirty days themselves are `test_replay_
 from __future__ import annotations
 
 import json
+import time
 import uuid
-from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
@@ -23,14 +23,14 @@ from claim_check.aws.wiring import producer
 from claim_check.dead_letters.archive import ArchivedMessage
 from claim_check.runtime import Runtime
 from claim_check.settings import PRODUCER_OUTPUT, ProducerSettings
-from claim_check_ops.local import CdkCli, EmbeddedAws
+from claim_check_ops.local import EmbeddedAws
 from demo.waiting import wait_until
 from tests.support.deployed import deploy, run_command
+from tests.support.projects import SHARED_BUILDS, synthesize_project
 
 pytestmark = [pytest.mark.integration, pytest.mark.slow]
 
-ROOT = Path(__file__).parents[2]
-REPLAY = ROOT / "docs" / "examples" / "replay"
+REPLAY = Path(__file__).parents[2] / "docs" / "examples" / "replay"
 
 
 @dataclass
@@ -111,18 +111,18 @@ class Replay:
 
 
 @pytest.fixture(scope="module")
-def replay(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Replay]:
-    """The example, in an AWS of its own."""
-    with EmbeddedAws() as aws:
-        assembly = CdkCli(aws, REPLAY, context={"claim-check:build-dir": str(ROOT / ".build" / "lambda")}).synth()
-        (stack,) = deploy(aws, assembly).values()
-        yield Replay(aws, dict(stack.outputs), tmp_path_factory.mktemp("operator"))
+def replay(embedded_aws: EmbeddedAws, tmp_path_factory: pytest.TempPathFactory) -> Replay:
+    """The example, deployed."""
+    assembly = synthesize_project(REPLAY, tmp_path_factory.mktemp("assembly"), SHARED_BUILDS)
+    (stack,) = deploy(embedded_aws, assembly).values()
+    return Replay(embedded_aws, dict(stack.outputs), tmp_path_factory.mktemp("operator"))
 
 
 def test_dead_letters_are_archived_and_redriven_once_each(replay: Replay) -> None:
     account = f"account-{uuid.uuid4().hex[:8]}"
     published = [replay.publish(account, cents) for cents in (100, 20, 3)]
     wait_until(lambda: replay.depth()["visible"] == 3, what="the bookings to be dead-lettered")
+    dead_lettered = time.time()
 
     young = replay.run_archive()
     assert (young["seen"], young["archived"], young["failed"], young["finished"]) == (3, 0, 0, True)
@@ -130,6 +130,7 @@ def test_dead_letters_are_archived_and_redriven_once_each(replay: Replay) -> Non
     assert replay.depth() == {"visible": 3, "hidden": 0}, "what is not due can be received at once"
 
     replay.set("CLAIM_CHECK_ARCHIVE_AFTER_SECONDS", "1")
+    wait_until(lambda: time.time() > dead_lettered + 1, what="the messages to be a second old")
     old = replay.run_archive()
     assert (old["seen"], old["archived"], old["failed"], old["finished"]) == (3, 3, 0, True)
     assert replay.depth() == {"visible": 0, "hidden": 0}

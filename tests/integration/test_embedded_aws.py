@@ -1,4 +1,4 @@
-"""The emulator itself: it starts clean, it can be looked into, it ends without a trace; and both ways to deploy."""
+"""The emulator itself: it starts clean, it can be looked into, it ends without a trace; and how apps get into it."""
 
 import json
 import os
@@ -73,6 +73,7 @@ def alive(pid: int) -> bool:
 def test_a_mapping_feeds_the_function_and_its_output_can_be_read(
     embedded_aws: EmbeddedAws, stack: DeployedStack
 ) -> None:
+    assert stack.outputs["QueueUrl"].startswith(embedded_aws.endpoint_url)
     printed = send(embedded_aws, stack, "häll✓")
     assert printed["closed"] == "allowed"
     metric = embedded_aws.lambda_metrics(stack.outputs["FunctionName"])[-1]
@@ -245,21 +246,6 @@ def test_a_stack_that_fails_says_why(
         deploy_assembly(embedded_aws, broken)
 
 
-@pytest.mark.slow
-def test_the_real_command_line_bootstraps_deploys_and_sees_no_difference(assembly: Path) -> None:
-    with EmbeddedAws() as aws:
-        lines: list[str] = []
-        cli = CdkCli(aws, SCRATCH, app=str(assembly), on_line=lines.append)
-        cli.bootstrap()
-        outputs = cli.deploy()["Scratch"]
-        assert outputs["QueueUrl"].startswith(aws.endpoint_url)
-        assert "There were no differences" in cli.diff()
-        assert any("Scratch" in line for line in lines)
-        assert (
-            aws.lambda_.get_function(FunctionName=outputs["FunctionName"])["Configuration"]["Runtime"] == "python3.14"
-        )
-
-
 def test_a_resource_is_found_by_the_beginning_of_its_logical_id(stack: DeployedStack) -> None:
     assert stack.physical_id("Bucket", resource_type="AWS::S3::Bucket") == stack.outputs["BucketName"]
     with pytest.raises(LookupError, match="resources of Scratch match"):
@@ -273,8 +259,9 @@ def test_the_runtime_of_the_cdk_is_not_reported_as_the_place_of_an_annotation(as
 
 
 def test_an_app_that_fails_is_reported_with_its_words(embedded_aws: EmbeddedAws, tmp_path: Path) -> None:
-    cli = CdkCli(embedded_aws, SCRATCH, context={"fail": "yes"}, output=tmp_path)
-    with pytest.raises(CdkCliError, match="the scratch app fails as asked"):
+    app = "printenv CDK_CONTEXT_JSON >&2; exit 1"
+    cli = CdkCli(embedded_aws, SCRATCH, app=app, context={"fail": "yes"}, output=tmp_path)
+    with pytest.raises(CdkCliError, match='"fail":"yes"'):
         cli.synth()
 
 

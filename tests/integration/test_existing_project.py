@@ -5,8 +5,8 @@ from PIL import Image
 
 from claim_check_cdk.shared import uv
 from claim_check_cdk.shared.wheels import versions_in
-from claim_check_ops.local import CdkCli
 from tests.support.deployed import deploy, run_command
+from tests.support.projects import synthesize_project
 from tests.support.wheels import write_files
 
 pytestmark = [pytest.mark.integration, pytest.mark.slow]
@@ -61,8 +61,7 @@ def test_it_is_deployed_and_processes_images(embedded_aws, tmp_path, monkeypatch
     locked = uv.run([uv.find_uv(), "lock"], cwd=project)
     assert locked.returncode == 0, locked.stderr
 
-    assembly = CdkCli(embedded_aws, project).synth()
-    deploy(embedded_aws, assembly)
+    deploy(embedded_aws, synthesize_project(project, tmp_path / "cdk.out"))
 
     [asset] = [folder for folder in (project / ".build" / "lambda").iterdir() if folder.is_dir()]
     assert set(versions_in(asset)) == {"pillow", "aws-lambda-powertools", "jmespath", "typing-extensions"}

@@ -10,11 +10,12 @@ import pytest
 from claim_check.settings import PRODUCER_OUTPUT
 from claim_check_ops import start_check
 from claim_check_ops.aws import event_source_mappings
-from claim_check_ops.local import CdkCli
+from claim_check_ops.local.cdk_cli import default_output
 from claim_check_ops.local.edits import Edits
 from claim_check_ops.local.function_output import FunctionOutput, followed
 from demo.waiting import wait_until
 from tests.support.deployed import deploy, run_command
+from tests.support.projects import synthesize_project
 
 pytestmark = [pytest.mark.integration, pytest.mark.slow]
 
@@ -44,7 +45,7 @@ class Project:
         self.package = folder / "invoices"
         assert run_command(aws, "init", str(folder)).returncode == 0
         self.restore()
-        self.assembly = CdkCli(aws, folder).synth()
+        self.assembly = synthesize_project(folder, default_output(aws))
         (stack,) = deploy(aws, self.assembly).values()
         self.producer = next(json.loads(value) for name, value in stack.outputs.items() if PRODUCER_OUTPUT in name)
         (mapping,) = event_source_mappings(aws.lambda_)

@@ -10,9 +10,6 @@ from aws_cdk import aws_s3 as s3
 from aws_cdk import aws_sqs as sqs
 
 app = cdk.App()
-if app.node.try_get_context("fail"):
-    raise SystemExit("the scratch app fails as asked")
-
 environment = cdk.Environment(account=os.environ["CDK_DEFAULT_ACCOUNT"], region=os.environ["CDK_DEFAULT_REGION"])
 stack = cdk.Stack(app, "Scratch", env=environment)
 cdk.Annotations.of(stack).add_info("This is a scratch app.")
