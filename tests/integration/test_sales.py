@@ -96,6 +96,6 @@ def test_a_long_report_is_not_held_in_memory(store):
         finally:
             tracemalloc.stop()
 
-    _, rows = store(b"article,cents\n" + (b"t" * 400 + b",250\n") * 25_000, measured)  # 10 MB
-    assert len(rows) == 25_000
+    _, rows = store(b"article,cents\n" + (b"t" * 2000 + b",250\n") * 5_000, measured)  # 10 MB
+    assert len(rows) == 5_000
     assert peaks[0] < 5 * MIB

@@ -13,6 +13,7 @@ import pytest
 
 from demo.deployment import Deployment
 from demo.waiting import wait_until
+from tests.support.deployed import run_command
 
 pytestmark = pytest.mark.integration
 
@@ -21,9 +22,9 @@ EXAMPLE = Path(__file__).parents[2] / "docs" / "examples" / "sending" / "send_fo
 WHO = ["--tenant", "t-1", "--type", "DocumentUploaded"]
 
 
-def run(documents: Deployment, *command: str, stdin: bytes = b"", **variables: str) -> subprocess.CompletedProcess[str]:
+def run(documents: Deployment, *command: str, stdin: bytes = b"") -> subprocess.CompletedProcess[str]:
     """Run a command of ours as in the second shell of ``make local``."""
-    environment = documents.aws.process_environment() | {"PATH": f"{BIN}:{os.environ['PATH']}"} | variables
+    environment = documents.aws.process_environment() | {"PATH": f"{BIN}:{os.environ['PATH']}"}
     done = subprocess.run(  # noqa: S603 - our own commands
         command, input=stdin, capture_output=True, env=environment, check=False
     )
@@ -45,12 +46,12 @@ def unfinished(documents: Deployment) -> list[Any]:
 
 
 def test_a_file_in_parts_is_processed(documents: Deployment, tmp_path: Path) -> None:
-    """Found by the function's settings; above the threshold that this process sets."""
+    """Found by the function's settings; above the threshold that the command's environment sets."""
     path = tmp_path / "large.bin"
     path.write_bytes(os.urandom(6 * 2**20))
     before = unfinished(documents)
-    done = run(
-        documents, "claim-check", "send", str(path), *WHO, "--json",
+    done = run_command(
+        documents.aws, "send", str(path), *WHO, "--json",
         "--queue-url", documents.producer.queue_url, "--bucket", documents.producer.bucket,
         CLAIM_CHECK_MULTIPART_THRESHOLD_BYTES=str(5 * 2**20),
     )  # fmt: skip
@@ -66,7 +67,7 @@ def test_a_file_in_parts_is_processed(documents: Deployment, tmp_path: Path) -> 
 def test_the_pipeline_is_found_by_either_function(documents: Deployment, tmp_path: Path, function: str) -> None:
     path = tmp_path / "note.csv"
     path.write_bytes(b"a,b\n1,2\n")
-    done = run(documents, "claim-check", "send", str(path), *WHO, "--function", getattr(documents, function))
+    done = run_command(documents.aws, "send", str(path), *WHO, "--function", getattr(documents, function))
     assert done.returncode == 0, done.stderr
     message_id, delivery, *_ = done.stdout.split()
     assert delivery == "claim"
@@ -76,11 +77,11 @@ def test_the_pipeline_is_found_by_either_function(documents: Deployment, tmp_pat
 def test_one_of_several_pipelines_must_be_named(documents: Deployment, tmp_path: Path) -> None:
     path = tmp_path / "note.txt"
     path.write_bytes(b"text")
-    done = run(documents, "claim-check", "send", str(path), *WHO)
+    done = run_command(documents.aws, "send", str(path), *WHO)
     assert done.returncode == 2
     assert "--pipeline" in done.stderr
     assert "claim-check-documents-development/documents" in done.stderr
-    done = run(documents, "claim-check", "send", str(path), *WHO, "--queue-url", documents.producer.queue_url)
+    done = run_command(documents.aws, "send", str(path), *WHO, "--queue-url", documents.producer.queue_url)
     assert done.returncode == 0, done.stderr
 
 
@@ -98,24 +99,24 @@ def test_what_a_command_writes_goes_through_the_standard_input(documents: Deploy
 def test_a_function_that_is_not_there_is_a_wrong_call(documents: Deployment, tmp_path: Path) -> None:
     path = tmp_path / "note.txt"
     path.write_bytes(b"text")
-    done = run(documents, "claim-check", "send", str(path), *WHO, "--function", "no-such-function")
+    done = run_command(documents.aws, "send", str(path), *WHO, "--function", "no-such-function")
     assert done.returncode == 2
     assert "Function no-such-function" in done.stderr
 
 
 def test_a_folder_sent_twice_is_the_same_events(documents: Deployment, tmp_path: Path) -> None:
     """The script of the page on sending files."""
-    contents = [os.urandom(100) for _ in range(3)]
-    for number, content in enumerate(contents):
-        (tmp_path / f"{number}.bin").write_bytes(content)
     function = documents.producer_function
     command = ["bash", str(EXAMPLE), str(tmp_path), "t-1", "DocumentUploaded", "--function", function]
-    first, second = run(documents, *command), run(documents, *command)
+    (tmp_path / "1.bin").write_bytes(os.urandom(100))
+    first = run(documents, *command)
+    (tmp_path / "2.bin").write_bytes(os.urandom(100))
+    second = run(documents, *command)
     assert (first.returncode, second.returncode) == (0, 0), first.stderr + second.stderr
-    ids = [line.split()[0] for line in first.stdout.splitlines()]
-    assert ids == [line.split()[0] for line in second.stdout.splitlines()]
-    assert len(set(ids)) == 3
-    for message_id in ids:
+    (sent,) = (line.split()[0] for line in first.stdout.splitlines())
+    again, added = (line.split()[0] for line in second.stdout.splitlines())
+    assert sent == again != added
+    for message_id in (sent, added):
         assert row(documents, message_id)
     wrong = run(documents, *command[:4], "Bad/Type", *command[5:])
     assert wrong.returncode == 2
