@@ -19,6 +19,7 @@ from urllib.parse import urlsplit
 import botocore.session
 import pytest
 import typer.testing
+from botocore.loaders import JSONFileLoader
 from hypothesis import HealthCheck, settings
 
 from claim_check import _former
@@ -48,8 +49,9 @@ if "PYTEST_XDIST_WORKER" not in os.environ:
 
 # Each emulator would unpack and compile the same code of functions again, for one or two seconds.
 Server._code_folder = Path(os.environ["TMPDIR"])
-# Every boto3 session reads its service descriptions anew, for 0.1 s; tests make hundreds of sessions.
+# Every session finds and parses its service descriptions anew, for 0.1 s; tests make hundreds of sessions.
 botocore.session.create_loader = functools.cache(botocore.session.create_loader)
+JSONFileLoader.load_file = staticmethod(functools.cache(JSONFileLoader().load_file))
 # Likewise, typer reads the signatures of all commands for each one that a test runs.
 typer.testing._get_command = functools.cache(typer.main.get_command)  # type: ignore[attr-defined]
 

@@ -43,8 +43,10 @@ TEMPLATE: Final = """
 import functools, gc, json, os, runpy, select, signal, socket, sys, threading
 server = socket.socket(fileno=int(sys.argv[1]))
 select.select([server], [], [])  # there may never be a function
-import boto3, botocore.session
+import boto3, botocore.loaders, botocore.session
 botocore.session.create_loader = functools.cache(botocore.session.create_loader)
+files = botocore.loaders.JSONFileLoader  # the library has a loader of its own, which gets the same parsed files
+files.load_file = staticmethod(functools.cache(files().load_file))
 for service in ("dynamodb", "s3", "sqs"):  # not with boto3's own session: functions would get its credentials
     boto3.Session(region_name="us-east-1").client(service)
 gc.freeze()  # a collection in a function would copy all memory that it shares with this process

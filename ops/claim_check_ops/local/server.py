@@ -38,7 +38,7 @@ _INSIDE: Final = str(Path(__file__).with_name("inside"))
 _LAUNCHER: Final = f"""
 {PREPARE}
 import gc, os, signal, sys, threading
-gc.set_threshold(10_000)
+gc.disable()
 def end_with_parent():
     sys.stdin.buffer.read()
     os.killpg(os.getpgrp(), signal.SIGKILL)
@@ -51,7 +51,7 @@ Worker._drain_stderr_bounded.__defaults__ = (0.25, 0.05, 2.0)
 {MAPPINGS}
 {VERSIONS_IN_EVENTS}
 import importlib.util, pathlib
-from ministack.core import lambda_runtime
+from ministack.core import lambda_runtime, responses
 from ministack.services import lambda_svc, sqs
 def inside(name):
     spec = importlib.util.spec_from_file_location(name, os.path.join({_INSIDE!r}, name + ".py"))
@@ -59,10 +59,14 @@ def inside(name):
     spec.loader.exec_module(sys.modules[name])
     return sys.modules[name]
 inside("function_errors").install(lambda_runtime, lambda_svc)
+inside("protocols").install(responses)
 inside("queue_calls").install(sqs)
 inside("saved_code").install(lambda_runtime, pathlib.Path.cwd())
 logging_script = pathlib.Path({_INSIDE!r}, "handler_logging.py").read_text(encoding="utf-8")
 lambda_runtime._PYTHON_WORKER_SCRIPT = logging_script + lambda_runtime._PYTHON_WORKER_SCRIPT
+gc.freeze()
+gc.set_threshold(10_000)
+gc.enable()
 sys.argv = ["ministack"]
 main()
 """

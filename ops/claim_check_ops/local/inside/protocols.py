@@ -1,0 +1,46 @@
+"""Lets MiniStack look up the protocol of a service without importing botocore and parsing the whole description.
+
+It needs the protocol for the content type of each response. Reading it with botocore costs an emulator half a second.
+"""
+
+# ruff: noqa: ANN401, SLF001 - MiniStack has neither types nor hooks, and its version is pinned
+
+import gzip
+import json
+from functools import cache
+from importlib.util import find_spec
+from pathlib import Path
+from types import SimpleNamespace
+from typing import Any, Final
+
+_KEY: Final = b'"metadata":'
+_START_BYTES: Final = 4096
+
+
+def metadata_of(service: str) -> dict[str, Any] | None:
+    """The metadata at the start of botocore's newest description of a service; None if it is not there."""
+    botocore = find_spec("botocore")
+    if botocore is None or botocore.origin is None:
+        return None
+    descriptions = sorted((Path(botocore.origin).parent / "data" / service).glob("*/service-2.json.gz"))
+    if not descriptions:
+        return None
+    with gzip.open(descriptions[-1]) as description:
+        _, _, rest = description.read(_START_BYTES).partition(_KEY)
+    try:
+        metadata: dict[str, Any] = json.JSONDecoder().raw_decode(rest.decode(errors="replace").lstrip())[0]
+    except ValueError:
+        return None
+    return metadata
+
+
+def install(responses: Any) -> None:
+    """Change MiniStack's module ``responses``. Modules that have imported the function already keep the original."""
+    load_model = responses._service_model
+
+    @cache
+    def model_with_metadata(service: str) -> object:
+        metadata = metadata_of(responses._BOTOCORE_NAME.get(service, service))
+        return SimpleNamespace(metadata=metadata) if metadata else load_model(service)
+
+    responses._service_model = model_with_metadata

@@ -1,0 +1,26 @@
+"""The emulator finds the same protocol for a service as botocore does."""
+
+from types import SimpleNamespace
+
+import pytest
+from botocore.loaders import Loader
+
+from claim_check_ops.local.inside.protocols import install
+
+
+@pytest.fixture
+def responses():
+    module = SimpleNamespace(_BOTOCORE_NAME={"monitoring": "cloudwatch"}, _service_model=lambda name: f"all of {name}")
+    install(module)
+    return module
+
+
+@pytest.mark.parametrize(
+    "service,name", [("sqs", "sqs"), ("s3", "s3"), ("lambda", "lambda"), ("monitoring", "cloudwatch")]
+)
+def test_the_metadata_is_that_of_the_newest_description(responses, service, name):
+    assert responses._service_model(service).metadata == Loader().load_service_model(name, "service-2")["metadata"]
+
+
+def test_an_unknown_service_is_left_to_the_emulator(responses):
+    assert responses._service_model("sqz") == "all of sqz"
