@@ -41,7 +41,10 @@ os.environ["CDK_VALIDATION"] = "false"  # seconds in each process that synthesiz
 # A deployment finds the Lambda asset where it was built. Hundreds of apps need no copy of it.
 os.environ["CDK_CONTEXT_JSON"] = '{"aws:cdk:disable-asset-staging": true}'
 os.environ["UV_PYTHON_DOWNLOADS"] = "never"  # one test allows it, from a folder
-if "PYTEST_XDIST_WORKER" not in os.environ:
+if "PYTEST_XDIST_WORKER" in os.environ:
+    if os.name == "posix":
+        os.environ["JSII_NODE"] = str(Path(__file__).parent / "support" / "jsii_node.sh")
+else:
     signal.signal(signal.SIGINT, signal.default_int_handler)  # `make test &` ignores it, and children would, too
     # Child processes leave files behind, such as the output of each CDK app. They are removed with this folder.
     _LEFT_BEHIND = tempfile.TemporaryDirectory(prefix="tests-", ignore_cleanup_errors=True)
