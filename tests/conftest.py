@@ -25,8 +25,8 @@ from hypothesis import HealthCheck, settings
 from claim_check import _former
 from claim_check.aws.session import shared
 from claim_check_ops.local import EmbeddedAws
+from claim_check_ops.local import server as emulator_process
 from claim_check_ops.local.isolation import replace_environment
-from claim_check_ops.local.server import Server
 from tests.support.caller import neutral
 from tests.support.effort import EVERYTHING
 from tests.support.worker_world import PATIENCE_SECONDS
@@ -51,7 +51,9 @@ else:
     os.environ["TMPDIR"] = _LEFT_BEHIND.name
 
 # Each emulator would unpack and compile the same code of functions again, for one or two seconds.
-Server._code_folder = Path(os.environ["TMPDIR"])
+emulator_process.Server._code_folder = Path(os.environ["TMPDIR"])
+# An emulator that is asked to stop waits for its idle connections, until it is killed a second later.
+emulator_process._STOP_SECONDS = 0
 # Every session finds and parses its service descriptions anew, for 0.1 s; tests make hundreds of sessions.
 botocore.session.create_loader = functools.cache(botocore.session.create_loader)
 JSONFileLoader.load_file = staticmethod(functools.cache(JSONFileLoader().load_file))
