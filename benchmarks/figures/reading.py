@@ -16,7 +16,7 @@ from benchmarks import child
 from benchmarks.figure import BenchmarkError, Figure
 from benchmarks.figures.peak_memory import peak_bytes
 from benchmarks.page_rows import Row, Section, Topic, Unit
-from benchmarks.pipeline import Pipeline, event, handle
+from benchmarks.pipeline import Pipeline, claim_record, handle
 from claim_check import Message, PayloadStore, Table, Transaction
 from claim_check.aws import wiring
 from claim_check.aws.session import Clients
@@ -51,21 +51,25 @@ def measure(stand: Stand) -> Iterator[Figure]:
     yield full_batch(stand, "parse")
 
 
-def full_batch(stand: Stand, method: str) -> Figure:
-    """The peak memory of a consumer whose handler calls this method of ten messages."""
+def full_batch(stand: Stand, method: str, *, also_capped: bool = True) -> Figure:
+    """The peak memory of a consumer whose handler calls this method of ten messages.
+
+    With ``also_capped``, the batch must succeed again in a process that cannot get more than a default function.
+    """
     megabytes = MEGABYTES[method]
     stand.say(f"a batch of {megabytes} MB each, for {method}()")
     environment = stand.environment()
-    records = child.run(f"{__name__}:publish", environment=environment, method=method)
+    records = _store_batch(Clients(stand.aws.session), method)
     consume_batch = partial(child.run, f"{__name__}:consume", method=method, records=records)
     peak = consume_batch(environment=environment, capped=False)
-    # The cap counts address space, of which each arena of glibc and each stack reserves much more than it uses.
-    consume_batch(environment=environment | {"MALLOC_ARENA_MAX": "1"}, capped=True)
     how = (
         f"This is the peak resident memory of a consumer with default settings whose handler calls `{method}()`. When "
-        "the payloads don't all fit, some handlers wait for others to finish. The same batch also succeeds in a "
-        f"process limited to {DEFAULT_MEMORY_MIB} MiB."
+        "the payloads don't all fit, some handlers wait for others to finish."
     )
+    if also_capped:
+        # The cap counts address space, of which each arena of glibc and each stack reserves much more than it uses.
+        consume_batch(environment=environment | {"MALLOC_ARENA_MAX": "1"}, capped=True)
+        how += f" The same batch also succeeds in a process limited to {DEFAULT_MEMORY_MIB} MiB."
     name = f"memory for a batch of ten payloads of {megabytes} MB, with `{method}()`"
     return Figure.at_most(name, round(peak / MIB), DEFAULT_MEMORY_MIB, unit="MiB", how=how)
 
@@ -84,15 +88,18 @@ def lines() -> float:
     return min(ours) / min(plain)
 
 
-def publish(method: str) -> list[dict[str, Any]]:
-    """Publish ten lists of prices; returns the batch that Lambda would hand over."""
+def _store_batch(clients: Clients, method: str) -> list[dict[str, Any]]:
+    """Store ten lists of prices, nine of them as copies; returns the batch that Lambda would hand over."""
     count = MEGABYTES[method] * 1_000_000 // (len(RECORD) + 1)
     content = b"[" + b",".join([RECORD] * count) + b"]"
-    pipeline = Pipeline.make(Clients(), method)
-    producer = pipeline.producer()
-    for number in range(SQS_MAX_BATCH_ENTRIES):
-        producer.publish(event(content, f"file-{number}"))
-    return pipeline.receive(SQS_MAX_BATCH_ENTRIES)
+    sha256 = hashlib.sha256(content).hexdigest()
+    bucket = Pipeline.make(clients, method).bucket
+    records = [claim_record(bucket, f"file-{number}", len(content), sha256) for number in range(SQS_MAX_BATCH_ENTRIES)]
+    first, *others = (json.loads(record["body"])["payloadRef"]["key"] for record in records)
+    clients.s3.put_object(Bucket=bucket, Key=first, Body=content)
+    for key in others:
+        clients.s3.copy_object(Bucket=bucket, Key=key, CopySource={"Bucket": bucket, "Key": first})
+    return records
 
 
 def consume(method: str, records: list[dict[str, Any]], *, capped: bool) -> int:

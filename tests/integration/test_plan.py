@@ -31,6 +31,7 @@ from claim_check.settings import ConsumerSettings, memory_for_payloads
 from claim_check_ops.plan import assumptions as assumed
 from claim_check_ops.plan.costs import costs
 from claim_check_ops.plan.workload import Workload, fits_inline
+from tests.support.effort import effort
 
 pytestmark = pytest.mark.integration
 
@@ -136,7 +137,7 @@ def message_bytes(record):
         pytest.param(workload(60_000, rate=20), id="60kB"),
         pytest.param(workload(2_000_000, rate=20), id="2MB"),
         pytest.param(workload(2_000_000, rate=20, groups=50), id="2MB-fifo"),
-        pytest.param(workload(200_000_000, rate=0.5), id="200MB", marks=pytest.mark.slow),
+        pytest.param(workload(effort(200, sample=70) * 1_000_000, rate=0.5), id="in-parts", marks=pytest.mark.slow),
     ],
 )
 def test_a_plan_is_within_ten_percent_of_what_is_counted(work, clients, monkeypatch, capsys):
