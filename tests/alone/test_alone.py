@@ -29,6 +29,7 @@ from packaging.requirements import Requirement
 
 from claim_check_cdk.shared.bundling import bundle
 from demo.waiting import wait_until
+from tests.support.projects import synthesize_project
 
 ROOT = Path(__file__).parents[2]
 SITE_PACKAGES = Path(sysconfig.get_path("purelib"))
@@ -202,6 +203,7 @@ def make_project(folder: Path, app: str) -> Path:
     (folder / "my_handlers" / "__init__.py").write_text('"""Handlers of this project."""\n')
     (folder / "my_handlers" / "scans.py").write_text(HANDLER)
     (folder / "app.py").write_text(app)
+    (folder / "cdk.json").write_text('{"app": "python app.py"}')
     return folder
 
 
@@ -228,8 +230,8 @@ def test_the_wheel_holds_every_source_file(wheel: Path, source_root: str) -> Non
 
 
 def test_the_packages_come_from_the_wheel(environment: Environment, tmp_path: Path) -> None:
-    script = "import claim_check, claim_check_cdk, constructs; print(claim_check.__file__, claim_check_cdk.__file__)"
-    done = environment.run(tmp_path, "-c", script)
+    script = "import importlib.util, sys; print(*(importlib.util.find_spec(name).origin for name in sys.argv[1:]))"
+    done = environment.run(tmp_path, "-c", script, "constructs", *PACKAGES)
     assert done.returncode == 0, done.stderr
     for path in done.stdout.split():
         assert Path(path).is_relative_to(environment.site_packages)
@@ -285,11 +287,12 @@ def test_the_asset_is_that_of_the_checkout(pipeline_project: Path, tmp_path: Pat
     assert _files(theirs) == _files(ours.path)
 
 
-def test_a_second_synth_builds_nothing_and_gives_the_same(environment: Environment, pipeline_project: Path) -> None:
+def test_a_second_synth_builds_nothing_and_gives_the_same(pipeline_project: Path, tmp_path: Path) -> None:
+    """The second runs in this process, with the library of the checkout."""
     first = (pipeline_project / "cdk.out" / "Strange.template.json").read_text()
     before = _times(pipeline_project / ".build")
-    environment.synthesize(pipeline_project)
-    assert (pipeline_project / "cdk.out" / "Strange.template.json").read_text() == first
+    second = synthesize_project(pipeline_project, tmp_path, {"claim-check:local": False})
+    assert (second / "Strange.template.json").read_text() == first
     assert _times(pipeline_project / ".build") == before
 
 

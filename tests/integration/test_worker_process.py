@@ -6,7 +6,6 @@ import json
 import os
 import signal
 import subprocess
-import time
 from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Any
@@ -31,13 +30,20 @@ def make(embedded_aws: EmbeddedAws, tmp_path: Path) -> Callable[..., Place]:
 
 
 def ended(process: subprocess.Popen[str]) -> str:
-    """Wait for the end of a process; returns what it printed."""
-    return process.communicate()[0]
+    """Wait for the end of a process; returns what it printed that was not yet read."""
+    printed = process.stdout.read()
+    process.wait()
+    return printed
 
 
-def logs(process: subprocess.Popen[str], text: str) -> bool:
-    """Wait for a line with this text; False if the process ends without it."""
-    return any(text in line for line in process.stdout or ())
+def printed_until(process: subprocess.Popen[str], text: str) -> str:
+    """Wait for a line with this text; returns it and the lines before it."""
+    printed = ""
+    for line in process.stdout:
+        printed += line
+        if text in line:
+            return printed
+    pytest.fail(f"The process ended without {text!r}:\n{printed}")
 
 
 def lines(printed: str) -> list[dict[str, Any]]:
@@ -57,9 +63,9 @@ def test_sigterm_lets_handlers_finish(make: Callable[..., Place]) -> None:
         place.started(*names)
         assert (place.folder / health).exists()
         process.terminate()
-        time.sleep(0.2)  # it is stopping while they still run
+        printed = printed_until(process, "asked to stop")
         place.go()
-        printed = ended(process)
+        printed += ended(process)
     assert process.returncode == 0, printed
     assert place.effects() == dict.fromkeys(names, process.pid)
     assert place.queued() == (0, 0)
@@ -132,7 +138,7 @@ def test_a_zombie_loses_its_lease_and_commits_nothing(make: Callable[..., Place]
             place.go()
             place.drained()
         zombie.send_signal(signal.SIGCONT)
-        assert logs(zombie, "LostLease"), "whether its heartbeat or its commit is first"
+        printed_until(zombie, "LostLease")  # whether its heartbeat or its commit is first
         zombie.terminate()
         ended(zombie)
     assert place.effects() == {"m0": second.pid}
@@ -145,7 +151,7 @@ def test_a_second_signal_ends_it_at_once(make: Callable[..., Place]) -> None:
     with place.worker(handler="deaf") as process:
         place.started("m0")
         process.terminate()
-        assert logs(process, "asked to stop")
+        printed_until(process, "asked to stop")
         process.terminate()
         ended(process)
     assert process.returncode == 128 + signal.SIGTERM
