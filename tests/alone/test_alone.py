@@ -390,6 +390,7 @@ def test_a_new_project_runs_on_this_machine_with_a_compiled_package(
         exports = dict(line.removeprefix("export ").split("=", 1) for line in printed if line.startswith("export "))
         try:
             assert exports, printed
+            assert any(re.fullmatch(r"Invoices\.TableName = \S+", line) for line in printed), printed
             done = environment.run(new_project, "publish.py", "sample.csv", "sample-1", **exports)
             assert done.returncode == 0, done.stderr
             wait_until(

@@ -22,9 +22,9 @@ DISPOSABLE = Path(__file__).parent / "apps" / "disposable"
 
 
 def inventory(aws: EmbeddedAws) -> dict[str, list[object]]:
-    """The resources of the account that hold data or run code."""
+    """The resources of the account that hold data or run code, without the CDK's bucket of assets."""
     return {
-        "buckets": [bucket["Name"] for bucket in aws.s3.list_buckets()["Buckets"]],
+        "buckets": [bucket["Name"] for bucket in aws.s3.list_buckets()["Buckets"] if "-assets-" not in bucket["Name"]],
         "queues": aws.sqs.list_queues().get("QueueUrls", []),
         "tables": aws.dynamodb.list_tables()["TableNames"],
         "functions": aws.lambda_.list_functions()["Functions"],
@@ -48,7 +48,7 @@ def send_and_wait(aws: EmbeddedAws, outputs: Mapping[str, str]) -> str:
 def test_deploy_send_destroy_and_deploy_again(
     embedded_aws: EmbeddedAws, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """The real command line bootstraps, deploys, sees no difference, and destroys."""
+    """The real command line sees no difference, and destroys; in `tests/alone`, it bootstraps and deploys."""
     aws = embedded_aws
     monkeypatch.delenv("AWS_PROFILE", raising=False)
     for name, value in aws.environment().items():
@@ -57,12 +57,11 @@ def test_deploy_send_destroy_and_deploy_again(
     assembly = synthesize_project(DISPOSABLE, tmp_path, SHARED_BUILDS | {"aws:cdk:disable-asset-staging": False})
     lines: list[str] = []
     cli = CdkCli(aws, DISPOSABLE, app=str(assembly), on_line=lines.append)
-    cli.bootstrap()
     before = inventory(aws)
-    outputs = cli.deploy()["Disposable"]
-    assert any("Disposable" in line for line in lines)
+    outputs = deploy_assembly(aws, assembly)["Disposable"].outputs
     assert "python3.14" in {function["Runtime"] for function in aws.lambda_.list_functions()["Functions"]}
     assert "There were no differences" in cli.diff()
+    assert any("Disposable" in line for line in lines)
     key = send_and_wait(aws, outputs)
     aws.s3.delete_object(Bucket=outputs["PayloadBucket"], Key=key)  # leaves a version and a delete marker
     aws.s3.put_object(Bucket=outputs["LogBucket"], Key="payload-bucket/log", Body=b"the emulator writes no access logs")
