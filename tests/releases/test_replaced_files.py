@@ -10,13 +10,12 @@ from typer.testing import CliRunner
 from claim_check.aws import wiring
 from claim_check.settings import ConsumerSettings
 from claim_check_ops.cli import app
-from tests.releases.test_kept_messages import CONSUME, code_of, runner_of
+from tests.releases.released_code import CONSUME
 from tests.support.loads import check_loaded, file_of, load, loading_pipeline
 from tests.support.stored_data import Rejected
 
 pytestmark = [pytest.mark.integration, pytest.mark.slow]
 
-RELEASE = "5740d0d"
 ROWS = 12
 BROKEN = replace(file_of(ROWS), payload=file_of(ROWS).payload.replace(b"\n8,", b"\n-8,"))
 
@@ -64,10 +63,12 @@ def test_a_load_continues_and_the_old_message_is_ignored(pipeline):
 
 
 @pytest.mark.parametrize("store_url", ["dynamodb"], indirect=True)
-def test_release_0_3_processes_the_new_file_and_dead_letters_the_old_one(pipeline, tmp_path):
+def test_release_0_3_processes_the_new_file_and_dead_letters_the_old_one(pipeline, releases):
     def consume_as_released():
         records = [pipeline._record(message) for message in pipeline.receive(pipeline.queue_url)]
-        return runner_of(RELEASE, pipeline, tmp_path)(CONSUME, code_of(RELEASE), json.dumps({"Records": records}))
+        return releases.run(
+            "0.3", pipeline.variables(handler="orders:handle"), CONSUME, json.dumps({"Records": records})
+        )
 
     pipeline.publish(BROKEN)
     pipeline.consume(Rejected())

@@ -18,16 +18,14 @@ from claim_check.settings import ConsumerSettings
 from claim_check.testing.faults import Crash
 from claim_check_ops.cli import app
 from demo.waiting import wait_until
-from tests.releases.test_kept_messages import CONSUME, code_of, runner_of
+from tests.releases.released_code import CONSUME, PROJECT
 from tests.support.loads import check_loaded, file_of, load, load_as_in_0_3, loading_pipeline, unfinished_row
 from tests.support.stored_data import SECONDS, Rejected
-from tests.support.templates import PROJECT
 
 pytestmark = [pytest.mark.integration, pytest.mark.slow]
 
-RELEASES = {"0.2": "2e24750", "0.3": "5740d0d"}
-ROWS = 30
-INTERRUPTED_AT = 20
+ROWS = 12
+INTERRUPTED_AT = 9
 REDRIVE = ["dlq", "redrive", "--go", "--settle=0s"]
 
 
@@ -81,9 +79,9 @@ def redrive_and_consume(pipeline):
     [(Crash(), "IN_PROGRESS"), (RuntimeError(), "FAILED"), (Rejected(), "DEAD_LETTERED")],
     ids=["crash", "failure", "refusal"],
 )
-@pytest.mark.parametrize("release", RELEASES)
-def test_an_earlier_release_leaves_an_unfinished_load_to_this_version(pipeline, tmp_path, release, error, state):
-    released = runner_of(RELEASES[release], pipeline, tmp_path)
+@pytest.mark.parametrize("release", ["0.2", "0.3"])
+def test_an_earlier_release_leaves_an_unfinished_load_to_this_version(pipeline, releases, release, error, state):
+    released = partial(releases.run, release, pipeline.variables(handler="orders:handle"))
     sqs = pipeline.aws.sqs
     interrupt(pipeline, error)
     before = unfinished_row(pipeline)
@@ -95,7 +93,7 @@ def test_an_earlier_release_leaves_an_unfinished_load_to_this_version(pipeline, 
         pipeline.in_flight += pipeline.receive(pipeline.queue_url)
 
     message = pipeline.in_flight.pop()
-    printed = released(CONSUME, code_of(RELEASES[release]), json.dumps({"Records": [pipeline._record(message)]}))
+    printed = released(CONSUME, json.dumps({"Records": [pipeline._record(message)]}))
     assert "handled" not in printed
     assert '"Conflict"' in printed
     assert json.loads(printed.splitlines()[-1]) == {"batchItemFailures": []}
@@ -110,10 +108,8 @@ def test_an_earlier_release_leaves_an_unfinished_load_to_this_version(pipeline, 
 
 PAUSE = f"""
 import json, os, sys
-import claim_check
 from claim_check.aws import wiring
 from claim_check.settings import ConsumerSettings
-assert claim_check.__file__.startswith(sys.argv[1])
 sys.path.append({str(PROJECT)!r})
 from tests.support.loads import load_as_in_0_3
 
@@ -123,17 +119,16 @@ def handle(message, tx):
     load_as_in_0_3(message, tx, stop)
 
 consumer = wiring.consumer(ConsumerSettings.from_environment(os.environ), handler=handle)
-consumer.handle_lambda(json.loads(sys.argv[2]), remaining_seconds=60)
+consumer.handle_lambda(json.loads(sys.argv[1]), remaining_seconds=60)
 """
 
 
 @pytest.mark.filterwarnings("ignore:Transaction.resumable is deprecated")
-def test_a_load_that_release_0_3_has_paused_is_finished(pipeline, tmp_path):
+def test_a_load_that_release_0_3_has_paused_is_finished(pipeline, releases):
     pipeline.publish(file_of(ROWS))
     (message,) = pipeline.receive(pipeline.queue_url)
-    runner_of(RELEASES["0.3"], pipeline, tmp_path)(
-        PAUSE, code_of(RELEASES["0.3"]), json.dumps({"Records": [pipeline._record(message)]})
-    )
+    event = json.dumps({"Records": [pipeline._record(message)]})
+    releases.run("0.3", pipeline.variables(handler="orders:handle"), PAUSE, event)
     assert (unfinished_row(pipeline).last_code, unfinished_row(pipeline).position.items) == ("Paused", INTERRUPTED_AT)
     check_loaded(pipeline, INTERRUPTED_AT, finished=False)
     assert pipeline.aws.hidden_until(pipeline.queue_url)[message["MessageId"]] > time.time() + SECONDS / 2

@@ -1,0 +1,103 @@
+"""Runs programs with the code of an earlier release, which is taken from git."""
+
+import json
+import os
+import subprocess
+import sys
+import tempfile
+from functools import cache
+from pathlib import Path
+
+import pytest
+
+PROJECT = Path(__file__).resolve().parents[2]
+COMMITS = {"0.1": "bfc37e4", "0.2": "2e24750", "0.3": "5740d0d"}
+
+CONSUME = """
+import json, os, sys
+from claim_check.aws import wiring
+from claim_check.settings import ConsumerSettings
+settings = ConsumerSettings.from_environment(os.environ)
+consumer = wiring.consumer(settings, handler=lambda message, tx: print("handled"))
+print(json.dumps(consumer.handle_lambda(json.loads(sys.argv[1]), remaining_seconds=60)))
+"""
+"""Passes the Lambda event in its argument to a consumer."""
+
+_END = "end of the program, with the code "
+_RUN_PROGRAMS = f"""
+import json, os, sys
+import claim_check
+assert claim_check.__file__.startswith(sys.argv[1])
+for line in sys.stdin:
+    program, sys.argv[1:], variables = json.loads(line)
+    os.environ.clear()
+    os.environ.update(variables)
+    code = 0
+    try:
+        exec(program, {{}})
+    except SystemExit as end:
+        code = end.code or 0
+    print({_END!r} + str(code), flush=True)
+"""
+
+
+@cache
+def _code_of(version):
+    """A folder with the code of a release. Tests share it, so that it is compiled once."""
+    command = ["git", "archive", COMMITS[version], "lambda_src", "ops"]
+    archive = subprocess.run(command, cwd=PROJECT, capture_output=True, check=False)  # noqa: S603 - a fixed command
+    if archive.returncode:
+        pytest.skip(f"needs a clone with the commit {COMMITS[version]} of release {version}")
+    folder = tempfile.mkdtemp(dir=os.environ["TMPDIR"])  # conftest.py removes it
+    subprocess.run(["tar", "-x"], input=archive.stdout, cwd=folder, check=True)  # noqa: S607 - any tar will do
+    return folder
+
+
+class Releases:
+    """One process for each release, which keeps its modules and clients between programs, as a warm function does."""
+
+    def __init__(self, aws, folder):
+        """The processes reach this emulator, and work in this folder."""
+        self._aws = aws
+        self._folder = folder
+        self._processes = {}
+
+    def run(self, version, variables, program, *arguments, code=0):
+        """Run a program with these environment variables; returns what it has printed."""
+        if version not in self._processes:
+            self._processes[version] = self._start(version)
+        process = self._processes[version]
+        print(json.dumps([program, arguments, self._aws.process_environment() | variables]), file=process.stdin)
+        process.stdin.flush()
+        printed = ""
+        while (line := process.stdout.readline()) and not line.startswith(_END):
+            printed += line
+        if not line:  # the next test gets a new process
+            self._processes.pop(version).communicate()
+        errors = self._log(version).read_text(encoding="utf-8")
+        assert line == f"{_END}{code}\n", printed + errors
+        assert "Traceback" not in errors
+        return printed
+
+    def _log(self, version):
+        return self._folder / f"{version}.log"
+
+    def _start(self, version):
+        folder = _code_of(version)
+        roots = os.pathsep.join(f"{folder}/{root}" for root in ("lambda_src", "ops"))
+        with self._log(version).open("w") as log:
+            return subprocess.Popen(  # noqa: S603 - our own program
+                [sys.executable, "-c", _RUN_PROGRAMS, folder],
+                cwd=self._folder,
+                env=self._aws.process_environment() | {"PYTHONPATH": roots},
+                stdin=subprocess.PIPE,
+                stdout=subprocess.PIPE,
+                stderr=log,
+                text=True,
+            )
+
+    def close(self):
+        """End the processes."""
+        for process in self._processes.values():
+            with process:
+                process.kill()
