@@ -5,6 +5,7 @@ It is read from the running code, not from the source, because former names are 
 
 import ast
 import enum
+import functools
 import importlib
 import inspect
 import pkgutil
@@ -114,6 +115,7 @@ def _member_names(cls: type) -> set[str]:
     return {name for name in names if not name.startswith("_")}
 
 
+@functools.cache
 def _assigned_attributes(cls: type) -> set[str]:
     try:
         tree = ast.parse(textwrap.dedent(inspect.getsource(cls)))
