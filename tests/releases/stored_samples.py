@@ -8,10 +8,12 @@ from __future__ import annotations
 
 import json
 import os
+import uuid
 from collections.abc import Callable
 from contextlib import closing, suppress
 from pathlib import Path
 from unittest import mock
+from urllib.parse import urlsplit
 
 from claim_check.aws.session import shared
 from claim_check.aws.sqs import SqsQueue
@@ -159,18 +161,22 @@ def record(folder: Path) -> None:
         try:
             for scenario in SCENARIOS:
                 _record(folder, scenario, aws)
-            for scenario in SQL_SCENARIOS:
-                with EmbeddedPostgres() as server:
-                    create_sql_tables(server.url)
-                    _record(folder, scenario, aws, database=server.url)
+            with EmbeddedPostgres() as server:
+                for scenario in SQL_SCENARIOS:
+                    _record(folder, scenario, aws, database=create_database(server))
         finally:
             shared.cache_clear()
 
 
-def create_sql_tables(url: str) -> None:
-    """Create the tables of this checkout in a database."""
+def create_database(server: EmbeddedPostgres) -> str:
+    """Create a database with the tables of this checkout; returns its URL."""
+    name = f"test_{uuid.uuid4().hex}"
+    with Connection.connect(server.url, autocommit=True) as connection:
+        connection.execute(f"CREATE DATABASE {name}".encode())
+    url = urlsplit(server.url)._replace(path=f"/{name}").geturl()
     with closing(Database(lambda: Connection.connect(url, autocommit=True))) as database:
         migrate(database)
+    return url
 
 
 def _record(folder: Path, scenario: Callable[[Pipeline], None], aws: EmbeddedAws, database: str | None = None) -> None:

@@ -6,12 +6,10 @@ import io
 import json
 import os
 import time
-import uuid
 import zipfile
 from collections import Counter
 from dataclasses import replace
 from pathlib import Path
-from urllib.parse import urlsplit
 
 import psycopg
 import pytest
@@ -22,7 +20,7 @@ from claim_check.aws.session import shared
 from claim_check.errors import AlreadyStaged
 from claim_check.metrics import Metric
 from claim_check_ops.cli import app
-from tests.releases.stored_samples import SCENARIOS, SQL_SCENARIOS, create_sql_tables, record
+from tests.releases.stored_samples import SCENARIOS, SQL_SCENARIOS, create_database, record
 from tests.support.stored_data import CONSUMER, TENANT, UPLOAD, Pipeline, Rejected, declaration, event
 
 pytestmark = [pytest.mark.integration, pytest.mark.slow]
@@ -57,22 +55,12 @@ def pipeline(request, embedded_aws, monkeypatch):
     for name, value in embedded_aws.environment().items():
         monkeypatch.setenv(name, value)
     sample = json.loads(request.param.read_text(encoding="utf-8"))
-    database = request.getfixturevalue("database_url") if sample["sqlRows"] else None
+    database = create_database(request.getfixturevalue("postgres_server")) if sample["sqlRows"] else None
     with Pipeline(embedded_aws, sample["name"], fifo=sample["fifo"], database=database) as restored:
         restored.restore(sample)
         restored.an_hour_later = sample["savedAt"] + HOUR - time.time()
         restored.ahead = max(0, restored.an_hour_later)
         yield restored
-
-
-@pytest.fixture
-def database_url(postgres_server):
-    name = f"test_{uuid.uuid4().hex}"
-    with psycopg.connect(postgres_server.url, autocommit=True) as connection:
-        connection.execute(f"CREATE DATABASE {name}".encode())
-    url = urlsplit(postgres_server.url)._replace(path=f"/{name}").geturl()
-    create_sql_tables(url)
-    return url
 
 
 def command(pipeline, line, *, code=0):

@@ -16,7 +16,7 @@ from psycopg import sql
 from psycopg.types.json import Jsonb
 
 from claim_check import Event, PermanentError, settings
-from claim_check.aws import wiring
+from claim_check.aws import postgres, wiring
 from claim_check.aws.s3 import S3ObjectStore
 from claim_check.aws.sqs import SqsQueue
 from claim_check.outbox.failed import FailedRows
@@ -90,6 +90,7 @@ class Pipeline:
         self.dlq_url = self._create_queue(f"{self.name}-dlq")
         policy = json.dumps({"deadLetterTargetArn": self._arn(self.dlq_url), "maxReceiveCount": 50})
         self.queue_url = self._create_queue(self.name, RedrivePolicy=policy)
+        self.queue_arn = self._arn(self.queue_url)
         self.archive_bucket = f"{self.name}-archive"
         for bucket in (self.name, self.archive_bucket):
             self.aws.s3.create_bucket(Bucket=bucket)
@@ -98,15 +99,10 @@ class Pipeline:
         return self
 
     def __exit__(self, *_):
-        """Delete the resources."""
-        for url in (self.queue_url, self.dlq_url):
-            self.aws.sqs.delete_queue(QueueUrl=url)
-        for bucket in (self.name, self.archive_bucket):
-            for key in self.keys(bucket):
-                self.aws.s3.delete_object(Bucket=bucket, Key=key)
-            self.aws.s3.delete_bucket(Bucket=bucket)
-        for table in _TABLE_KEYS:
-            self.aws.dynamodb.delete_table(TableName=self.table(table))
+        """Delete all that the emulator has, and close the connections that the functions have kept."""
+        if self.database:
+            postgres.database(self.database).close()
+        self.aws.reset()
 
     def _create_queue(self, name, **attributes):
         if self.fifo:
@@ -249,7 +245,7 @@ class Pipeline:
         """
         return {
             "eventSource": "aws:sqs",
-            "eventSourceARN": self._arn(self.queue_url),
+            "eventSourceARN": self.queue_arn,
             "messageId": message["MessageId"],
             "receiptHandle": "unknown",
             "body": message["Body"],
