@@ -1,19 +1,19 @@
 """A worker process on the real adapters that stops at a chosen call and waits there to be killed.
 
-Run as a program it takes its settings as one JSON argument, prints the name of every call that it makes, and at the
-chosen one prints `STOPPED` and waits. Without a chosen call it works until its queue is empty.
+It tells the name of every call that it makes, and at the chosen one tells `STOPPED` and waits. Without a chosen call it
+works until its queue is empty.
 """
 
 from __future__ import annotations
 
 import itertools
-import json
-import sys
+import os
 import threading
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
-from dataclasses import asdict, dataclass
+from dataclasses import dataclass
+from multiprocessing.connection import Connection
 from typing import Any
 
 from claim_check.aws.inbox_table import DynamoDbInbox
@@ -181,22 +181,8 @@ def handler_for(documents: Table) -> Callable[[Message, Transaction], None]:
     return handler
 
 
-def arguments(place: Place, *, stop_at: int, after: bool) -> str:
-    """The program's argument."""
-    return json.dumps({"place": asdict(place), "stop_at": stop_at, "after": after})
-
-
-def main(argument: str) -> None:
-    """Run as a program."""
-    settings = json.loads(argument)
-    calls = Calls(_say, stop_at=settings["stop_at"], after=settings["after"])
-    work(Place(**settings["place"]), Clients(), calls)
-
-
-def _say(name: str) -> None:
-    sys.stdout.write(f"{name}\n")
-    sys.stdout.flush()
-
-
-if __name__ == "__main__":
-    main(sys.argv[1])
+def work_until_stopped(environment: Mapping[str, str], place: Place, test: Connection, stop: tuple[int, bool]) -> None:
+    """The whole life of a process. ``stop`` is the number of a call, and whether to stop only after it."""
+    os.environ.clear()
+    os.environ.update(environment)
+    work(place, Clients(), Calls(test.send, stop_at=stop[0], after=stop[1]))

@@ -56,4 +56,5 @@ def run(environment, log, arguments):
     for backoff in (DEFAULT_BACKOFF, RECEIVE_BACKOFF):
         object.__setattr__(backoff, "cap", 2)
     sweep.SWEEP_SECONDS = 6
+    sweep.POLL_SECONDS = 3  # each look at DynamoDB is dozens of queries
     app(arguments)

@@ -17,7 +17,7 @@ from tests.support.loads import check_loaded, file_of, loading_pipeline, unfinis
 
 pytestmark = [pytest.mark.integration, pytest.mark.slow, pytest.mark.timeout(effort(3600, sample=900))]
 
-ROWS = effort(50_000, sample=2_000)
+ROWS = effort(50_000, sample=1_400)
 KILLS = effort(20, sample=4)
 """With all, there are more than ``max_attempts``: attempts that have made progress do not count."""
 

@@ -138,12 +138,14 @@ class RunningPipelines(SharedPipelines):
         return start_process(pipeline_process.run, environment, self.folder / f"{pipeline}-{command[0]}.log", command)
 
     def close(self):
-        """Kill the processes."""
+        """Kill the processes, and close the connections."""
         self.workers.close()
         self.relays.close()
         self.network.close()
+        if self.database:
+            database(self.table).close()
 
-    def wait_for(self, what, condition):
+    def wait_for(self, what, condition, *, interval=0.05):
         """Poll a condition; no process may end meanwhile."""
 
         def probe():
@@ -151,7 +153,7 @@ class RunningPipelines(SharedPipelines):
             self.relays.check_running()
             return condition()
 
-        wait_until(probe, what=f"{what}; see {self.folder}", timeout=PATIENCE_SECONDS, interval=0.05)
+        wait_until(probe, what=f"{what}; see {self.folder}", timeout=PATIENCE_SECONDS, interval=interval)
 
     def _source_queues(self):
         return [get_queue(self.aws.sqs, url) for url in self.queues.values()]
@@ -198,7 +200,7 @@ class RunningPipelines(SharedPipelines):
 
     def settle(self):
         """Wait until all messages are processed."""
-        self.wait_for("empty queues", lambda: not any(queue.total for queue in self._source_queues()))
+        self.wait_for("empty queues", lambda: not any(queue.total for queue in self._source_queues()), interval=0.3)
         if self.database:
             self.database.execute(b"SELECT 1")
 
@@ -215,7 +217,7 @@ class RunningPipelines(SharedPipelines):
         bodies = {}
         for pipeline in PIPELINES:
             outbox = wiring.outbox_table(self.outboxes[pipeline], self.clients)
-            self.wait_for("the relay", lambda: not any(outbox.open_rows("PENDING", [pipeline])))  # noqa: B023 - called at once
+            self.wait_for("the relay", partial(_has_sent_all, outbox, pipeline), interval=0.5)
             for message in self.receive(self.destinations[pipeline]):
                 sent = pipeline, message["Body"]
                 assert bodies.setdefault(json.loads(message["Body"])["messageId"], sent) == sent
@@ -224,6 +226,10 @@ class RunningPipelines(SharedPipelines):
             claim = decode(body).payload
             events[identity] = pipeline, json.load(self.aws.s3.get_object(Bucket=claim.bucket, Key=claim.key)["Body"])
         return events
+
+
+def _has_sent_all(outbox, pipeline):
+    return not any(outbox.open_rows("PENDING", [pipeline]))
 
 
 def check_outcomes(pipelines, *, redriven):

@@ -10,14 +10,11 @@ from __future__ import annotations
 
 import hashlib
 import json
-import os
-import subprocess
-import sys
-import threading
+import signal
 import uuid
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
-from pathlib import Path
+from multiprocessing import Pipe
 
 import boto3
 import pytest
@@ -27,13 +24,12 @@ from claim_check.aws.session import Clients
 from claim_check.errors import ErrorCode
 from claim_check.messages.envelope import Claim, Envelope, Inline, encode
 from claim_check_ops.local import EmbeddedAws
-from tests.faults.killable_worker import STOPPED, Calls, Place, arguments, work
+from tests.faults.killable_worker import STOPPED, Calls, Place, work, work_until_stopped
+from tests.support.chaos import start_process
 from tests.support.effort import boundaries_of
 
 pytestmark = [pytest.mark.integration, pytest.mark.slow]
 
-ROOT = Path(__file__).resolve().parents[2]
-WORKER = Path(__file__).with_name("killable_worker.py")
 REGION = "us-east-1"
 TENANT, EVENT_TYPE = "t-1", "DocumentUploaded"
 CONTENT = b"a payload that is read in one piece"
@@ -115,30 +111,21 @@ def check(place: Place, clients: Clients) -> None:
     assert states == ["COMPLETED", "COMPLETED", "DEAD_LETTERED", "DEAD_LETTERED"]
 
 
-def kill_at(index: int, *, after: bool, aws: EmbeddedAws, clients: Clients) -> list[str]:
-    """Start a worker, kill it at a call, let another one finish. Returns the calls that the first one made."""
-    place = make_place(clients)
-    environment = aws.process_environment() | {"PYTHONPATH": os.pathsep.join([str(ROOT / "lambda_src"), str(ROOT)])}
-    with subprocess.Popen(  # noqa: S603 - our own program
-        [sys.executable, str(WORKER), arguments(place, stop_at=index, after=after)],
-        stdout=subprocess.PIPE,
-        text=True,
-        env=environment,
-    ) as process:
-        watchdog = threading.Timer(PATIENCE_SECONDS, process.kill)
-        watchdog.start()
-        assert process.stdout is not None
-        lines: list[str] = []
-        for line in process.stdout:
-            if line.strip() == STOPPED:
-                process.kill()
-            else:
-                lines.append(line.strip())
-        watchdog.cancel()
-    assert process.returncode == -9, "killed, and by nothing else"
-    work(place, clients, Calls(lambda _: None), ahead=AN_HOUR)
-    check(place, clients)
-    return lines
+def kill_at(index: int, *, after: bool, aws: EmbeddedAws, place: Place) -> None:
+    """Start a worker, and kill it at a call."""
+    told, telling = Pipe(duplex=False)
+    with telling:
+        process = start_process(work_until_stopped, aws.process_environment(), place, telling, (index, after))
+    calls = []
+    try:
+        while told.poll(PATIENCE_SECONDS) and (name := told.recv()) != STOPPED:
+            calls.append(name)
+    finally:
+        process.kill()
+        process.join()
+        told.close()
+    assert process.exitcode == -signal.SIGKILL, "killed, and by nothing else"
+    assert len(calls) == index + 1, "it stopped at the call that was chosen"
 
 
 def test_a_worker_killed_at_every_call(aws: EmbeddedAws, clients: Clients) -> None:
@@ -150,16 +137,20 @@ def test_a_worker_killed_at_every_call(aws: EmbeddedAws, clients: Clients) -> No
         recorded
     )
 
-    def kill(boundary: tuple[int, bool]) -> None:
-        index, after = boundary
+    def take_over(place: Place, index: int, *, after: bool) -> None:
         try:
-            lines = kill_at(index, after=after, aws=aws, clients=clients)
-            assert len(lines) == index + 1, "it stopped at the call that was chosen"
+            work(place, clients, Calls(lambda _: None), ahead=AN_HOUR)
+            check(place, clients)
         except AssertionError as error:
             error.add_note(f"killed {'after' if after else 'before'} call {index} of {recorded}")
             raise
 
     boundaries = [(index, False) for index, _ in boundaries_of(recorded, every=8)] + [(len(recorded) - 1, True)]
-    with ThreadPoolExecutor(2) as pool:
-        for _ in pool.map(kill, boundaries):
-            pass
+    with ThreadPoolExecutor(2) as pool:  # they mostly wait for messages to return
+        successors = []
+        for index, after in boundaries:
+            place = make_place(clients)
+            kill_at(index, after=after, aws=aws, place=place)
+            successors.append(pool.submit(take_over, place, index, after=after))
+    for successor in successors:
+        successor.result()

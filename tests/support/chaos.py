@@ -30,7 +30,7 @@ _RESET_ON_CLOSE = struct.pack("ii", 1, 0)
 def start_process(function, *arguments):
     """Call a function in a new process. The modules that take long to import are imported once for all of them."""
     context = get_context("forkserver")
-    context.set_forkserver_preload(["claim_check.sql", "claim_check_ops.cli", function.__module__])
+    context.set_forkserver_preload(["tests.support.fork_server", function.__module__])
     process = context.Process(target=function, args=arguments, daemon=True)
     process.start()
     return process
