@@ -3,6 +3,7 @@
 import json
 from collections import Counter
 from contextlib import suppress
+from itertools import cycle, islice
 from random import Random
 from uuid import uuid4
 
@@ -128,8 +129,9 @@ def test_an_interruption_at_any_commit_changes_nothing(request, store, shape, se
     assert balances == expected
     assert commits >= 3
 
+    interruptions = cycle(random.sample(INTERRUPTIONS, len(INTERRUPTIONS)))
     for at in range(commits):
-        for how in random.sample(INTERRUPTIONS, effort(len(INTERRUPTIONS), sample=2)):
+        for how in islice(interruptions, effort(len(INTERRUPTIONS), sample=1)):
             sizes = [first_size, *random.choices(SIZES, k=3)]
             balances, _ = load(store, shape, deposits, sizes, at=at, how=how)
             assert balances == expected, f"{how} at commit {at}, with the sizes {sizes}"
