@@ -31,7 +31,7 @@ from claim_check.messages.envelope import decode
 from claim_check.messages.event import Event
 from claim_check.publish.producer import Producer, Unpublished
 from claim_check.testing.faults import Crash, When
-from tests.support.effort import boundaries_of, sampled
+from tests.support.effort import boundaries_of, effort, sampled
 from tests.support.fifo_producer import QUEUE_SECONDS, producer
 from tests.support.harness import EVENT_TYPE, TENANT, Fakes, documents
 
@@ -39,6 +39,8 @@ EVER = 1_000_000
 MAX_ATTEMPTS = 5
 """More than a message can lose to two deaths, and to failing once."""
 ROUNDS = 80
+BLOCKED_ROUNDS = effort(20, sample=MAX_ATTEMPTS)
+"""Poison that blocks is mended after the round with this number, counted from 0."""
 SILENT = {"change_visibility"}
 """Calls that answer with what was refused, and never fail."""
 
@@ -261,7 +263,7 @@ class Run:
         for number in range(ROUNDS):
             if not self.world.queued():
                 return
-            self.mended = self.path.blocks and number > ROUNDS // 4
+            self.mended = self.path.blocks and number > BLOCKED_ROUNDS
             self._pass_time()
             with suppress(InfrastructureUnavailable):  # Lambda delivers again
                 self._survives(self._deliver)

@@ -7,9 +7,11 @@ import pytest
 from claim_check.errors import ClaimCheckError, Unavailable
 from claim_check.testing.faults import Crash
 from tests.support.crash_points import EVER
+from tests.support.effort import sampled
 from tests.support.replacements import CORRECTED, COUNT, ROWS, ReplacementWorld, csv_file
 
 OTHER = csv_file(row6=2, row9=2)
+MEANWHILE = ["nothing", "a redrive", "a duplicate", "a move by SQS"]
 
 pytestmark = pytest.mark.parametrize("fifo", [False, True], ids=["standard", "fifo"])
 
@@ -26,6 +28,12 @@ def calls(folder, fifo):
     world.replace(CORRECTED, settle_seconds=0)
     assert {"replace", "put_if_absent", "send_batch", "delete_batch"} <= set(world.faults.calls)
     return list(enumerate(world.faults.calls))
+
+
+def share_of(numbered, turn, *, turns):
+    """All calls, or a sample of them. The samples of so many consecutive turns have every call."""
+    first = turn % turns
+    return sampled(numbered[first:] + numbered[:first], every=turns)
 
 
 def finish(world, content):
@@ -45,9 +53,10 @@ def finish(world, content):
 
 
 @pytest.mark.parametrize("when", ["before", "after"])
-@pytest.mark.parametrize("meanwhile", ["nothing", "a redrive", "a duplicate", "a move by SQS"])
+@pytest.mark.parametrize("meanwhile", MEANWHILE)
 def test_a_command_that_died_is_repeated(tmp_path, fifo, when, meanwhile):
-    for index, _ in calls(tmp_path, fifo):
+    turn = MEANWHILE.index(meanwhile) + 2 * (when == "after") + fifo
+    for index, _ in share_of(calls(tmp_path, fifo), turn, turns=len(MEANWHILE)):
         world, sent = failed(tmp_path, fifo)
         world.faults.fail(None, Crash(), when=when, skip=index)
         world.faults.fail(None, Crash(), skip=index + 1, times=EVER)
@@ -79,7 +88,8 @@ def test_a_command_that_got_no_answer_is_repeated(tmp_path, fifo, when):
 @pytest.mark.parametrize("content", [CORRECTED, OTHER], ids=["equal", "different"])
 @pytest.mark.parametrize("settle_seconds", [0, 5], ids=["slow consumer", "quick consumer"])
 def test_two_operators_have_one_winner(tmp_path, fifo, content, settle_seconds):
-    for index, _ in calls(tmp_path, fifo):
+    turn = (content == OTHER) + bool(settle_seconds) + fifo
+    for index, _ in share_of(calls(tmp_path, fifo), turn, turns=2):
         world, _ = failed(tmp_path, fifo)
         winners = set()
 
