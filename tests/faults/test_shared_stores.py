@@ -35,8 +35,8 @@ from tests.support.tables import create_table
 
 pytestmark = [pytest.mark.integration, pytest.mark.slow, pytest.mark.timeout(effort(3600, sample=900))]
 
-ROUNDS = effort(150, sample=4)
-"""In each, events are published, a process is killed, and something else goes wrong."""
+ROUNDS = {"dynamodb": effort(150, sample=2), "postgres": effort(150, sample=4)}
+"""In each, events are published, a process is killed, and something else goes wrong. The sample has each kind."""
 
 EVENTS_PER_ROUND = 8
 """For each pipeline."""
@@ -253,8 +253,9 @@ def check_outcomes(pipelines, *, redriven):
 
 def test_nothing_is_lost_or_doubled(embedded_aws, store_url, tmp_path):
     first, second = PIPELINES
+    rounds = ROUNDS["postgres" if store_url else "dynamodb"]
     with closing(RunningPipelines(embedded_aws, store_url, tmp_path)) as pipelines:
-        for start in range(0, ROUNDS * EVENTS_PER_ROUND, EVENTS_PER_ROUND):
+        for start in range(0, rounds * EVENTS_PER_ROUND, EVENTS_PER_ROUND):
             pipelines.publish(range(start, start + EVENTS_PER_ROUND))
             pipelines.strike()
         dead = check_outcomes(pipelines, redriven=())

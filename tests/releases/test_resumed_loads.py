@@ -9,6 +9,7 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from functools import partial
+from itertools import product
 
 import pytest
 from typer.testing import CliRunner
@@ -19,6 +20,7 @@ from claim_check.testing.faults import Crash
 from claim_check_ops.cli import app
 from demo.waiting import wait_until
 from tests.releases.released_code import CONSUME, PROJECT
+from tests.support.effort import EVERYTHING
 from tests.support.loads import check_loaded, file_of, load, load_as_in_0_3, loading_pipeline, unfinished_row
 from tests.support.stored_data import SECONDS, Rejected
 
@@ -26,6 +28,9 @@ pytestmark = [pytest.mark.integration, pytest.mark.slow]
 
 ROWS = 12
 INTERRUPTED_AT = 9
+ERRORS = {"IN_PROGRESS": Crash, "FAILED": RuntimeError, "DEAD_LETTERED": Rejected}
+"""What leaves a load in each state."""
+
 REDRIVE = ["dlq", "redrive", "--go", "--settle=0s"]
 
 
@@ -74,16 +79,19 @@ def redrive_and_consume(pipeline):
     assert result.exit_code == 0, result.output
 
 
-@pytest.mark.parametrize(
-    "error,state",
-    [(Crash(), "IN_PROGRESS"), (RuntimeError(), "FAILED"), (Rejected(), "DEAD_LETTERED")],
-    ids=["crash", "failure", "refusal"],
-)
-@pytest.mark.parametrize("release", ["0.2", "0.3"])
-def test_an_earlier_release_leaves_an_unfinished_load_to_this_version(pipeline, releases, release, error, state):
+def combinations():
+    """All of store, release and state; or half of them, in which any two values still meet."""
+    for case in product(enumerate(["dynamodb", "postgres"]), enumerate(["0.2", "0.3"]), enumerate(ERRORS)):
+        places, values = zip(*case, strict=True)
+        if EVERYTHING or sum(places) % 2 == 0:
+            yield values
+
+
+@pytest.mark.parametrize("store_url, release, state", list(combinations()), indirect=["store_url"])
+def test_an_earlier_release_leaves_an_unfinished_load_to_this_version(pipeline, releases, release, state):
     released = partial(releases.run, release, pipeline.variables(handler="orders:handle"))
     sqs = pipeline.aws.sqs
-    interrupt(pipeline, error)
+    interrupt(pipeline, ERRORS[state])
     before = unfinished_row(pipeline)
     assert (before.state, before.position.items) == (state, INTERRUPTED_AT - 1)
     if state == "DEAD_LETTERED":
