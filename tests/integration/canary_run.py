@@ -34,7 +34,7 @@ from demo.deployment import Deployment
 from demo.direct_uploads import DirectUploads, declaration
 from demo.waiting import wait_until
 from tests.support.canary import Canary, told
-from tests.support.deployed import run_command
+from tests.support.deployed import release, run_command
 from tests.support.worker_place import Place
 
 TENANT, EVENT_TYPE = "canary-tenant", "Scan"
@@ -72,8 +72,8 @@ class Places:
             "metric": [*(line for line in logs if '"_aws"' in line), *self._metrics()],
             "DLQ attribute": list(self._dlq_attributes()),
             "inbox text": list(self._inbox_texts()),
-            "exception": self.exceptions,
-            "command": self.shown,
+            "exception": list(self.exceptions),
+            "command": list(self.shown),
         }
 
     def _function_logs(self) -> Iterator[str]:
@@ -106,10 +106,7 @@ class Places:
             if not answer.get("Messages"):
                 break
             found += answer["Messages"]
-        for message in found:
-            self.aws.sqs.change_message_visibility(
-                QueueUrl=queue_url, ReceiptHandle=message["ReceiptHandle"], VisibilityTimeout=0
-            )
+        release(self.aws, queue_url, found)
         return found
 
     def _inbox_texts(self) -> Iterator[str]:

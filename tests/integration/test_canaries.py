@@ -34,9 +34,11 @@ CODES = (
 """What the run makes go wrong."""
 
 
-def unreported(run: CanaryRun) -> list[tuple[str, str]]:
+Texts = Mapping[str, list[str]]
+
+
+def unreported(places: Texts) -> list[tuple[str, str]]:
     """Places, and codes that are not in them."""
-    places = run.places.look()
     texts = {name: "\n".join(places[name]) for name in ("log", "metric", "DLQ attribute", "inbox text")}
     return [(name, code) for name, text in texts.items() for code in CODES if code not in text]
 
@@ -47,8 +49,14 @@ def canaries(documents: Deployment, evidence: Mapping[str, str], tmp_path_factor
     made = CanaryRun(documents, DirectUploads(documents.aws, evidence[OUTPUT]), tmp_path_factory.mktemp("canaries"))
     made.execute()
     with suppress(TimeoutError):  # the test says what is missing
-        wait_until(lambda: not unreported(made), what="every failure to be reported", interval=1)
+        wait_until(lambda: not unreported(made.places.look()), what="every failure to be reported", interval=1)
     return made
+
+
+@pytest.fixture(scope="module")
+def places(canaries: CanaryRun) -> Texts:
+    """What is in each place after the run."""
+    return canaries.places.look()
 
 
 def test_the_canaries_are_where_they_belong(canaries: CanaryRun) -> None:
@@ -56,16 +64,15 @@ def test_the_canaries_are_where_they_belong(canaries: CanaryRun) -> None:
     assert set(canaries.holding()) <= canaries.content.secrets
 
 
-def test_and_nowhere_else(canaries: CanaryRun) -> None:
-    places = canaries.places.look()
+def test_and_nowhere_else(canaries: CanaryRun, places: Texts) -> None:
     assert [name for name, texts in places.items() if not texts] == []
     assert canaries.content.leaks(places) == []
     assert canaries.names.leaks(places) == []
 
 
-def test_what_can_go_wrong_did(canaries: CanaryRun) -> None:
+def test_what_can_go_wrong_did(places: Texts) -> None:
     """Without failures, the search would find nothing. `test_error_lines.py` has the other codes."""
-    assert unreported(canaries) == []
+    assert unreported(places) == []
 
 
 def _log(run: CanaryRun, documents: Deployment, secret: str) -> None:
@@ -99,10 +106,10 @@ def _command(run: CanaryRun, _: Deployment, secret: str) -> None:
 
 @pytest.mark.parametrize("plant", [_log, _metric, _dlq_attribute, _inbox_text, _exception, _command])
 def test_a_planted_leak_is_found(
-    canaries: CanaryRun, documents: Deployment, plant: Callable[[CanaryRun, Deployment, str], None]
+    canaries: CanaryRun, places: Texts, documents: Deployment, plant: Callable[[CanaryRun, Deployment, str], None]
 ) -> None:
     planted = Canary()
-    assert planted.leaks(canaries.places.look()) == []
+    assert planted.leaks(places) == []
     plant(canaries, documents, planted.token)
     (leak,) = planted.leaks(canaries.places.look())
     assert leak.replace(" ", "_").startswith(plant.__name__.strip("_").replace("dlq", "DLQ"))

@@ -300,11 +300,7 @@ def test_the_script_of_the_page_replays_one_reason(dlq: Dlq) -> None:
     ],
 )
 def test_a_wrong_call_is_2_and_says_why(dlq: Dlq, arguments: tuple[str, ...], words: str) -> None:
-    environment = dlq.documents.aws.process_environment() | {"PATH": f"{BIN}:{os.environ['PATH']}"}
     function = [] if "--function" in arguments else ["--function", dlq.documents.consumer_function]
-    done = subprocess.run(  # noqa: S603 - our own command
-        [str(BIN / "claim-check"), "dlq", *arguments, *function],
-        capture_output=True, text=True, env=environment, check=False,
-    )  # fmt: skip
+    done = run_command(dlq.documents.aws, "dlq", *arguments, *function)
     assert done.returncode == 2, done.stdout + done.stderr
     assert words in done.stderr

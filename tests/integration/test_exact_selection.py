@@ -63,7 +63,7 @@ class Declined(PermanentError):
 
 
 class Account(SharedPipelines):
-    """The two pipelines, with events in all states."""
+    """The two pipelines, with events in all states. ``known`` is what was stored at the last look."""
 
     def __init__(self, aws, url, seed):
         """Create and fill them; without the URL of a database their tables are in DynamoDB."""
@@ -72,6 +72,7 @@ class Account(SharedPipelines):
         self.outcomes = {}
         for pipeline in PIPELINES:
             self._fill(pipeline)
+        self.known = self.stored()
 
     def _fill(self, pipeline):
         """Each event has another id as its content. The last id is published to the first pipeline only."""
@@ -142,17 +143,20 @@ class Account(SharedPipelines):
         """Run a command that finds the functions of both pipelines."""
         return run_command(self.aws, *arguments)
 
-    def changed_since(self, before):
-        """The items that were added, changed or removed."""
-        after = self.stored()
-        return {item for item in before.keys() | after.keys() if before.get(item) != after.get(item)}
+    def changes(self):
+        """Look again; the items that were added, changed or removed since the last look."""
+        before, self.known = self.known, self.stored()
+        return {item for item in before.keys() | self.known.keys() if before.get(item) != self.known.get(item)}
+
+    def purge(self, pipeline):
+        """Remove what a redrive has sent to its queue."""
+        self.aws.sqs.purge_queue(QueueUrl=self.queues[pipeline])
+        self.known = self.stored()
 
     def check(self, expected, *arguments, code=0):
         """Run a command; exactly these items change."""
-        before = self.stored()
         done = self.run(*arguments)
-        changed = self.changed_since(before)
-        assert (changed, done.returncode) == (expected, code), f"{arguments}: {done.stdout}{done.stderr}"
+        assert (self.changes(), done.returncode) == (expected, code), f"{arguments}: {done.stdout}{done.stderr}"
         return done
 
     @contextmanager
@@ -167,7 +171,7 @@ class Account(SharedPipelines):
 
     def events(self, kind, pipeline, *outcomes):
         """Tenants and ids of the events that have such an item, and one of these outcomes if any is given."""
-        items = (item for item in self.stored() if item[:2] == (kind, pipeline))
+        items = (item for item in self.known if item[:2] == (kind, pipeline))
         return sorted(item[2:] for item in items if not outcomes or self.outcomes[item[1:]] in outcomes)
 
     def select(self, events):
@@ -229,9 +233,8 @@ def target(address, page, name):
 
 def redrive_in_the_browser(account, pipeline):
     """From the page of the consumer through the preview of a group. Its handler is fixed, so that the canary passes."""
-    account.aws.sqs.purge_queue(QueueUrl=account.queues[pipeline])  # what a redrive has sent
+    account.purge(pipeline)
     outcomes = {account.outcomes[pipeline, *event] for event in account.events("dead", pipeline)}
-    before = account.stored()
     with account.pages() as address, account.consuming(pipeline):
         _, page = visit(f"{address}consumer?function={pipeline}")
         sections = page.split("<section>")[1:]
@@ -242,18 +245,18 @@ def redrive_in_the_browser(account, pipeline):
         outcome = account.random.choice(sorted(groups))
         events = account.events("dead", pipeline, outcome)
         _, preview = visit(target(address, groups[outcome], "preview"))
-        assert account.changed_since(before) == set()
+        assert account.changes() == set()
 
         account.outcomes |= {(pipeline, *event): "completed" for event in events}
         progress, _ = visit(target(address, preview, "redrive"), "POST")
         wait_until(lambda: "The redrive is running" not in visit(progress)[1], what="the redrive")
-        assert account.changed_since(before) == items(("dead", "inbox"), pipeline, events)
+        assert account.changes() == items(("dead", "inbox"), pipeline, events)
         assert "The redrive has succeeded" in visit(progress)[1]
 
 
 def rerun(account, pipeline):
     events = account.events("inbox", pipeline, "completed")
-    account.aws.sqs.purge_queue(QueueUrl=account.queues[pipeline])  # what a redrive has sent
+    account.purge(pipeline)
     command = ("inbox", "rerun", "--before", datetime.now(UTC).isoformat(), "--rate=100")
     with account.consuming(pipeline):
         change(account, pipeline, events, ["inbox"], *command)
@@ -281,10 +284,9 @@ def decide(account, pipeline):
 
 def erase(account, stack, tenant, event):
     """A payload stays while the pipeline of another stack has its event."""
-    stored = account.stored()
     named = {
         item
-        for item, value in stored.items()
+        for item, value in account.known.items()
         if item.kind != "queued" and item.tenant == tenant and event in {None, item.event}
         if getattr(value, "last_code", None) != "Erased"
     }
@@ -323,7 +325,7 @@ def test_each_command_changes_what_it_names_and_nothing_else(embedded_aws, monke
 
 def test_an_erasure_leaves_rows_of_a_consumer_that_it_does_not_know_and_says_so(embedded_aws, monkeypatch, store_url):
     account = deployed(embedded_aws, monkeypatch, store_url, 0)
-    before = account.stored()
+    before = account.known
     done = run_command(embedded_aws, "erase", "--tenant=acme", "--go", "--json", **account.variables("orders"))
     after = account.stored()
     changed = {item for item in before if before[item] != after.get(item)}

@@ -2,9 +2,10 @@
 
 import os
 import subprocess
+from collections.abc import Mapping, Sequence
 from functools import lru_cache
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
 from unittest.mock import patch
 
 from typer.testing import CliRunner
@@ -19,7 +20,7 @@ MAX_ATTEMPTS: Final = "CLAIM_CHECK_MAX_ATTEMPTS"
 ATTEMPTS: Final = "3"
 
 
-def deploy(aws: EmbeddedAws, assembly: Path) -> dict[str, DeployedStack]:
+def deploy(aws: EmbeddedAws, assembly: Path, *, stacks: Sequence[str] | None = None) -> dict[str, DeployedStack]:
     """Deploy an assembly whose consumers make three attempts: the pauses between five take half a minute.
 
     At most two batches of a queue are handled at a time: each has a process, whose start takes a second of CPU time.
@@ -28,11 +29,12 @@ def deploy(aws: EmbeddedAws, assembly: Path) -> dict[str, DeployedStack]:
     Args:
         aws: Where to.
         assembly: The folder of a synthesized application.
+        stacks: The names of the stacks to deploy; by default all.
 
     Returns:
         What was deployed, by the name of the stack.
     """
-    stacks = deploy_assembly(aws, assembly)
+    deployed = deploy_assembly(aws, assembly, stacks=stacks)
     for mapping in event_source_mappings(aws.lambda_):
         if ":sqs:" in mapping["EventSourceArn"]:
             aws.lambda_.update_event_source_mapping(UUID=mapping["UUID"], ScalingConfig={"MaximumConcurrency": 2})
@@ -48,12 +50,23 @@ def deploy(aws: EmbeddedAws, assembly: Path) -> dict[str, DeployedStack]:
                     FunctionName=function["FunctionName"],
                     Environment={"Variables": {**variables, MAX_ATTEMPTS: ATTEMPTS}},
                 )
-    return stacks
+    return deployed
+
+
+def release(aws: EmbeddedAws, queue_url: str, messages: Sequence[Mapping[str, Any]]) -> None:
+    """Make received messages visible again."""
+    entries: list[Any] = [
+        {"Id": str(number), "ReceiptHandle": message["ReceiptHandle"], "VisibilityTimeout": 0}
+        for number, message in enumerate(messages)
+    ]
+    for start in range(0, len(entries), 10):
+        answer = aws.sqs.change_message_visibility_batch(QueueUrl=queue_url, Entries=entries[start : start + 10])
+        assert not answer.get("Failed")
 
 
 @lru_cache(maxsize=1)
-def _clients_of(_environment: frozenset[tuple[str, str]]) -> Clients:
-    """Commands that follow each other in one environment share their clients, which take long to make."""
+def _clients_of(_aws_variables: frozenset[tuple[str, str]]) -> Clients:
+    """Commands that follow each other with the same AWS settings share their clients, which take long to make."""
     return Clients()
 
 
@@ -66,8 +79,9 @@ def run_command(aws: EmbeddedAws, *arguments: str, **variables: str) -> subproce
         variables: More environment variables.
     """
     wanted = aws.process_environment() | variables
+    clients = _clients_of(frozenset(item for item in wanted.items() if item[0].startswith("AWS_")))
     shared.cache_clear()
-    with patch("claim_check.aws.session.Clients", return_value=_clients_of(frozenset(wanted.items()))):
+    with patch("claim_check.aws.session.Clients", return_value=clients):
         shared()
     try:
         done = CliRunner().invoke(app, arguments, env={name: wanted.get(name) for name in {*os.environ, *wanted}})

@@ -11,6 +11,7 @@ from claim_check.object_keys import id_hash
 from claim_check.runtime import Runtime
 from claim_check.settings import ConsumerSettings, ProducerSettings, RelaySettings
 from claim_check_ops.aws import get_queue
+from tests.support import deployed
 from tests.support.tables import create_table
 
 PIPELINES = ("orders", "orders-eu")
@@ -60,9 +61,8 @@ class SharedPipelines:
         messages = []
         while batch := self.aws.sqs.receive_message(QueueUrl=url, VisibilityTimeout=600, **options).get("Messages"):
             messages += batch
-        for message in messages if release else ():
-            handle = message["ReceiptHandle"]
-            self.aws.sqs.change_message_visibility(QueueUrl=url, ReceiptHandle=handle, VisibilityTimeout=0)
+        if release:
+            deployed.release(self.aws, url, messages)
         return messages
 
     def dead_lettered(self):
