@@ -1,19 +1,24 @@
 """What all integration tests share: the app, deployed to the emulator of the module."""
 
-from collections.abc import Mapping
+from collections.abc import Callable, Iterator, Mapping
+from functools import cache, partial
 from pathlib import Path
 
 import pytest
 
+from claim_check.limits import KIB
 from claim_check_ops.local import CdkCli, EmbeddedAws
-from demo.deployment import DOCUMENTS_TABLE, WALLET_TABLE, Deployment, find_deployment, outputs_with
-from demo.documents import Documents
-from demo.evidence import EVIDENCE_TABLE
+from claim_check_ops.local.cdk_cli import LOCAL_CONTEXT
+from demo import sample_files
+from demo.deployment import DOCUMENTS_TABLE, WALLET_TABLE, Deployment, find_deployment
 from tests.conftest import OnceForAll
 from tests.support.deployed import deploy
 
 PROJECT = Path(__file__).parents[2]
-BLOCKING = Path(__file__).parent / "apps" / "blocking"
+BLOCKING = Path(__file__).parent / "apps" / "blocking" / "app.py"
+
+OutputsOf = Callable[[str], Mapping[str, str]]
+"""Takes a stack of the app, such as ``wallet``; deploys it, unless the module has done so, and returns its outputs."""
 
 
 @pytest.fixture(scope="module")
@@ -23,33 +28,42 @@ def assembly(embedded_aws: EmbeddedAws, once_for_all: OnceForAll) -> Path:
 
 
 @pytest.fixture(scope="module")
-def outputs(embedded_aws: EmbeddedAws, assembly: Path) -> list[Mapping[str, str]]:
-    """The app, deployed: the outputs of its stacks."""
-    return [stack.outputs for stack in deploy(embedded_aws, assembly).values()]
+def outputs_of(embedded_aws: EmbeddedAws, assembly: Path) -> OutputsOf:
+    """Deploys the stacks of the app that a module asks for."""
+
+    @cache
+    def deployed(stack: str) -> Mapping[str, str]:
+        name = f"claim-check-{stack}-development"
+        return deploy(embedded_aws, assembly, stacks=[name])[name].outputs
+
+    return deployed
 
 
 @pytest.fixture(scope="module")
-def documents(embedded_aws: EmbeddedAws, outputs: list[Mapping[str, str]]) -> Deployment:
-    """The documents pipeline, deployed."""
-    return find_deployment(embedded_aws, outputs, table=DOCUMENTS_TABLE)
+def documents(embedded_aws: EmbeddedAws, outputs_of: OutputsOf) -> Deployment:
+    """The documents pipeline, deployed beside another one, which commands must tell apart from it."""
+    return find_deployment(embedded_aws, [outputs_of("documents"), outputs_of("wallet")], table=DOCUMENTS_TABLE)
 
 
 @pytest.fixture(scope="module")
-def evidence(outputs: list[Mapping[str, str]]) -> Mapping[str, str]:
+def evidence(outputs_of: OutputsOf) -> Mapping[str, str]:
     """The outputs of the evidence stack."""
-    return outputs_with(outputs, EVIDENCE_TABLE)
+    return outputs_of("evidence")
 
 
 @pytest.fixture(scope="module")
-def wallet(embedded_aws: EmbeddedAws, outputs: list[Mapping[str, str]]) -> Deployment:
+def wallet(embedded_aws: EmbeddedAws, outputs_of: OutputsOf) -> Deployment:
     """The wallet pipeline, deployed."""
-    return find_deployment(embedded_aws, outputs, table=WALLET_TABLE)
+    return find_deployment(embedded_aws, [outputs_of("wallet")], table=WALLET_TABLE)
 
 
 @pytest.fixture(scope="module")
-def blocking_assembly(embedded_aws: EmbeddedAws, once_for_all: OnceForAll) -> Path:
-    """A pipeline whose poison blocks its group, synthesized."""
-    return once_for_all("blocking", lambda output: CdkCli(embedded_aws, BLOCKING, output=output).synth())
+def blocking_assembly(once_for_all: OnceForAll) -> Path:
+    """A pipeline whose poison blocks its group, synthesized. Its code is in a temporary file, so it is staged."""
+    from tests.support.pages import run_app  # noqa: PLC0415 - the CDK takes seconds to load, and few modules need it
+
+    context = {**LOCAL_CONTEXT, "aws:cdk:disable-asset-staging": False}
+    return once_for_all("blocking", lambda output: run_app(BLOCKING, output, context))
 
 
 @pytest.fixture(scope="module")
@@ -60,8 +74,10 @@ def blocking(embedded_aws: EmbeddedAws, blocking_assembly: Path) -> Deployment:
 
 
 @pytest.fixture(scope="module")
-def run(documents: Deployment) -> Documents:
-    """One run of the messages of ``make run``."""
-    result = Documents(documents)
-    result.execute()
-    return result
+def small_files() -> Iterator[None]:
+    """Shrink the large files of ``make run``. `test_enforced_roles.py` sends them in full."""
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(sample_files, "write_binary", partial(sample_files.write_binary, size=300 * KIB))
+        patch.setattr(sample_files, "write_csv", partial(sample_files.write_csv, size=300 * KIB))
+        patch.setattr(sample_files, "write_order", partial(sample_files.write_order, items=4000))
+        yield

@@ -30,6 +30,14 @@ from tests.support.metric_sources import emits, services, watched
 pytestmark = pytest.mark.integration
 
 
+@pytest.fixture(scope="module")
+def run(documents: Deployment, small_files: None) -> Documents:  # noqa: ARG001 - a fixture cannot use `usefixtures`
+    """One run of the messages of ``make run``."""
+    result = Documents(documents)
+    result.execute()
+    return result
+
+
 def emitted(documents: list[dict[str, Any]]) -> set[tuple[str, str, tuple[str, ...]]]:
     """Namespace, name and dimensions of every metric in captured EMF; a dimension must have a value."""
     found = set()
@@ -142,18 +150,3 @@ def test_the_deployed_functions_emit_under_the_names_that_are_watched(
     names = {document[METRIC_DIMENSION] for document in emf}
     (template,) = (json.loads(path.read_text(encoding="utf-8")) for path in assembly.glob("Documents.template.json"))
     assert {documents.consumer.service, documents.producer.service} <= names <= services(template)
-
-
-def test_the_dashboards_were_deployed(documents: Deployment) -> None:
-    """Each with the body of its template, references resolved."""
-    cloudwatch = documents.aws.cloudwatch
-    names = [one["DashboardName"] for one in cloudwatch.list_dashboards()["DashboardEntries"]]
-    assert len(names) >= 2
-    for name in names:
-        body = json.loads(cloudwatch.get_dashboard(DashboardName=name)["DashboardBody"])
-        widgets = body["widgets"]
-        assert len(widgets) >= 10
-        assert "Fn::" not in json.dumps(body)
-        arns = [arn for one in widgets if one["type"] == "alarm" for arn in one["properties"]["alarms"]]
-        assert arns
-        assert all(arn.startswith("arn:aws:cloudwatch:") for arn in arns)

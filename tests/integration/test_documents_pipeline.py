@@ -1,4 +1,4 @@
-"""The synthesized template in the emulator: real files, and everything that can be wrong with a message."""
+"""The synthesized template in the emulator: what goes beyond `make run`, which `test_enforced_roles.py` runs."""
 
 from __future__ import annotations
 
@@ -22,7 +22,6 @@ from claim_check.tables import PARTITION_KEY, inbox_key
 from claim_check.wire_format import ATTRIBUTE_DEAD_LETTERED
 from claim_check_examples.documents import UnreadableFile, document_key
 from demo.deployment import Deployment, is_empty
-from demo.documents import Documents
 from demo.waiting import wait_until
 
 pytestmark = pytest.mark.integration
@@ -123,12 +122,6 @@ def invoke(documents: Deployment, request: dict[str, Any]) -> dict[str, Any]:
     )
     body: dict[str, Any] = json.loads(answer["Payload"].read())
     return body
-
-
-def test_every_message_ends_as_it_must(run: Documents) -> None:
-    assert run.problems == []
-    names = {row.name for row in run.rows}
-    assert len(names) == 14 + ("Extended Client" in names)  # sent where Amazon's client is installed
 
 
 def test_all_lengths_from_nothing_on(documents: Deployment, publisher: Producer) -> None:

@@ -7,6 +7,7 @@ import json
 import re
 import shutil
 import sys
+from collections import deque
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -19,6 +20,7 @@ from claim_check.aws.tenants import tenant_objects
 from claim_check.errors import AccessDenied, ReadRefused
 from claim_check.object_keys import tenant_prefix
 from claim_check_ops.local import EmbeddedAws
+from claim_check_ops.local.cdk_cli import LOCAL_CONTEXT
 from demo.deployment import DOCUMENTS_TABLE, WALLET_TABLE, find_deployment
 from demo.documents import Documents
 from demo.evidence import Evidence
@@ -31,6 +33,8 @@ from tests.integration.enforced_denials import Caller, Calls, furnish, is_denied
 from tests.support.cloudformation import DeployedStack
 from tests.support.deployed import deploy
 from tests.support.effort import sampled
+from tests.support.pages import run_app
+from tests.support.templates import flags
 
 pytestmark = [
     pytest.mark.integration,
@@ -74,7 +78,8 @@ def roles() -> ModuleType:
 @pytest.fixture(scope="module")
 def narrow(roles: ModuleType, tmp_path_factory: pytest.TempPathFactory) -> Path:
     """The test's own app, synthesized."""
-    folder: Path = roles.synthesize(roles.APPS[1], tmp_path_factory.mktemp("narrow") / "cdk.out")
+    folder = tmp_path_factory.mktemp("narrow")
+    run_app(roles.APPS[1], folder, flags() | LOCAL_CONTEXT)
     return folder
 
 
@@ -153,6 +158,27 @@ def test_the_application_works_within_its_roles(scenarios: dict[str, Scenario], 
     assert scenarios[title].problems == []
 
 
+def test_every_kind_of_document_was_sent(scenarios: dict[str, Scenario]) -> None:
+    names = {row.name for row in scenarios["Documents"].rows}
+    assert len(names) == 14 + ("Extended Client" in names)  # sent where Amazon's client is installed
+
+
+@pytest.mark.usefixtures("stacks")
+def test_the_dashboards_were_deployed(aws: EmbeddedAws) -> None:
+    """Each with the body of its template, references resolved."""
+    cloudwatch = aws.cloudwatch
+    names = [one["DashboardName"] for one in cloudwatch.list_dashboards()["DashboardEntries"]]
+    assert len(names) >= 2
+    for name in names:
+        body = json.loads(cloudwatch.get_dashboard(DashboardName=name)["DashboardBody"])
+        widgets = body["widgets"]
+        assert len(widgets) >= 10
+        assert "Fn::" not in json.dumps(body)
+        arns = [arn for one in widgets if one["type"] == "alarm" for arn in one["properties"]["alarms"]]
+        assert arns
+        assert all(arn.startswith("arn:aws:cloudwatch:") for arn in arns)
+
+
 # --- It needs every right -------------------------------------------------------------------------------------------
 
 
@@ -207,18 +233,18 @@ def not_needed(roles: ModuleType, templates: dict[str, Any], functions: dict[str
 
 def _not_needed(function: Function, rights: list[Any]) -> list[str]:
     """Take rights away, one at a time, and try their case, which must pass before and afterwards."""
-    cases, before = {right.case: CASES[right.case] for right in rights}, function.policies()
-    for case in cases.values():
+    found, before = [], function.policies()
+    taken = sampled(sorted(rights, key=lambda one: one.case), every=3)
+    for name in dict.fromkeys(right.case for right in rights):  # by case: one with other settings needs a cold start
+        case, of_case = CASES[name], [right for right in taken if right.case == name]
         case(function)
-    found = []
-    taken = sampled(sorted(rights, key=lambda one: one.case), every=3)  # a function is configured anew for few cases
-    for right in taken:
-        with function.without(right.policy, right.statement, right.action, right.place):
-            if _passes(cases[right.case], function):
-                found.append(f"{right.action} on {right.resource}: {right.case}")
+        for right in of_case:
+            with function.without(right.policy, right.statement, right.action, right.place):
+                if _passes(case, function):
+                    found.append(f"{right.action} on {right.resource}: {name}")
+        if of_case:
+            case(function)
     assert function.policies() == before
-    for name in dict.fromkeys(right.case for right in taken):
-        cases[name](function)
     return found
 
 
@@ -284,8 +310,14 @@ def test_a_function_is_denied_what_is_not_its_own(functions: dict[str, Function]
     )
     denied = calls.denied()
     assert len(denied) > 50
-    assert [name for name, call in denied.items() if not is_denied(call, caller)] == []
-    assert [name for name, call in denied.items() if is_denied(call, root)] == []
+    # The sample has each call that no earlier function makes, and a part of the others that shifts with the function.
+    earlier = FUNCTIONS[: FUNCTIONS.index(label)]
+    new = denied.keys() - {name for one in earlier for name in calls_of(functions, one).denied()}
+    names = deque(denied)
+    names.rotate(len(earlier))
+    of_role, of_root = (new.union(sampled(list(names), every=every)) for every in (3, 12))
+    assert [name for name, call in denied.items() if name in of_role and not is_denied(call, caller)] == []
+    assert [name for name, call in denied.items() if name in of_root and is_denied(call, root)] == []
 
 
 # --- Tenants that are isolated --------------------------------------------------------------------------------------

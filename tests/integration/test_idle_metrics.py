@@ -8,6 +8,7 @@ from claim_check_ops.aws import listed
 from claim_check_ops.local import EmbeddedAws
 from demo.waiting import wait_until
 from docs import generate_costs
+from tests.integration.conftest import OutputsOf
 
 pytestmark = pytest.mark.integration
 
@@ -20,8 +21,11 @@ def emitted(aws: EmbeddedAws, function: str) -> set[str]:
     return {metric["Name"] for group in groups for metric in group["Metrics"]}
 
 
-@pytest.mark.usefixtures("outputs")
-def test_each_kind_of_scheduled_function_emits_as_many_metrics_as_assumed(embedded_aws: EmbeddedAws) -> None:
+def test_each_kind_of_scheduled_function_emits_as_many_metrics_as_assumed(
+    embedded_aws: EmbeddedAws, outputs_of: OutputsOf
+) -> None:
+    for stack in ("documents", "wallet", "orders", "ingest", "evidence"):
+        outputs_of(stack)
     events = embedded_aws.client("events")
     functions = {}
     for rule in listed(events, "list_rules", "Rules"):

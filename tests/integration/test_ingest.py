@@ -5,7 +5,6 @@ from __future__ import annotations
 import json
 import random
 import uuid
-from collections.abc import Mapping
 from dataclasses import replace
 from functools import partial
 from typing import Any
@@ -14,6 +13,7 @@ from urllib.parse import quote_plus
 import pytest
 
 from claim_check.aws.ledger_table import DynamoDbLedger
+from claim_check.aws.session import Clients
 from claim_check.aws.wiring import ledger_reconciliation
 from claim_check.dead_letters.messages import dead_letter_reason
 from claim_check.ingest.ledger import LedgerRow
@@ -23,15 +23,16 @@ from claim_check.runtime import Runtime
 from claim_check_ops.local import EmbeddedAws
 from demo.ingest import Ingest, IngestDeployment, find_ingests
 from demo.waiting import wait_until
+from tests.integration.conftest import OutputsOf
 from tests.support.effort import effort
 
 pytestmark = pytest.mark.integration
 
 
 @pytest.fixture(scope="module")
-def ingests(embedded_aws: EmbeddedAws, outputs: list[Mapping[str, str]]) -> list[IngestDeployment]:
+def ingests(embedded_aws: EmbeddedAws, outputs_of: OutputsOf) -> list[IngestDeployment]:
     """Both ingests, deployed."""
-    return find_ingests(embedded_aws, outputs)
+    return find_ingests(embedded_aws, [outputs_of("ingest")])
 
 
 @pytest.fixture(scope="module")
@@ -264,15 +265,19 @@ def test_what_a_lifecycle_rule_removed_is_gone(direct: IngestDeployment) -> None
 
 @pytest.mark.slow
 def test_a_bucket_that_was_there_before_is_reconciled_in_one_run(ingests: list[IngestDeployment]) -> None:
-    """Its keys are listed on several pages."""
-    where, total = ingests[1], effort(5000, sample=1100)
+    """Its keys are listed on several pages, which are short in the sample."""
+    where, total, page = ingests[1], effort(5000, sample=275), effort(1000, sample=125)
+    clients = Clients(where.aws.session)
+    clients.s3.meta.events.register(
+        "provide-client-params.s3.ListObjectsV2", lambda params, **_: params.update(MaxKeys=page)
+    )
     name = f"there-before-{uuid.uuid4().hex[:8]}"
     where.aws.s3.create_bucket(Bucket=name)
     queue = where.aws.sqs.create_queue(QueueName=name)["QueueUrl"]
     for number in range(total):
         where.aws.s3.put_object(Bucket=name, Key=f"{number:05}", Body=b"x")
     settings = replace(where.reconciliation, name=name, bucket=name, queue_url=queue, grace_seconds=0, rate=3000)
-    found = ledger_reconciliation(settings, clients=where.session, runtime=Runtime()).run(restart=True)
+    found = ledger_reconciliation(settings, clients=clients, runtime=Runtime()).run(restart=True)
     assert (found.status, found.counts["listed"], found.counts["new"]) == ("finished", total, total)
     counts = where.aws.sqs.get_queue_attributes(QueueUrl=queue, AttributeNames=["ApproximateNumberOfMessages"])
     assert counts["Attributes"]["ApproximateNumberOfMessages"] == str(total)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 import uuid
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import replace
 from typing import Any
@@ -24,12 +24,13 @@ from claim_check_ops.local import EmbeddedAws
 from demo.orders import DESTINATION, Orders, OrdersDeployment, find_orders
 from demo.scenario import TENANT
 from demo.waiting import wait_until
+from tests.integration.conftest import OutputsOf
 
 
 @pytest.fixture(scope="module")
-def orders(embedded_aws: EmbeddedAws, outputs: list[Mapping[str, str]]) -> OrdersDeployment:
+def orders(embedded_aws: EmbeddedAws, outputs_of: OutputsOf) -> OrdersDeployment:
     """The orders, deployed."""
-    return find_orders(embedded_aws, outputs)
+    return find_orders(embedded_aws, [outputs_of("orders")])
 
 
 @pytest.fixture(scope="module")

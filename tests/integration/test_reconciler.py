@@ -4,13 +4,10 @@ from __future__ import annotations
 
 import hashlib
 import json
-import subprocess
-import sys
 import uuid
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass
-from pathlib import Path
 from typing import Any
 
 import pytest
@@ -23,6 +20,8 @@ from claim_check.tables import InboxState, inbox_key
 from claim_check_ops.local import EmbeddedAws
 from demo.deployment import Deployment
 from demo.waiting import wait_until
+from tests.integration.conftest import OutputsOf
+from tests.support.deployed import run_command
 
 pytestmark = pytest.mark.integration
 
@@ -89,16 +88,6 @@ class Stand:
         answer = self.invoke()
         return None if answer["status"] == "waiting" else answer
 
-    def command(self, *arguments: str) -> subprocess.CompletedProcess[str]:
-        """``claim-check reconcile``."""
-        return subprocess.run(  # noqa: S603 - our own command
-            [str(Path(sys.executable).with_name("claim-check")), "reconcile", *arguments],
-            env={**self.aws.environment(), "PATH": "/usr/bin:/bin"},
-            capture_output=True,
-            text=True,
-            check=False,
-        )
-
 
 def key_of(name: str) -> str:
     """Key of an event's object."""
@@ -107,10 +96,9 @@ def key_of(name: str) -> str:
 
 
 @pytest.fixture(scope="module")
-def stand(embedded_aws: EmbeddedAws, documents: Deployment, outputs: list[Mapping[str, str]]) -> Stand:
+def stand(embedded_aws: EmbeddedAws, documents: Deployment, outputs_of: OutputsOf) -> Stand:
     """One payload of every kind, and a row whose payload is gone."""
-    bucket = documents.consumer.bucket
-    (ours,) = (one for one in outputs if one.get("BucketName") == bucket)
+    bucket, ours = documents.consumer.bucket, outputs_of("documents")
     made = Stand(embedded_aws, bucket, ours["InboxTableName"], ours["ReconcilerFunctionName"])
     made.put("orphan")
     made.put("open")
@@ -149,7 +137,9 @@ def test_the_deployed_function_reports_every_class_and_runs_once_a_day(stand: St
 
 
 def test_the_command_shows_the_same(stand: Stand) -> None:
-    result = stand.command("--prefix", PREFIX, "--grace", "0s", "--json", "--function", stand.function)
+    result = run_command(
+        stand.aws, "reconcile", "--prefix", PREFIX, "--grace", "0s", "--json", "--function", stand.function
+    )
     assert result.returncode == 1, result.stderr  # a dead pointer
     report = json.loads(result.stdout)
     assert classes(report) == CLASSES

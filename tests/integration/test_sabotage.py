@@ -12,18 +12,20 @@ from typer.testing import CliRunner
 
 import demo.__main__ as command
 from claim_check_ops.local import EmbeddedAws
+from tests.integration.conftest import OutputsOf
 
 pytestmark = pytest.mark.integration
 
 SABOTAGED = "PDF"
 
 
+@pytest.mark.usefixtures("small_files")
 def test_a_run_with_a_sabotaged_document_fails(
-    embedded_aws: EmbeddedAws, outputs: list[Mapping[str, str]], monkeypatch: pytest.MonkeyPatch
+    embedded_aws: EmbeddedAws, outputs_of: OutputsOf, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     @contextmanager
     def deployed(*_: Any, **__: Any) -> Iterator[tuple[EmbeddedAws, dict[str, Mapping[str, str]]]]:
-        yield embedded_aws, {str(number): one for number, one in enumerate(outputs)}
+        yield embedded_aws, {"documents": outputs_of("documents")}
 
     monkeypatch.setattr(command, "_deployed", deployed)
     done = CliRunner().invoke(command.app, ["run", "--json", "--only", "documents", "--sabotage", SABOTAGED])

@@ -18,6 +18,7 @@ from claim_check_ops.local import EmbeddedAws
 from claim_check_ops.verify import TENANT
 from demo.deployment import Deployment, peek, variables_of
 from demo.verification import Verification
+from tests.integration.conftest import OutputsOf
 from tests.support.deployed import run_command
 from tests.support.templates import PROJECT
 
@@ -113,9 +114,9 @@ def test_a_queue_that_nobody_reads(documents: Deployment) -> None:
     assert document["left"] == ["documents: an event that can still be processed, with its payload"] * 5
 
 
-@pytest.mark.usefixtures("outputs")
-def test_ingests_that_work(embedded_aws: EmbeddedAws) -> None:
+def test_ingests_that_work(embedded_aws: EmbeddedAws, outputs_of: OutputsOf) -> None:
     """One that S3 notifies, and one behind EventBridge; as `make run` shows it."""
+    outputs_of("ingest")
     scenario = Verification(embedded_aws, [INGEST])
     scenario.execute()
     assert scenario.problems == []

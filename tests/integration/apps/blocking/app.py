@@ -1,7 +1,6 @@
 """A small stack whose FIFO queue blocks on poison: no DLQ, order above progress. Its consumer is packaged by itself."""
 
 import inspect
-import os
 import shutil
 import tempfile
 from pathlib import Path
@@ -12,6 +11,7 @@ from aws_cdk import aws_lambda as lambda_
 
 from claim_check_cdk import ClaimCheckPipeline, DomainTable, FifoOptions, ProducerFunction
 from claim_check_cdk.shared.bundling import package_folder
+from claim_check_ops.local.embedded_aws import ACCOUNT_ID, REGION
 
 PACKAGE = Path(__file__).parent / "orders"
 TIMEOUT = cdk.Duration.seconds(30)
@@ -28,8 +28,7 @@ def packaged(scratch: Path) -> str:
 
 
 app = cdk.App()
-environment = cdk.Environment(account=os.environ["CDK_DEFAULT_ACCOUNT"], region=os.environ["CDK_DEFAULT_REGION"])
-stack = cdk.Stack(app, "Blocking", env=environment)
+stack = cdk.Stack(app, "Blocking", env=cdk.Environment(account=ACCOUNT_ID, region=REGION))
 orders = DomainTable(stack, "Orders", sort_key="sk")
 pipeline = ClaimCheckPipeline(
     stack,
