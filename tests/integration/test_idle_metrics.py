@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
+from pathlib import Path
+
 import pytest
 
 from claim_check_ops.aws import listed
 from claim_check_ops.local import EmbeddedAws
 from demo.waiting import wait_until
 from docs import generate_costs
-from tests.integration.conftest import OutputsOf
+from tests.support.deployed import deploy
 
 pytestmark = pytest.mark.integration
 
@@ -22,10 +24,9 @@ def emitted(aws: EmbeddedAws, function: str) -> set[str]:
 
 
 def test_each_kind_of_scheduled_function_emits_as_many_metrics_as_assumed(
-    embedded_aws: EmbeddedAws, outputs_of: OutputsOf
+    embedded_aws: EmbeddedAws, assembly: Path
 ) -> None:
-    for stack in ("documents", "wallet", "orders", "ingest", "evidence"):
-        outputs_of(stack)
+    deploy(embedded_aws, assembly)
     events = embedded_aws.client("events")
     functions = {}
     for rule in listed(events, "list_rules", "Rules"):
