@@ -129,12 +129,15 @@ def test_a_race_for_one_identity_has_one_winner(world: SqlWorld) -> None:
 
 
 @pytest.mark.parametrize("dsql", [False, True], ids=["postgres", "as-in-aurora-dsql"])
-def test_groups_keep_the_order_of_commits_with_several_writers_and_relays(database: Database, dsql: bool) -> None:  # noqa: FBT001
+def test_groups_keep_the_order_of_commits_with_several_writers_and_relays(
+    database: Database, request: pytest.FixtureRequest, *, dsql: bool
+) -> None:
     if dsql:  # where every transaction is REPEATABLE READ, and conflicts are errors
         with database.connection() as one:
             info, options = one.info, "-c default_transaction_isolation=repeatable\\ read"
         connect = partial(psycopg.connect, info.dsn, host=info.host, options=options, autocommit=True)
         database = Database(connect, dsql=True)
+        request.addfinalizer(database.close)
     world = SqlWorld(database, fifo=True)
     outbox, random, writing = world.outbox(), Random(1), threading.Event()  # noqa: S311 - no secret
     plan = [(f"o-{number}", f"g-{random.randrange(3)}", random.random() < 0.3) for number in range(90)]

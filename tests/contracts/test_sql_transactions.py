@@ -456,11 +456,13 @@ def test_a_denied_statement_names_its_table(pipeline: Pipeline, statement: str, 
 
 
 def test_a_forgotten_transaction_is_named_and_costs_no_attempt(
-    world: Fakes, database: Database, postgres_server: EmbeddedPostgres
+    world: Fakes, database: Database, postgres_server: EmbeddedPostgres, request: pytest.FixtureRequest
 ) -> None:
     ((name,),) = database.execute(b"SELECT current_database()")
     url = postgres_server.url.replace("/postgres?", f"/{name}?")
-    pipeline = Pipeline(world, postgres.database(url))
+    pool_of_url = postgres.database(url)
+    request.addfinalizer(pool_of_url.close)
+    pipeline = Pipeline(world, pool_of_url)
     with psycopg.connect(url, application_name="psql") as forgotten, ThreadPoolExecutor(1) as pool:
         forgotten.execute("LOCK TABLE upload IN EXCLUSIVE MODE")
         delivery = pool.submit(pipeline.deliver, insert, remaining=4)
