@@ -28,6 +28,7 @@ import sys
 from collections import deque
 from collections.abc import Iterator
 from dataclasses import dataclass, replace
+from functools import cache
 from typing import NamedTuple
 
 from tests.support import protocol_model as one
@@ -324,10 +325,20 @@ def complaint(state: State) -> str:
 
 def canonical(state: State) -> State:
     """Rename tokens and leases, of which only equality matters, and order the workers, which are alike."""
-    rows = list(state.rows)
+    rows, workers = _renamed(state.rows, state.workers)
+    ended = tuple(over and bool(row and row.lease) for over, row in zip(state.ended, rows, strict=True))
+    applied = tuple(sorted(state.applied))  # the order was judged when it came about
+    return state._replace(rows=rows, ended=ended, applied=applied, workers=workers)
+
+
+@cache
+def _renamed(
+    stored: tuple[Row | None, ...], before: tuple[Worker, ...]
+) -> tuple[tuple[Row | None, ...], tuple[Worker, ...]]:
+    rows = list(stored)
     mine: set[int] = set()
     workers = []
-    for worker in state.workers:
+    for worker in before:
         held = worker.held
         if held is not None:
             row = rows[worker.todo[0]]
@@ -340,9 +351,7 @@ def canonical(state: State) -> State:
     for place, row in enumerate(rows):
         if row:
             rows[place] = row._replace(owner=1 if place in mine else 0, lease=1 if row.lease else 0)
-    ended = tuple(over and bool(row and row.lease) for over, row in zip(state.ended, rows, strict=True))
-    applied = tuple(sorted(state.applied))  # the order was judged when it came about
-    return state._replace(rows=tuple(rows), ended=ended, applied=applied, workers=tuple(sorted(workers, key=_order)))
+    return tuple(rows), tuple(sorted(workers, key=_order))
 
 
 def _order(worker: Worker) -> tuple[object, ...]:
@@ -391,12 +400,12 @@ def _explore(scenario: Scenario, bug: str) -> one.Findings:
                 trace = (*one._trace(came, here), name)
                 return one.Findings(len(number), frozenset(rows), frozenset(steps), problem, trace)
             after = canonical(raw)
-            if after not in number:
-                number[after] = len(came)
+            there = number.setdefault(after, len(came))
+            if there == len(came):
                 came.append((here, name))
                 leading_to.append([])
                 todo.append(after)
-            leading_to[number[after]].append(here)
+            leading_to[there].append(here)
     found = one.Findings(len(number), frozenset(rows), frozenset(steps))
     stuck = one._never_quiet(leading_to, quiet)
     if stuck is None:

@@ -31,8 +31,9 @@ class Actor(threading.Thread):
         """Prepare; it waits at once for its first turn."""
         super().__init__(daemon=True)
         self._action = action
-        self._turn = threading.Semaphore(0)
-        self._stopped = threading.Semaphore(0)
+        self._turn, self._stopped = threading.Lock(), threading.Lock()  # as signals: semaphores are much slower
+        self._turn.acquire()
+        self._stopped.acquire()
         self.done = False
         self.error: BaseException | None = None
 

@@ -626,14 +626,19 @@ def canonical(state: State) -> State:
     A worker whose row was taken over can write nothing any more, so that all it remembers is the same; unless
     a late request to the gate can restore its token.
     """
-    row = state.row
+    row, workers = _renamed(state.row, state.workers, state.late_gates)
+    return state._replace(row=row, ended=state.ended and bool(row and row.lease), workers=workers)
+
+
+@cache
+def _renamed(row: Row | None, before: tuple[Worker, ...], late_gates: int) -> tuple[Row | None, tuple[Worker, ...]]:
     owner, lease = (row.owner, row.lease) if row else (0, 0)
     mine = False
     workers = []
-    for step, mid, held in state.workers:
+    for step, mid, held in before:
         if held is None:
             workers.append(Worker(step, mid, None))
-        elif held.owner != owner and state.late_gates:
+        elif held.owner != owner and late_gates:
             workers.append(Worker(step, mid, held._replace(owner=FORMER, lease=2)))
         elif held.owner != owner:
             workers.append(Worker(step, mid, Row(held.state, FORMER, 2, min(held.attempts, 1), mid, crashed=False)))
@@ -643,8 +648,7 @@ def canonical(state: State) -> State:
             workers.append(Worker(step, mid, held._replace(owner=1, lease=same)))
     if row:
         row = row._replace(owner=1 if mine else 0, lease=1 if row.lease else 0)
-    ended = state.ended and bool(row and row.lease)
-    return state._replace(row=row, ended=ended, workers=tuple(sorted(workers, key=_order)))
+    return row, tuple(sorted(workers, key=_order))
 
 
 def _order(worker: Worker) -> tuple[str, int, tuple[object, ...]]:
@@ -715,12 +719,12 @@ def _explore(scenario: Scenario, bug: str) -> Findings:
             problem = wrong or complaint(state, raw)
             if problem and not (scenario.late_gates and problem.startswith(_ABOUT_ATTEMPTS)):
                 return Findings(len(number), frozenset(rows), frozenset(steps), problem, (*_trace(came, here), name))
-            if after not in number:
-                number[after] = len(came)
+            there = number.setdefault(after, len(came))
+            if there == len(came):
                 came.append((here, name))
                 leading_to.append([])
                 todo.append(after)
-            leading_to[number[after]].append(here)
+            leading_to[there].append(here)
     found = Findings(len(number), frozenset(rows), frozenset(steps))
     stuck = _never_quiet(leading_to, quiet)
     if stuck is None:

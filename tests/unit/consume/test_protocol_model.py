@@ -56,7 +56,9 @@ def test_a_broken_rule_is_noticed(bug: str) -> None:
     assert found.trace[0] == "start"
 
 
-@pytest.mark.parametrize("scenario", dict.fromkeys(BUGS.values()), ids=str)
+@pytest.mark.parametrize(
+    "scenario", [one for one in dict.fromkeys(BUGS.values()) if one not in LOADS.values()], ids=str
+)
 def test_the_scenario_of_a_broken_rule_is_sound_without_it(scenario: Scenario) -> None:
     assert not explore(scenario).problem
 

@@ -10,6 +10,7 @@ from unittest.mock import Mock
 
 import pytest
 from flask import Flask
+from jinja2 import FileSystemBytecodeCache
 
 from claim_check.aws import wiring
 from claim_check.consume.inbox import PAUSED
@@ -75,9 +76,15 @@ class Console:
             thread.join()
 
 
+@pytest.fixture(scope="module")
+def compiled_templates(tmp_path_factory):
+    return FileSystemBytecodeCache(str(tmp_path_factory.mktemp("templates")))
+
+
 @pytest.fixture
-def console(monkeypatch):
+def console(monkeypatch, compiled_templates):
     app = Flask(pages.__name__)
+    app.jinja_env.bytecode_cache = compiled_templates
     app.testing = True
     with closing(pages.Pages(app, local=False)) as made:
         console = Console(app, monkeypatch)

@@ -5,12 +5,14 @@ from dataclasses import replace
 
 import pytest
 
+from claim_check.consume import batch
 from claim_check.errors import InfrastructureUnavailable, ReadRefused, Unavailable
 from claim_check.messages.event import Event
 from claim_check.webhooks.endpoints import FAILURES, OPEN_SECONDS
 from claim_check.webhooks.https import TIMEOUT, Answer
 from tests.support.fakes.webhooks import InMemoryEndpoints
 from tests.support.harness import EVENT_TYPE, TENANT
+from tests.support.serial_executor import HereAndNow
 from tests.support.webhook_world import Deliveries
 
 ACCEPTED = Answer("204", 204)
@@ -57,7 +59,8 @@ def fail_once(monkeypatch, owner, name, error):
 @pytest.mark.parametrize(
     "failure, longest_wait", [(FAILED, 1), (Answer(TIMEOUT), 2 * OPEN_SECONDS), (Answer("429", 429), 2 * OPEN_SECONDS)]
 )
-def test_fifty_events_that_always_fail_do_not_delay_later_ones(deliveries, failure, longest_wait):
+def test_fifty_events_that_always_fail_do_not_delay_later_ones(deliveries, monkeypatch, failure, longest_wait):
+    monkeypatch.setattr(batch, "ThreadPoolExecutor", HereAndNow)
     deliveries.answers = lambda _: failure if sent(deliveries)[-1] == "bad" else ACCEPTED
     for _ in range(50):
         publish(deliveries, "bad")

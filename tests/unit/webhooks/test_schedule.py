@@ -6,6 +6,7 @@ from dataclasses import replace
 
 import pytest
 
+from claim_check.consume import batch
 from claim_check.errors import ErrorCode
 from claim_check.limits import SQS_MAX_RECEIVE_COUNT, WEBHOOK_DELAYS
 from claim_check.webhooks.breaker import MAX_PAUSE_SECONDS
@@ -13,11 +14,18 @@ from claim_check.webhooks.endpoints import OPEN_SECONDS
 from claim_check.webhooks.https import TIMEOUT, Answer
 from tests.support.fakes.webhooks import InMemoryEndpoints
 from tests.support.pages import ROOT
+from tests.support.serial_executor import HereAndNow
 from tests.support.webhook_world import Deliveries
 
 DOWN = Answer("503", 503)
 SCHEDULE = sum(WEBHOOK_DELAYS)
 LATEST = SCHEDULE + OPEN_SECONDS + MAX_PAUSE_SECONDS + 30
+
+
+@pytest.fixture(autouse=True)
+def _one_thread(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Thousands of consumers, each of which handles one message at a time, start no threads."""
+    monkeypatch.setattr(batch, "ThreadPoolExecutor", HereAndNow)
 
 
 def failing(monkeypatch: pytest.MonkeyPatch, events: int, answer: Answer = DOWN) -> Deliveries:
