@@ -30,7 +30,7 @@ from claim_check.sql import Transaction as SqlTransaction
 from claim_check.tables import OPEN_INDEX, OPEN_SHARD, OPEN_SINCE, TTL, InboxState
 from claim_check.testing.clock import ManualClock
 from claim_check.testing.inbox import InMemoryInbox
-from tests.support.effort import effort
+from tests.support.effort import effort, sampled
 from tests.support.inbox_rows import NOW, row_of
 from tests.support.tables import create_table
 
@@ -158,8 +158,9 @@ def test_a_row_holds_the_largest_copy_of_a_message(case: Case) -> None:
 
 @pytest.mark.parametrize("state", STATES)
 def test_the_gate_follows_the_pure_rule_in_every_corner(case: Case, state: InboxState) -> None:
-    corners = itertools.product(LEASES, (0, 4, 5, 6), (True, False), (True, False))
-    for lease_until, attempts, same_life, same_content in corners:
+    corners = list(itertools.product(LEASES, (0, 4, 5, 6), (True, False)))
+    cases = [*itertools.product(corners, [True]), *itertools.product(sampled(corners, every=3), [False])]
+    for (lease_until, attempts, same_life), same_content in cases:
         before = case.seed(state=state, lease_until=lease_until, attempts=attempts)
         wanted = row_of(
             key=before.key,

@@ -14,6 +14,7 @@ from sqlalchemy.orm import Session
 
 from claim_check.errors import ErrorCode, PermanentError
 from claim_check.sql import PostgresInbox, PostgresOutbox
+from tests.support.effort import sampled
 from tests.support.examples import load
 from tests.support.harness import Fakes
 from tests.support.outbox_world import OutboxWorld, event_of
@@ -251,7 +252,9 @@ def engine_of(tx, **options):
     return sa.create_engine("postgresql+psycopg://", creator=tx.join, **options)
 
 
-@pytest.mark.parametrize("order", list(permutations(["example", "insert", "stage", "core"])), ids="-".join)
+@pytest.mark.parametrize(
+    "order", sampled(list(permutations(["example", "insert", "stage", "core"])), every=5), ids="-".join
+)
 def test_the_example_works_in_any_order_with_other_writes(deliver, database, order):
     publishing = OutboxWorld()
     publishing.table = PostgresOutbox(database)

@@ -10,6 +10,7 @@ import time
 from collections.abc import Iterator
 from functools import partialmethod
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from itertools import product
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any, cast
@@ -30,6 +31,7 @@ from claim_check.aws.wiring import polled_queue
 from claim_check.settings import ConsumerSettings
 from claim_check_ops.dlq.queue import find_dlq
 from claim_check_ops.inventory import Deployment
+from tests.support.effort import sampled
 from tests.support.https_server import https_server
 
 ITEM = to_dynamodb({"pk": "ä😀", "n": 1, "b": b"\0\xff", "bs": {b"1"}, "m": {"l": [None, True]}})
@@ -122,20 +124,20 @@ def send_both_ways(server: Server, operation: str) -> str:
     return service
 
 
-@pytest.mark.parametrize("operation", DIRECT_OPERATIONS)
-@pytest.mark.parametrize(
-    "variables, trace",
-    [
-        (IN_LAMBDA | {"_X_AMZN_TRACE_ID": TRACE}, TRACE),
-        (IN_LAMBDA | {"_X_AMZN_TRACE_ID": "Root=ä\r\n"}, "Root=%C3%A4%0D%0A"),
-        (IN_LAMBDA, None),
-        ({"_X_AMZN_TRACE_ID": TRACE}, None),
-    ],
-    ids=["invocation", "escaped", "start of a function", "outside Lambda"],
-)
+PLACES: dict[str, tuple[dict[str, str], str | None]] = {
+    "invocation": (IN_LAMBDA | {"_X_AMZN_TRACE_ID": TRACE}, TRACE),
+    "escaped": (IN_LAMBDA | {"_X_AMZN_TRACE_ID": "Root=ä\r\n"}, "Root=%C3%A4%0D%0A"),
+    "start of a function": (IN_LAMBDA, None),
+    "outside Lambda": ({"_X_AMZN_TRACE_ID": TRACE}, None),
+}
+"""The variables of a process, and the trace header that it sends."""
+
+
+@pytest.mark.parametrize("operation, place", sampled(list(product(DIRECT_OPERATIONS, PLACES)), every=3))
 def test_only_the_listed_headers_differ_from_those_of_botocore(
-    server: Server, monkeypatch: pytest.MonkeyPatch, operation: str, variables: dict[str, str], trace: str | None
+    server: Server, monkeypatch: pytest.MonkeyPatch, operation: str, place: str
 ) -> None:
+    variables, trace = PLACES[place]
     for name, value in variables.items():
         monkeypatch.setenv(name, value)
     send_both_ways(server, operation)

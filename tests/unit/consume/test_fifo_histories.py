@@ -40,8 +40,8 @@ from tests.support.serial_executor import HereAndNow
 
 pytestmark = pytest.mark.slow
 
-HISTORIES: Final = 1200
-PARTS: Final = 4
+HISTORIES: Final = effort(1200, sample=100)
+PARTS: Final = effort(4, sample=1)
 MISHAPS: Final = 4
 FLAKY: Final = 2
 MAX_ATTEMPTS: Final = MISHAPS + FLAKY + 2
@@ -319,9 +319,9 @@ def _one_thread(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(consumer_module, "ThreadPoolExecutor", HereAndNow)
 
 
-@pytest.mark.parametrize("part", range(effort(PARTS, sample=1)))
+@pytest.mark.parametrize("part", range(PARTS))
 def test_every_group_takes_effect_in_the_order_sent(part: int) -> None:
-    number = effort(HISTORIES // PARTS, sample=200)
+    number = HISTORIES // PARTS
     seen = histories(range(part * number, (part + 1) * number))
     for what in ("death", "no answer", "outlived", "published again", "redriven", "dead_lettered", "attempt, flaky"):
         assert seen.counts[what] > number / 20, f"{what} was hardly tried"

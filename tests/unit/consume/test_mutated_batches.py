@@ -27,8 +27,8 @@ from tests.support.serial_executor import HereAndNow
 
 pytestmark = pytest.mark.slow
 
-BATCHES = effort(100_000, sample=3_000)
-PARTS = 5
+BATCHES = effort(100_000, sample=1_000)
+PARTS = effort(5, sample=1)
 SEEDS = 16
 SECONDS = 60.0
 FAILING = "fails"

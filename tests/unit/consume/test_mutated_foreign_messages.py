@@ -30,8 +30,8 @@ from tests.support.mutations import mutate_text, mutate_tree
 from tests.support.other_producers import FORMS, SHOP_MESSAGE, decode_shop
 from tests.support.serial_executor import HereAndNow
 
-MESSAGES = effort(100_000, sample=600)
-PARTS = 4
+MESSAGES = effort(100_000, sample=200)
+PARTS = effort(4, sample=1)
 
 Attributes = Mapping[str, MessageAttribute]
 

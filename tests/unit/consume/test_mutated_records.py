@@ -20,8 +20,8 @@ from tests.support.mutations import (
 
 pytestmark = pytest.mark.slow
 
-MUTATIONS = effort(100_000, sample=1_000)
-PARTS = 8
+MUTATIONS = effort(100_000, sample=300)
+PARTS = effort(8, sample=1)
 SECONDS = 60.0
 
 

@@ -10,6 +10,7 @@ from typing import Any
 
 import pytest
 
+from claim_check.consume import batch
 from claim_check.consume.inbox import InboxRow
 from claim_check.consume.message import Message
 from claim_check.consume.processor import Handler
@@ -20,8 +21,10 @@ from claim_check.messages.envelope import encode
 from claim_check.metrics import Metric
 from claim_check.runtime import Deadline
 from claim_check.testing.faults import Crash, When
+from tests.support.effort import EVERYTHING
 from tests.support.harness import REMAINING_SECONDS, VISIBILITY_SECONDS, Fakes, Sent, documents
 from tests.support.interleaving import Play, Script, SteppedFaults, every_interleaving, perform
+from tests.support.serial_executor import HereAndNow
 
 pytestmark = pytest.mark.slow
 
@@ -56,6 +59,12 @@ ENDINGS: dict[str, Handler] = {"succeeds": documents, "fails": failing, "wants t
 
 
 # --- Every interleaving of two workers and the end of a lease ---------------------------------------------------------
+
+
+@pytest.fixture
+def no_pools(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The deliveries that follow a race start no threads."""
+    monkeypatch.setattr(batch, "ThreadPoolExecutor", HereAndNow)
 
 
 def worker(world: Fakes, sent: Sent, handler: Handler) -> Callable[[], None]:
@@ -103,6 +112,7 @@ def used_up_before(world: Fakes, sent: Sent) -> None:
 
 
 @pytest.mark.parametrize("first, second", list(itertools.combinations_with_replacement(ENDINGS, 2)))
+@pytest.mark.usefixtures("no_pools")
 def test_two_workers_on_one_message_in_every_order(first: str, second: str) -> None:
     """Whoever is late, and however each ends."""
     assert run_every_order(first, second, nothing_before) > 20
@@ -117,15 +127,19 @@ def test_two_workers_on_one_message_in_every_order(first: str, second: str) -> N
         (used_up_before, "succeeds", "fails"),
     ],
 )
+@pytest.mark.usefixtures("no_pools")
 def test_two_workers_on_a_message_with_a_past_in_every_order(
     before: Callable[[Fakes, Sent], None], first: str, second: str
 ) -> None:
     assert run_every_order(first, second, before) > 20
 
 
-def test_two_messages_of_one_identity_in_every_order() -> None:
-    for first, second in itertools.product(ENDINGS, repeat=2):
-        assert run_every_order(first, second, nothing_before, messages=2) > 20
+@pytest.mark.usefixtures("no_pools")
+@pytest.mark.parametrize(
+    "first, second", [pair for pair in itertools.product(ENDINGS, repeat=2) if EVERYTHING or pair[0] <= pair[1]]
+)
+def test_two_messages_of_one_identity_in_every_order(first: str, second: str) -> None:
+    assert run_every_order(first, second, nothing_before, messages=2) > 20
 
 
 def run_every_order(first: str, second: str, before: Callable[[Fakes, Sent], None], *, messages: int = 1) -> int:

@@ -19,6 +19,7 @@ from claim_check.dynamodb.transaction import Transaction
 from claim_check.errors import ErrorCode, InfrastructureUnavailable, PermanentError, Unavailable
 from claim_check.messages.envelope import Envelope, encode
 from claim_check.testing.faults import Crash, When
+from tests.support.effort import effort
 from tests.support.harness import REMAINING_SECONDS, Fakes, documents
 
 EVER = 1_000_000
@@ -243,4 +244,4 @@ class Histories(RuleBasedStateMachine):
 
 
 TestHistories = pytest.mark.slow(Histories.TestCase)
-TestHistories.settings = settings(max_examples=120, stateful_step_count=30)
+TestHistories.settings = settings(max_examples=effort(120, sample=40), stateful_step_count=30)

@@ -93,6 +93,7 @@ def test_claims_as_other_languages_write_them(document):
         (CLOUD_EVENT | {"specversion": "0.3"}, "UnsupportedVersion", "specversion"),
         (CLOUD_EVENT | {"source": None}, "InvalidEnvelope", "source"),
         (CLOUD_EVENT | {"data_base64": "%"}, "InvalidEnvelope", "data_base64"),
+        (CLOUD_EVENT | {"data_base64": 7}, "InvalidEnvelope", "data_base64"),
         (CLOUD_EVENT | {"data_base64": "AA==", "data": 1}, "InvalidEnvelope", "one of the two"),
         (CLOUD_EVENT | {"dataref": "s3://b/k"}, "UnverifiedPayload", "dataref"),
         (CLOUD_EVENT | {"data": json.loads(pointer("in/1"))}, "UnverifiedPayload", "pointer"),

@@ -104,6 +104,7 @@ def test_types(document, attributes):
         (HAND_WRITTEN | {"type": 7}, "type"),
         (HAND_WRITTEN | {"type": "stock+"}, "type"),  # it must not become stock-
         (HAND_WRITTEN | {"claim": CLAIM | {"sha256": "abc"}}, "claim.sha256"),
+        (HAND_WRITTEN | {"claim": CLAIM | {"sha256": 7}}, "claim.sha256"),
         (HAND_WRITTEN | {"claim": CLAIM | {"size": "large"}}, "claim.size"),
         (HAND_WRITTEN | {"claim": CLAIM | {"bucket": "another"}}, "claim.bucket"),
         (HAND_WRITTEN | {"claim": CLAIM | {"key": "out/1"}}, "claim.key"),

@@ -32,7 +32,7 @@ from tests.support.ingest_world import TOMBSTONE_SECONDS, IngestWorld, apply_del
 pytestmark = pytest.mark.slow
 
 HISTORIES = 6_000
-CHUNKS = 3
+CHUNKS = effort(3, sample=1)
 KEYS = ("a", "b/é +%2B.txt")
 CONTENTS = (b"", b"one", b"two", b"three")
 
@@ -192,7 +192,8 @@ class History:
 def test_no_older_state_is_applied_after_a_newer_one_and_the_target_becomes_the_bucket(part: int) -> None:
     """Many histories, a different one for each seed; among them everything that can happen."""
     seen: Counter[str] = Counter()
-    for seed in range(part, effort(HISTORIES, sample=600), CHUNKS):
+    seeds = sorted({*range(effort(HISTORIES, sample=200)), *RARE.values()})[part::CHUNKS]
+    for seed in seeds:
         history = History(seed)
         try:
             history.run()
@@ -212,7 +213,7 @@ def test_no_older_state_is_applied_after_a_newer_one_and_the_target_becomes_the_
         ErrorCode.UNAVAILABLE,
         ErrorCode.HANDLER_FAILED,
     }
-    assert {name for name in expected if seen[name] < effort(HISTORIES, sample=600) // CHUNKS // 20} == set()
+    assert {name for name in expected if seen[name] < len(seeds) // 20} == set()
 
 
 class HistoryWithOldVersions(History):
@@ -234,7 +235,7 @@ class HistoryWithOldVersions(History):
 
 
 def _run_with_old_versions() -> None:
-    for seed in range(effort(HISTORIES // 2, sample=400)):
+    for seed in range(effort(HISTORIES // 2, sample=120)):
         HistoryWithOldVersions(seed).run()
 
 
@@ -340,7 +341,11 @@ MUTANTS: Mapping[str, tuple[Callable[[bool], IngestWorld], Callable[[pytest.Monk
 WRONG = "an older state of|again and again|never quiet|target is not the bucket"
 
 
-RARE = {"the removal of a version is that of the object": 4_958}
+RARE = {
+    "the write has no condition": 496,
+    "the removal of a version is that of the object": 4_958,
+    "no row is proof, whatever the age of an event": 486,
+}
 """A history that shows it, to begin with: few do. Where histories have changed, the search goes on from there."""
 
 

@@ -38,8 +38,8 @@ if TYPE_CHECKING:
 
 pytestmark = pytest.mark.slow
 
-HISTORIES: Final = effort(1200, sample=160)
-PARTS: Final = 4
+HISTORIES: Final = effort(1200, sample=90)
+PARTS: Final = effort(4, sample=1)
 STEPS: Final = 40
 FOR_GOOD: Final = 10**9
 GROUPS: Final = 3
@@ -268,7 +268,7 @@ def test_every_history_publishes_what_was_committed_in_order(part: int) -> None:
 def test_parallel_calls_keep_the_same_promises(monkeypatch: pytest.MonkeyPatch) -> None:
     """Stalls only move the clock: the other actors of a history are not made for threads."""
     monkeypatch.setattr(History, "meanwhile", lambda history: history.world.clock.advance(STALL_SECONDS))
-    for seed in range(HISTORIES // PARTS):
+    for seed in range(HISTORIES // 4):
         History(seed, parallel=4).run()
 
 

@@ -59,7 +59,7 @@ def test_calls_to_topics_and_buses_overlap(service: str) -> None:
 def test_a_crash_at_any_call_loses_nothing_and_keeps_each_group_in_order(fifo, when) -> None:
     whole = staged(fifo=fifo, rows=2 * GROUPS)
     whole.deliver()
-    for index, _ in boundaries_of(whole.faults.calls):
+    for index, _ in boundaries_of(whole.faults.calls, every=10):
         world = staged(fifo=fifo, rows=2 * GROUPS)
         world.faults.crash_at(index, when)
         with pytest.raises(Crash):

@@ -44,6 +44,7 @@ from claim_check.testing.faults import Crash, Faults, When
 from claim_check.testing.objects import InMemoryObjects
 from claim_check.testing.queue import InMemoryQueues, StoredMessage, size_of
 from claim_check.testing.telemetry import RecordedTelemetry
+from tests.support.effort import effort
 
 STANDARD, FIFO = "https://sqs/0/documents", "https://sqs/0/documents.fifo"
 BUCKET = "bucket"
@@ -212,10 +213,11 @@ def test_a_message_of_one_mebibyte_is_sent() -> None:
 @pytest.mark.slow
 def test_reserve_leaves_room_for_a_tracer() -> None:
     setup = Setup(inline_limit=10**6, max_message_bytes=10_000, reserve_bytes=200)
-    size = 5_000
+    size = first = effort(5_000, sample=8_800)
     while isinstance(setup.producer.publish(document(size)).payload, Inline):
         size += 1
         assert whole_size(setup) + 200 <= 10_000
+    assert size > first
 
 
 def test_payload_over_the_maximum_is_refused_before_anything_is_written() -> None:

@@ -34,7 +34,7 @@ from tests.support.effort import effort
 from tests.support.fakes.inbox_reader import FakeInboxReader
 from tests.support.harness import BUCKET, EVENT_TYPE, TENANT, Fakes, documents
 
-HISTORIES: Final = effort(2000, sample=40)
+HISTORIES: Final = effort(2000, sample=16)
 STEPS: Final = 60
 PLAN: Final = RetentionPlan(source=4 * DAY, dlq=14 * DAY, delivery=10 * DAY, processing=3600)
 KEEP: Final = 2 * DAY

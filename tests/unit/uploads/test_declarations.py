@@ -2,6 +2,7 @@
 
 import json
 import sys
+from itertools import cycle, product
 
 import pytest
 
@@ -9,11 +10,15 @@ from claim_check.errors import InvalidEvent
 from claim_check.publish.invocation import to_event
 from claim_check.uploads.api import CONFIRM_ROUTE, GRANT_ROUTE
 from claim_check.uploads.grants import FIELDS
+from tests.support.effort import EVERYTHING
 from tests.support.upload_world import UploadWorld, declaration
 
+ROUTES = [GRANT_ROUTE, CONFIRM_ROUTE]
 
-@pytest.mark.parametrize("route", [GRANT_ROUTE, CONFIRM_ROUTE])
-@pytest.mark.parametrize("field", FIELDS)
+
+@pytest.mark.parametrize(
+    "route, field", list(product(ROUTES, sorted(FIELDS)) if EVERYTHING else zip(cycle(ROUTES), sorted(FIELDS)))
+)
 def test_a_nested_value_is_refused_at_any_depth(route, field):
     """Just below the limit of the interpreter, a value can be parsed but not printed."""
     setup = UploadWorld()
