@@ -1,4 +1,4 @@
-"""A message blocks its FIFO group. From what ``status`` suggests, it is reproduced, skipped, and processed later."""
+"""A message blocks its FIFO group. With ``status`` and the runbook, it is reproduced, skipped, and processed later."""
 
 import json
 import re
@@ -9,38 +9,50 @@ from pathlib import Path
 import pytest
 
 from claim_check import Event
-from claim_check.settings import ConsumerSettings
 from claim_check.testing import run_exported
 from demo.waiting import wait_until
 from tests.incidents.shop import defective
 from tests.support.deployed import run_command
+from tests.support.runbook import commands
 from tests.support.shop import order
 
 pytestmark = pytest.mark.integration
 
+RUNBOOK_SECTION = "A FIFO group is blocked"
+WHITESPACE = (b" \n\t" * 86)[:256]
+"""A table that translates each byte to white space."""
 
-def test_the_blocked_group(shop):
+
+def suggested(name, output):
+    (command,) = re.findall(rf"^ +(claim-check {name} .*)$", output, re.MULTILINE)
+    return command
+
+
+def blocked(shop):
+    shop.wait_for_failure("payments")
+    status = shop.status()
+    found = [one for one in status["findings"] if "1 message group is blocked" in one["what"]]
+    assert not found or (status["healthy"], status["components"][0]["name"]) == (False, "shop/payments")
+    assert {one["about"] for one in found} <= {"shop/payments"}
+    return found
+
+
+def from_runbook(part):
+    (command,) = commands(RUNBOOK_SECTION, part)
+    return f"{command.replace(' ID ', ' head ')} --consumer payments"
+
+
+def test_the_blocked_group(large_shop):
+    shop = large_shop
+
     def run(command, *more):
         done = run_command(shop.aws, *shlex.split(command)[1:], *more)
         print(f"$ {command}", *more, f"\n{done.stdout}{done.stderr}")  # noqa: T201 - the story, if the drill fails
         assert done.returncode == 0
         return done.stdout + done.stderr
 
-    def suggested(name, output):
-        (command,) = re.findall(rf"^ +(claim-check {name} .*)$", output, re.MULTILINE)
-        return command
-
-    def deploy(handler):
-        changed = ConsumerSettings.to_environment(handler=f"shop:{handler}", max_attempts=1)
-        shop.aws.lambda_.update_function_configuration(
-            FunctionName=shop.function("payments"), Environment={"Variables": shop.variables("payments") | changed}
-        )
-
-    def blocked():
-        return [one for one in shop.status()["findings"] if "1 message group is blocked" in json.dumps(one)]
-
-    deploy("defective")
-    payload = b'"no price"' + bytes(secrets.choice(b" \n\t") for _ in range(150_000))  # a claim
+    shop.deploy("defective", to="payments")
+    payload = b'"no price"' + secrets.token_bytes(150_000).translate(WHITESPACE)  # a claim
     head = Event(
         "OrderPlaced",
         tenant_id="acme",
@@ -50,7 +62,7 @@ def test_the_blocked_group(shop):
         content_type="application/json",
     )
     shop.publish(head, order("behind", group_id="ann"), order("other", group_id="bob"), to="payments")
-    (finding,) = wait_until(blocked, what="the finding", interval=0.5)
+    (finding,) = wait_until(lambda: blocked(shop), what="the finding", interval=0.5)
 
     with shop.between_attempts("payments"):
         listed = run(finding["command"])
@@ -59,14 +71,16 @@ def test_the_blocked_group(shop):
         with pytest.raises(KeyError):
             run_exported(defective, "blocking")
         assert "behind" not in shop.applied()
-        skipped = run(suggested("inbox skip", listed), "--go")
+        assert "head" in run(from_runbook("Check"))
+        run(suggested("inbox skip", listed))
+        skipped = run(from_runbook("Fix"))
         assert "keeps a copy of the message until" in skipped
     shop.settle("payments")
     assert shop.applied() == {"behind": 1, "other": 1}
 
     run(suggested("dlq export", skipped).replace("FOLDER", "skipped"))
     assert Path("skipped/payload").read_bytes() == payload
-    deploy("handle")
+    shop.deploy("handle", to="payments")
     run(suggested("inbox rerun", skipped), "--go")
     assert shop.applied() == {"head": 1, "behind": 1, "other": 1}
     assert shop.status()["healthy"]
@@ -74,7 +88,7 @@ def test_the_blocked_group(shop):
     # The publisher reuses an ID for other content, so the message is rejected before it has a row.
     reused = order("behind", "other content", group_id="cy")
     shop.publish(reused, order("last", group_id="cy"), to="payments")
-    (finding,) = wait_until(blocked, what="the finding", interval=0.5)
+    (finding,) = wait_until(lambda: blocked(shop), what="the finding", interval=0.5)
     assert "Conflict" in json.dumps(finding)
     with shop.between_attempts("payments"):
         listed = run(finding["command"])

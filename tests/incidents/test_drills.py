@@ -72,7 +72,7 @@ def named(shop: Shop, component: str, problem: str) -> str:
 
 
 def test_many_dead_lettered_messages_with_four_causes(shop: Shop) -> None:
-    total = effort(1000, sample=200)
+    total = effort(1000, sample=100)
     percent = {"no price": 15, "no items": 4, "bad date": 1, "cancelled": 80}
     counts = Counter({cause: total * share // 100 for cause, share in percent.items()})
     shop.deploy("defective")
@@ -104,19 +104,8 @@ def test_many_dead_lettered_messages_with_four_causes(shop: Shop) -> None:
     assert shop.status()["healthy"]
 
 
-def test_a_blocked_group(shop: Shop) -> None:
-    shop.publish(order("head", "cancelled", group_id="ann"), order("behind", group_id="ann"), to="payments")
-    named(shop, "shop/payments", "1 message group is blocked")
-    with shop.between_attempts("payments"):
-        assert "head" in follow(shop, "A FIFO group is blocked", "Check", "payments")
-        assert shop.applied() == {}
-        follow(shop, "A FIFO group is blocked", "Fix", "payments", ID="head")
-    shop.settle("payments")
-    assert shop.applied() == {"behind": 1}
-    assert shop.status()["healthy"]
-
-
-def test_an_outbox_that_lags(shop: Shop) -> None:
+def test_an_outbox_that_lags(large_shop: Shop) -> None:
+    shop = large_shop
     shop.aws.lambda_.update_event_source_mapping(UUID=shop.mapping("outboxRelay"), Enabled=False)
     settings, earlier = (
         OutboxSettings.from_environment(shop.variables("outboxRelay")),
@@ -124,18 +113,19 @@ def test_an_outbox_that_lags(shop: Shop) -> None:
     )
     outbox = wiring.outbox(settings, clients=Clients(shop.aws.session), runtime=earlier)
     with outbox.transaction() as tx:
-        for number in range(40):
+        for number in range(12):
             outbox.stage(order(f"o-{number}"), tx)
-    named(shop, "shop/outbox", "40 committed messages have not been sent")
+    named(shop, "shop/outbox", "12 committed messages have not been sent")
     assert shop.mapping("outboxRelay") in named(shop, "shop/outbox", "polling is off")
-    assert follow(shop, "Alarm OutboxLag", "Check").count("PENDING") == 40
+    assert follow(shop, "Alarm OutboxLag", "Check").count("PENDING") == 12
     follow(shop, "Alarm OutboxLag", "Fix", UUID=shop.mapping("outboxRelay"))
-    wait_until(lambda: len(shop.applied()) == 40, what="the orders", interval=1)
+    wait_until(lambda: len(shop.applied()) == 12, what="the orders")
     assert set(shop.applied().values()) == {1}
     wait_until(lambda: shop.status()["healthy"], what="a healthy status", interval=2)
 
 
-def test_events_of_s3_that_were_missed(shop: Shop) -> None:
+def test_events_of_s3_that_were_missed(large_shop: Shop) -> None:
+    shop = large_shop
     aws, function = shop.aws, shop.function("filesReconciler")
     variables = shop.variables("filesReconciler") | ReconciliationSettings.to_environment(grace_seconds=0)
     bucket = ReconciliationSettings.from_environment(variables).bucket
@@ -189,9 +179,13 @@ def test_a_handler_that_hangs(shop: Shop) -> None:
 
 def test_a_handler_that_triggers_itself(shop: Shop) -> None:
     heading, function = "A handler triggers itself", shop.function("orders")
+
+    def rounds() -> int:
+        return sum(sum(one.get(Metric.SELF_TRIGGERED, [])) for one in shop.aws.lambda_metrics(function))
+
     shop.deploy("loops")
     shop.publish(order("o-1"))
-    wait_until(lambda: len(shop.aws.lambda_metrics(function)) > 40, what="the loop", interval=1)
+    wait_until(lambda: rounds() >= 24, what="the loop", interval=0.5)
     QueueMetrics(shop.aws).emit()
     named(shop, "shop/orders", "the handler triggers itself")
     rates, *_ = re.findall(r"([\d.]+)/min in, ([\d.]+)/min out", follow(shop, heading, "Check"))

@@ -54,6 +54,11 @@ input("THE END")
 """
 
 
+@pytest.fixture
+def shop(large_shop: Shop) -> Shop:
+    return large_shop
+
+
 @pytest.mark.skipif(shutil.which("tmux") is None, reason="tmux is not installed")
 def test_no_word_is_folded_in_a_terminal_of_80_columns(shop: Shop) -> None:
     def tmux(*arguments: str) -> str:
@@ -136,6 +141,7 @@ def operator(tmp_path: Path) -> Iterator[Operator]:
 def stage_an_incident(shop: Shop) -> None:
     """Of 31 orders, 27 are dead-lettered, which fills two pages. A payment blocks its group, and the outbox lags."""
     shop.deploy("defective")
+    shop.deploy("handle", to="payments")
     contents = ["no price"] * 19 + ["no items"] * 7 + ["fine"] * 4
     shop.publish(
         *(order(f"order-{100 + at}", contents[7 * at % 30], tenant=TENANTS[at % 3], sensitive=True) for at in range(30))
@@ -148,7 +154,7 @@ def stage_an_incident(shop: Shop) -> None:
     with outbox.transaction() as tx:
         outbox.stage(order("not-sent"), tx)
     shop.settle()
-    wait_until(lambda: "group is blocked" in str(shop.status()), what="the failed payment", interval=1)
+    shop.wait_for_failure("payments")
 
 
 def test_an_incident_is_solved_in_the_browser(shop: Shop, operator: Operator) -> None:

@@ -19,6 +19,7 @@ from constructs import Construct
 from claim_check.aws import wiring
 from claim_check.aws.endpoint_table import DynamoDbEndpoints
 from claim_check.aws.session import Clients, shared
+from claim_check.aws.sqs import SqsQueue
 from claim_check.runtime import Runtime
 from claim_check.settings import IngestSettings, OutboxSettings, WebhookSettings
 from claim_check.testing import run_exported
@@ -27,7 +28,6 @@ from claim_check_cdk import ClaimCheckPipeline, FifoOptions, Outbox, Reconciler,
 from claim_check_ops.local import EmbeddedAws
 from claim_check_ops.ui.server import serve
 from demo.deployment import variables_of
-from demo.waiting import wait_until
 from tests.incidents.shop import Cancelled, handle, refuse
 from tests.support.deployed import deploy, run_command
 from tests.support.runbook import DAY_TO_DAY, RUNBOOK, commands_in, section
@@ -61,6 +61,7 @@ def broken_shop(once_for_all):
     """A consumer and an ingest have dead-lettered messages, a group is blocked, an outbox lags, an endpoint fails."""
     with EmbeddedAws() as aws:
         shop = Shop(aws, deploy(aws, once_for_all("two of each", synthesize))["Shop"].resources)
+        shop.deploy("handle", to="InvoicesPipeline", max_attempts=1)
         shop.publish(order("o-1", "cancelled", sensitive=True), to="OrdersPipeline")
         shop.publish(order("i-1", "cancelled", group_id="ann"), to="InvoicesPipeline")
         ingest = IngestSettings.from_environment(shop.variables("files1Ingester"))
@@ -80,13 +81,18 @@ def broken_shop(once_for_all):
         for _ in range(FAILURES):
             endpoints.record_failure(endpoints.find("acme", "erp"), "503", now=time.time(), open_until=None)
 
-        wait_until(lambda: len(suggested_by_status(shop)) == 5, what="all findings", interval=2)
+        shop.settle("OrdersPipeline")
+        shop.settle("files1Ingester")
+        shop.wait_for_failure("InvoicesPipeline")
+        shop.pause("InvoicesPipeline")  # during an attempt, its row would not be FAILED
         yield shop
 
 
 @pytest.fixture(autouse=True)
-def _in_a_temporary_folder(tmp_path, monkeypatch):
-    monkeypatch.chdir(tmp_path)
+def _short_polls(monkeypatch):
+    """Each command would wait a second at the end of a dead-letter queue. The emulator's short polls miss nothing."""
+    receive = SqsQueue.receive_batch
+    monkeypatch.setattr(SqsQueue, "receive_batch", lambda *args, **given: receive(*args, **given | {"wait_seconds": 0}))
 
 
 def run(shop, line, *, codes=(0,)):
@@ -204,11 +210,10 @@ def test_the_commands_of_the_runbook(broken_shop):
     runs_here = re.compile(r"claim-check (?!worker|catch-up|inbox rerun --id)")
     lines = sorted(set(filter(runs_here.match, commands_in(text))))
     assert len(lines) > 30
-    with broken_shop.between_attempts("InvoicesPipeline"):
-        for line in lines:
-            group = line.split()[1]
-            name = "" if "--ingest" in line else names.get(group, "")
-            run(broken_shop, f"{line} {name}", codes=(1,) if group == "status" else (0,))
+    for line in lines:
+        group = line.split()[1]
+        name = "" if "--ingest" in line else names.get(group, "")
+        run(broken_shop, f"{line} {name}", codes=(1,) if group == "status" else (0,))
 
 
 def test_a_notification_is_exported_and_sent_back(broken_shop):

@@ -7,6 +7,7 @@ import time
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass
+from functools import cached_property
 from typing import Any
 
 from claim_check import Event
@@ -27,23 +28,26 @@ class Shop:
     aws: EmbeddedAws
     resources: Mapping[str, str]
 
+    @cached_property
+    def _functions(self) -> set[str]:
+        return {one["FunctionName"] for one in self.aws.lambda_.list_functions()["Functions"]}
+
     def function(self, name: str) -> str:
         """The function whose logical id begins with a name."""
-        functions = {one["FunctionName"] for one in self.aws.lambda_.list_functions()["Functions"]}
-        (found,) = (one for key, one in self.resources.items() if key.startswith(name) and one in functions)
+        (found,) = (one for key, one in self.resources.items() if key.startswith(name) and one in self._functions)
         return found
 
     def variables(self, name: str) -> dict[str, str]:
         """The settings of a function, which are also enough to publish to its queue."""
         return variables_of(self.aws, self.function(name)) | ProducerSettings.to_environment(before_send_seconds=3600)
 
-    def deploy(self, handler: str, *, timeout: int = 60, max_attempts: int = 1) -> None:
-        """Give the consumer of orders another handler."""
+    def deploy(self, handler: str, *, to: str = "orders", timeout: int = 60, max_attempts: int = 1) -> None:
+        """Give a consumer another handler."""
         changed = ConsumerSettings.to_environment(handler=f"shop:{handler}", max_attempts=max_attempts)
         self.aws.lambda_.update_function_configuration(
-            FunctionName=self.function("orders"),
+            FunctionName=self.function(to),
             Timeout=timeout,
-            Environment={"Variables": self.variables("orders") | changed},
+            Environment={"Variables": self.variables(to) | changed},
         )
 
     def publish(self, *events: Event, to: str = "orders") -> None:
@@ -55,19 +59,32 @@ class Shop:
     def settle(self, name: str = "orders") -> None:
         """Wait until the queue of a function is empty."""
         (url,) = (value for key, value in self.variables(name).items() if key.endswith("_QUEUE_URL"))
-        wait_until(lambda: is_empty(self.aws, url), what=f"the queue of {name}", interval=0.5)
+        wait_until(lambda: is_empty(self.aws, url), what=f"the queue of {name}")
 
     def mapping(self, name: str) -> str:
         """The UUID of a function's event source mapping."""
         (found,) = self.aws.lambda_.list_event_source_mappings(FunctionName=self.function(name))["EventSourceMappings"]
         return found["UUID"]
 
-    @contextmanager
-    def between_attempts(self, name: str) -> Iterator[None]:
-        """Keep the waiting messages of a consumer from being received. Here, a deployment ends running invocations."""
+    def wait_for_failure(self, name: str) -> None:
+        """Wait until a consumer has recorded a failure. Asking ``status`` again and again takes far more requests."""
+        table = ConsumerSettings.from_environment(self.variables(name)).inbox_table
+
+        def failed() -> bool:
+            return any(row.get("state") == {"S": "FAILED"} for row in self.aws.dynamodb.scan(TableName=table)["Items"])
+
+        wait_until(failed, what=f"a failure of {name}")
+
+    def pause(self, name: str) -> None:
+        """Keep the waiting messages of a consumer from being received, and wait until none is hidden."""
         url = self.variables(name)["CLAIM_CHECK_QUEUE_URL"]
         self.aws.lambda_.update_event_source_mapping(UUID=self.mapping(name), Enabled=False)
         wait_until(lambda: max(self.aws.hidden_until(url).values()) <= time.time(), what="the last invocation")
+
+    @contextmanager
+    def between_attempts(self, name: str) -> Iterator[None]:
+        """Pause a consumer. Here, a deployment ends running invocations."""
+        self.pause(name)
         yield
         self.aws.lambda_.update_event_source_mapping(UUID=self.mapping(name), Enabled=True)
 
