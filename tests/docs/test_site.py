@@ -45,7 +45,6 @@ def site() -> Iterator[str]:
 def browser(site: str, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Browser]:
     """A browser; `make docs` has installed it."""
     assert site
-    unpack()
     with Browser(tmp_path_factory.mktemp("profile")) as started:
         yield started
 

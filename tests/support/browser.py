@@ -10,6 +10,7 @@ import re
 import subprocess
 import time
 from collections.abc import Callable
+from functools import cache
 from pathlib import Path
 from typing import Any, Self
 
@@ -26,6 +27,8 @@ require("stream").pipeline(require("fs").createReadStream(source), require("zlib
 """
 _FOCUSED_NAME = "(one => one.ariaLabel ?? (one.labels?.[0] ?? one).innerText.trim())(document.activeElement)"
 _FLAGS = ("--headless", "--no-sandbox", "--no-zygote", "--disable-gpu", "--disable-dev-shm-usage", "--no-first-run")
+_QUIET = ("--disable-background-networking", "--disable-smooth-scrolling", "--force-prefers-reduced-motion")
+"""Without a graphics card, each frame of an animation takes CPU time."""
 _FONTS = f"""<?xml version="1.0"?><!DOCTYPE fontconfig SYSTEM "fonts.dtd">
 <fontconfig><dir>{UNPACKED}/fonts</dir><cachedir>{UNPACKED}/cache</cachedir></fontconfig>
 """
@@ -38,6 +41,7 @@ def make(target: str) -> None:
     assert made.returncode == 0, made.stdout + made.stderr
 
 
+@cache
 def unpack() -> Path:
     """The browser's program; installed and unpacked by one test process at a time."""
     with (ROOT / "Makefile").open() as lock:
@@ -68,8 +72,9 @@ class Browser:
         self._answers, answers = os.pipe()
         places = f'exec 3<&{commands} 4>&{answers}; exec "$@"'  # where the browser expects its pipes
         environment = os.environ | {"LD_LIBRARY_PATH": str(UNPACKED / "lib"), "FONTCONFIG_PATH": str(UNPACKED)}
+        flags = [*_FLAGS, *_QUIET, "--remote-debugging-pipe", f"--user-data-dir={profile}"]
         self._process = subprocess.Popen(  # noqa: S603 - ours
-            ["bash", "-c", places, "-", unpack(), *_FLAGS, "--remote-debugging-pipe", f"--user-data-dir={profile}"],  # noqa: S607 - ours
+            ["bash", "-c", places, "-", unpack(), *flags],  # noqa: S607 - ours
             env=environment,
             pass_fds=(commands, answers),
             stderr=subprocess.DEVNULL,
@@ -153,7 +158,7 @@ class Browser:
         while not (value := self._unless_navigating(expression)):
             assert time.monotonic() < deadline, f"never true: {expression}"
             meanwhile()
-            time.sleep(0.05)
+            time.sleep(0.1)
         return value
 
     def _unless_navigating(self, expression: str) -> object:
