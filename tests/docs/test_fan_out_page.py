@@ -10,6 +10,7 @@ import pytest
 
 from claim_check.settings import ConsumerSettings
 from claim_check_ops.local import EmbeddedAws
+from demo.deployment import is_empty
 from demo.waiting import wait_until
 from tests.support.deployed import deploy, run_command
 from tests.support.pages import EXAMPLES, synthesize
@@ -46,7 +47,8 @@ def test_one_event_reaches_three_pipelines_and_the_one_that_fails_is_redriven_al
             status = json.loads(run_command(aws, "status", "--json").stdout)
             return " ".join(f"{one['about']}: {one['what']}" for one in status["findings"])
 
-        wait_until(lambda: dead_lettered() == "OrderPlaced/Shipping: dead-lettered messages: 1", what="the failed one")
+        wait_until(lambda: not is_empty(aws, variables[ConsumerSettings.variable("dlq_url")]), what="the failed one")
+        wait_until(lambda: dead_lettered() == "OrderPlaced/Shipping: dead-lettered messages: 1", what="its finding")
 
         aws.lambda_.update_function_configuration(
             FunctionName=shipping, Environment={"Variables": {**variables, "COUNTRIES": "DE FR IS"}}

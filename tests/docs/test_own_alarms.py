@@ -9,22 +9,27 @@ import pytest
 
 from claim_check_ops.local import EmbeddedAws
 from tests.support.deployed import deploy, run_command
-from tests.support.pages import EXAMPLES, synthesize
-
-APP = EXAMPLES / "own_alarms" / "app.py"
+from tests.support.pages import EXAMPLES, run_app
 
 
-def test_only_your_alarms_are_created(tmp_path: Path) -> None:
-    resources = synthesize(APP, tmp_path)["Resources"].values()
+@pytest.fixture(scope="module")
+def assembly(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    folder = tmp_path_factory.mktemp("assembly")
+    run_app(EXAMPLES / "own_alarms" / "app.py", folder)
+    return folder
+
+
+def test_only_your_alarms_are_created(assembly: Path) -> None:
+    (template,) = assembly.glob("*.template.json")
+    resources = json.loads(template.read_text())["Resources"].values()
     alarms = [resource["Properties"] for resource in resources if resource["Type"] == "AWS::CloudWatch::Alarm"]
     watched = {alarm["MetricName"]: alarm["Period"] for alarm in alarms}
     assert watched == {"ApproximateNumberOfMessagesVisible": 300, "Retried": 3600}
 
 
 @pytest.mark.integration
-def test_status_reports_dead_letters_without_an_alarm(embedded_aws: EmbeddedAws, tmp_path: Path) -> None:
-    synthesize(APP, tmp_path)
-    deploy(embedded_aws, tmp_path)
+def test_status_reports_dead_letters_without_an_alarm(embedded_aws: EmbeddedAws, assembly: Path) -> None:
+    deploy(embedded_aws, assembly)
     healthy = run_command(embedded_aws, "status")
     assert healthy.returncode == 0, healthy.stdout + healthy.stderr
 

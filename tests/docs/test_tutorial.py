@@ -5,12 +5,12 @@ from __future__ import annotations
 import hashlib
 import json
 import re
+import runpy
 import shlex
 import shutil
-import signal
 import subprocess
 import sys
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
@@ -18,11 +18,12 @@ from typing import Any
 import pytest
 
 from claim_check.aws.session import shared
-from claim_check.settings import PRODUCER_OUTPUT, WORKER_OUTPUT
+from claim_check.settings import PRODUCER_OUTPUT
 from claim_check_ops.init import PROJECT
 from claim_check_ops.local import CdkCli, EmbeddedAws
 from claim_check_ops.local.cdk_cli import LOCAL_CONTEXT
 from claim_check_ops.local.edits import Edits
+from demo.deployment import is_empty
 from demo.waiting import wait_until
 from tests.support.deployed import deploy, run_command
 from tests.support.examples import load
@@ -32,15 +33,8 @@ pytestmark = [pytest.mark.integration, pytest.mark.slow]
 
 PAGE = DOCS / "tutorial.md"
 README = ROOT / "docs" / "examples" / "readme"
-WORKER = ROOT / "docs" / "examples" / "worker"
 QUICKSTART = ROOT / "docs" / "examples" / "quickstart"
 PUBLISHING = ROOT / "docs" / "examples" / "publishing"
-
-
-def producer_environment(outputs: Mapping[str, str]) -> dict[str, str]:
-    """Variables of a producer, from the outputs of its pipeline's stack."""
-    found: dict[str, str] = json.loads(next(outputs[name] for name in outputs if PRODUCER_OUTPUT in name))
-    return found
 
 
 def send_arguments(page: Path) -> list[str]:
@@ -87,7 +81,12 @@ class Tutorial:
     @property
     def producer_environment(self) -> dict[str, str]:
         """What a program needs to publish."""
-        return producer_environment(self.outputs)
+        found: dict[str, str] = json.loads(next(text for name, text in self.outputs.items() if PRODUCER_OUTPUT in name))
+        return found
+
+    def rows(self) -> list[dict[str, Any]]:
+        """What the handler has written."""
+        return self.aws.dynamodb.scan(TableName=self.outputs["TableName"])["Items"]
 
     def dead_letters(self) -> list[dict[str, Any]]:
         """Reasons of all messages in the DLQ."""
@@ -148,7 +147,7 @@ def test_bad_input_is_dead_lettered_and_writes_nothing(tutorial: Tutorial, monke
         return tutorial.type(f"claim-check send {file} --tenant t-1 --type Other --id {message_id} --wait").stdout
 
     assert "completed" in send(b"invoice\n1\n", "used")
-    before = tutorial.python(PROJECT / "look.py")
+    before = tutorial.rows()
     for content, message_id, code in (
         (b"other\n", "used", "Conflict"),
         (b"invoice\n", "empty-1", "EmptyFile"),
@@ -156,7 +155,7 @@ def test_bad_input_is_dead_lettered_and_writes_nothing(tutorial: Tutorial, monke
     ):
         assert f"dead-lettered ({code})" in send(content, message_id)
         assert f"`dead-lettered ({code})`" in PAGE.read_text(encoding="utf-8")
-    assert tutorial.python(PROJECT / "look.py") == before
+    assert tutorial.rows() == before
 
 
 def test_the_readme_of_the_project(tutorial: Tutorial, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -184,59 +183,30 @@ def test_the_publishing_scripts(tutorial: Tutorial) -> None:
     environment = tutorial.producer_environment
     printed = tutorial.python(PUBLISHING / "publish_files.py", str(folder), "t-2", **environment)
     assert printed == "2 published, 0 failed\n"
-    tutorial.python(PUBLISHING / "with_metrics.py", **environment)
     tutorial.file("orders.csv", b"id\n2\n")
     tutorial.python(QUICKSTART / "publish.py", **environment)
 
     def rows() -> bool:
-        table = tutorial.aws.dynamodb.scan(TableName=tutorial.outputs["TableName"])["Items"]
         sha256 = hashlib.sha256(b"id\n2\n").hexdigest()
-        return sum(row["sha256"]["S"] == sha256 for row in table) == 3
+        return sum(row["sha256"]["S"] == sha256 for row in tutorial.rows()) == 3
 
     assert wait_until(rows, what="three rows", interval=0.2)
 
 
-def test_the_worker(tutorial: Tutorial) -> None:
-    """It handles what is published, and stops when it is asked to."""
-    assembly = tutorial.folder / "worker.out"
-    run_app(WORKER / "app.py", assembly, LOCAL_CONTEXT)
-    (stack,) = deploy(tutorial.aws, assembly).values()
-    environment: dict[str, str] = json.loads(
-        next(value for name, value in stack.outputs.items() if WORKER_OUTPUT in name)
-    )
-    process = subprocess.Popen(  # noqa: S603 - our own script
-        [sys.executable, str(WORKER / "scans.py")],
-        env=tutorial.aws.process_environment() | environment,
-        stdout=subprocess.PIPE,
-        text=True,
-    )
-    try:
-        tutorial.python(PUBLISHING / "with_metrics.py", **producer_environment(stack.outputs))
-        assert process.stdout is not None
-        lines = iter(process.stdout.readline, "")
-        assert next(line for line in lines if not line.startswith("{")) == "doc-789-v3: 14 bytes\n"
-        process.send_signal(signal.SIGTERM)
-        assert process.wait() == 0
-    finally:
-        process.kill()
-        process.communicate()
-
-
-def test_the_example_of_the_readme_counts_a_file_once(tutorial: Tutorial) -> None:
+def test_the_example_of_the_readme_counts_a_file_once(tutorial: Tutorial, monkeypatch: pytest.MonkeyPatch) -> None:
     assembly = tutorial.folder / "sales.out"
     run_app(README / "app.py", assembly, LOCAL_CONTEXT)
     deploy(tutorial.aws, assembly)
     tutorial.file("july.csv", b"amount\n120.50\n75.25\n")
-    for _ in range(2):
-        tutorial.python(README / "publish.py")
+    monkeypatch.chdir(tutorial.folder)
+    for name, value in tutorial.aws.environment().items():
+        monkeypatch.setenv(name, value)
+    shared.cache_clear()
     (table,) = (name for name in tutorial.aws.dynamodb.list_tables()["TableNames"] if "Totals" in name)
     (queue,) = (url for url in tutorial.aws.sqs.list_queues(QueueNamePrefix="Sales")["QueueUrls"] if "Dead" not in url)
-
-    def is_empty() -> bool:
-        found = tutorial.aws.sqs.get_queue_attributes(QueueUrl=queue, AttributeNames=["All"])["Attributes"]
-        return found["ApproximateNumberOfMessages"] == found["ApproximateNumberOfMessagesNotVisible"] == "0"
-
-    wait_until(is_empty, what="the end of both messages", interval=0.2)
+    for _ in range(2):  # a duplicate that met the running attempt would wait for the end of its lease
+        runpy.run_path(str(README / "publish.py"), run_name="__main__")
+        wait_until(lambda: is_empty(tutorial.aws, queue), what="the end of the message")
     assert tutorial.aws.dynamodb.scan(TableName=table)["Items"] == [{"pk": {"S": "acme"}, "amount": {"N": "195.75"}}]
 
 

@@ -13,14 +13,16 @@ from aws_cdk.assertions import Template
 from claim_check import Event, EventStates, Producer
 from claim_check.aws.session import shared
 from claim_check.metrics import METRIC_DIMENSION
+from claim_check.settings import PRODUCER_OUTPUT, WORKER_OUTPUT
 from claim_check_cdk.monitoring.pipeline_alarms import ALARMED_CODES
 from claim_check_cdk.pipeline.fargate_worker import HEALTH_FILE
 from claim_check_ops.local.cdk_cli import LOCAL_CONTEXT
 from claim_check_ops.ui.server import serve
+from demo.deployment import is_empty
 from demo.waiting import wait_until
 from tests.support.cloudformation import deploy_assembly
 from tests.support.deployed import ATTEMPTS, MAX_ATTEMPTS, run_command
-from tests.support.pages import EXAMPLES, synthesize
+from tests.support.pages import EXAMPLES, run_app
 from tests.support.templates import only
 
 pytestmark = [pytest.mark.integration, pytest.mark.slow]
@@ -30,12 +32,21 @@ COMMAND = str(Path(sys.executable).with_name("claim-check"))
 
 
 @pytest.fixture(scope="module")
-def container(embedded_aws, tmp_path_factory):
-    assembly = tmp_path_factory.mktemp("assembly")
-    template = Template.from_json(synthesize(EXAMPLE / "app.py", assembly, LOCAL_CONTEXT))
-    arn = deploy_assembly(embedded_aws, assembly)["Worker"].physical_id(
-        "Task", resource_type="AWS::ECS::TaskDefinition"
-    )
+def assembly(tmp_path_factory):
+    folder = tmp_path_factory.mktemp("assembly")
+    run_app(EXAMPLE / "app.py", folder, LOCAL_CONTEXT)
+    return folder
+
+
+@pytest.fixture(scope="module")
+def stack(embedded_aws, assembly):
+    return deploy_assembly(embedded_aws, assembly)["Worker"]
+
+
+@pytest.fixture(scope="module")
+def container(embedded_aws, assembly, stack):
+    template = Template.from_string((assembly / "Worker.template.json").read_text())
+    arn = stack.physical_id("Task", resource_type="AWS::ECS::TaskDefinition")
     definition = embedded_aws.client("ecs").describe_task_definition(taskDefinition=arn)["taskDefinition"]
     # The emulator returns a health check without its fields.
     (synthesized,) = only(template, "AWS::ECS::TaskDefinition")["ContainerDefinitions"]
@@ -54,16 +65,33 @@ def variables_of(container):
 
 
 @contextmanager
-def running(aws, log, arguments, variables):
+def running(aws, log, arguments, variables, *, program=COMMAND):
     environment = aws.process_environment() | variables
     environment.pop("PYTHONUNBUFFERED", None)
     with log.open("w") as output:
-        process = subprocess.Popen([COMMAND, *arguments], cwd=EXAMPLE, env=environment, stdout=output)  # noqa: S603 - our own
+        process = subprocess.Popen([program, *arguments], cwd=EXAMPLE, env=environment, stdout=output)  # noqa: S603 - our own
     try:
         yield process
     finally:
         process.kill()
         process.wait()
+
+
+def stop(aws, process, container):
+    """Stop a worker, and leave its queue empty.
+
+    Messages end its last poll. It would last up to 20 seconds, even after a kill, and take a message of the next test.
+    """
+    producer = Producer.from_stack("Worker")
+
+    def has_ended():
+        producer.publish(Event(tenant_id="t-0", event_type="Scanned", payload=b"late"))
+        return process.poll() is not None
+
+    process.terminate()
+    wait_until(has_ended, what="the end of the worker", interval=0.5)
+    aws.sqs.purge_queue(QueueUrl=variables_of(container)["CLAIM_CHECK_QUEUE_URL"])
+    assert process.returncode == 0
 
 
 def printed(aws, *arguments, code=0):
@@ -95,8 +123,7 @@ def test_the_container_works_reports_and_stops(embedded_aws, container, tmp_path
         wait_until(is_healthy, what="the health check to pass")
         wait_until(lambda: '"Processed":' in log.read_text(), what="metrics while the worker runs")
         assert "5 of 5 checks passed" in printed(embedded_aws, "verify", "Worker")
-        process.terminate()
-        assert process.wait() == 0
+        stop(embedded_aws, process, container)
     assert not is_healthy()
 
     documents = [json.loads(line) for line in log.read_text().splitlines() if line.startswith('{"_aws"')]
@@ -114,12 +141,15 @@ def test_commands_find_a_worker_that_runs_anywhere(embedded_aws, container, tmp_
     scan.write_text("page 1")
     embedded_aws.sqs.send_message(QueueUrl=variables_of(container)["CLAIM_CHECK_QUEUE_URL"], MessageBody="no event")
     on_a_laptop = ["worker", "--consumer", "Worker/Scans", "--handler", "scans:handle"]
-    with running(embedded_aws, tmp_path / "log", on_a_laptop, {}):
+    with running(embedded_aws, tmp_path / "log", on_a_laptop, {}) as process:
         send = ["send", str(scan), "--tenant", "t-2", "--type", "Scanned", "--id", "scan-1", "--sensitive", "--wait"]
         assert "completed" in printed(embedded_aws, *send)
-        wait_until(lambda: "dead-lettered messages: 1" in run_command(embedded_aws, "status").stdout, what="the DLQ")
+        wait_until(lambda: not is_empty(embedded_aws, variables_of(container)["CLAIM_CHECK_DLQ_URL"]), what="the DLQ")
+        stop(embedded_aws, process, container)
 
-    assert "no deployed consumer" not in printed(embedded_aws, "status", code=1)
+    status = printed(embedded_aws, "status", code=1)
+    assert "dead-lettered messages: 1" in status
+    assert "no deployed consumer" not in status
     for selection in ([], ["--consumer", "Scans"], ["--consumer", "Worker/Scans"]):
         assert "InvalidEnvelope" in printed(embedded_aws, "dlq", "list", *selection)
     assert "COMPLETED" in printed(embedded_aws, "inbox", "show", "scan-1", "--tenant", "t-2")
@@ -150,6 +180,23 @@ def test_a_stop_during_a_job_is_no_crash(embedded_aws, container, tmp_path):
     assert "hangs or crashes" not in run_command(embedded_aws, "status").stdout
     lines = [json.loads(line) for line in log.read_text().splitlines() if line.startswith("{")]
     assert [line for line in lines if line.get("level") == "ERROR" or line.keys() & ALARMED_CODES.keys()] == []
-    with running(embedded_aws, log, ["worker", "--handler", "scans:handle"], variables):
+    with running(embedded_aws, log, ["worker", "--handler", "scans:handle"], variables) as process:
         state = EventStates.from_stack("Worker").get(published, wait_seconds=60)
+        stop(embedded_aws, process, container)
     assert (state.status, state.attempts) == ("completed", 1)
+
+
+@pytest.mark.usefixtures("as_user")
+def test_the_script_handles_what_is_published_and_stops(embedded_aws, stack, container, tmp_path):
+    def output(part):
+        return json.loads(next(value for name, value in stack.outputs.items() if part in name))
+
+    log = tmp_path / "log"
+    with running(embedded_aws, log, ["scans.py"], output(WORKER_OUTPUT), program=sys.executable) as process:
+        subprocess.run(  # noqa: S603 - our own
+            [sys.executable, EXAMPLES / "publishing" / "with_metrics.py"],
+            env=embedded_aws.process_environment() | output(PRODUCER_OUTPUT),
+            check=True,
+        )
+        wait_until(lambda: "doc-789-v3: 14 bytes" in log.read_text().splitlines(), what="the handler")
+        stop(embedded_aws, process, container)

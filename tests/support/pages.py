@@ -8,7 +8,7 @@ import runpy
 import sys
 from collections.abc import Mapping
 from dataclasses import dataclass
-from functools import partial
+from functools import cache, partial
 from pathlib import Path
 from typing import Any
 
@@ -54,12 +54,14 @@ def blocks() -> list[Block]:
     return found
 
 
+@cache
 def prose(page: Path) -> str:
     """A page without its fenced blocks."""
     return re.sub(r"^```.*?^```$", "", page.read_text(encoding="utf-8"), flags=re.DOTALL | re.MULTILINE)
 
 
-def anchors(page: Path) -> set[str]:
+@cache
+def anchors(page: Path) -> frozenset[str]:
     """The anchors of a page's headings, as GitHub makes them, and those that it sets with ``<a id=…>``."""
     found: set[str] = set()
     for heading in re.findall(r"^#+ (.+)$", prose(page), re.MULTILINE):
@@ -70,7 +72,7 @@ def anchors(page: Path) -> set[str]:
             number += 1
             name = f"{slug}-{number}"
         found.add(name)
-    return found | set(re.findall(r'<a id="([^"]+)"></a>', prose(page)))
+    return frozenset([*found, *re.findall(r'<a id="([^"]+)"></a>', prose(page))])
 
 
 def run_app(app: Path, output: Path, context: Mapping[str, object] | None = None) -> dict[str, Any]:
