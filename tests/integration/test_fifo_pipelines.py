@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import time
 import uuid
 from collections.abc import Iterator
 from typing import Any
@@ -156,7 +155,7 @@ def pair(embedded_aws: EmbeddedAws) -> Iterator[tuple[str, str]]:
     dlq = embedded_aws.sqs.create_queue(QueueName=f"{name}-dlq.fifo", Attributes={"FifoQueue": "true"})["QueueUrl"]
     arn = embedded_aws.sqs.get_queue_attributes(QueueUrl=dlq, AttributeNames=["QueueArn"])["Attributes"]["QueueArn"]
     policy = f'{{"deadLetterTargetArn":"{arn}","maxReceiveCount":"3"}}'
-    attributes = {"FifoQueue": "true", "RedrivePolicy": policy, "VisibilityTimeout": "1"}
+    attributes = {"FifoQueue": "true", "RedrivePolicy": policy}
     source = embedded_aws.sqs.create_queue(QueueName=f"{name}.fifo", Attributes=attributes)["QueueUrl"]  # type: ignore[arg-type]  # plain texts
     yield source, dlq
     for url in (source, dlq):
@@ -172,9 +171,8 @@ def test_counter_example_a_tail_that_is_only_reported_goes_to_the_dlq_with_its_h
         sqs.send_message(QueueUrl=source, MessageBody=body, MessageGroupId="g", MessageDeduplicationId=body)
     received: list[list[str]] = []
     for _ in range(4):  # whoever receives fails at the head and reports all behind it: nothing is deleted
-        messages = sqs.receive_message(QueueUrl=source, MaxNumberOfMessages=10).get("Messages", [])
+        messages = sqs.receive_message(QueueUrl=source, MaxNumberOfMessages=10, VisibilityTimeout=0).get("Messages", [])
         received.append([message["Body"] for message in messages])
-        time.sleep(1.1)
     assert received == [["bad", "b", "c", "d"]] * 3 + [[]]
     lost: list[str] = []
     while messages := sqs.receive_message(QueueUrl=dlq, MaxNumberOfMessages=10).get("Messages", []):
