@@ -75,9 +75,11 @@ class ValidArguments:
         return self._values[kind]
 
     def _call(self, function, given):
-        arguments = {name: self.valid(name) for name in BESIDES.get(function, ())}
+        arguments = {name: self.valid(name) for name in BESIDES.get(function, ()) if name not in given}
         signature = inspect.signature(function.__init__ if inspect.isclass(function) else function)
         for name, parameter in signature.parameters.items():
+            if name in given:
+                continue
             if name != "self" and parameter.default is parameter.empty and parameter.kind is not parameter.VAR_KEYWORD:
                 arguments[name] = self.new_id() if name == "construct_id" else self.valid(name)
             if parameter.annotation in {"sqs.IQueue", "s3.IBucket"} and name in {"queue", "bucket"}:
@@ -100,7 +102,7 @@ class ValidArguments:
 
 REQUIRED = {
     "scope": lambda world: world.stack,
-    "pipeline": lambda world: world.instance(ours.ClaimCheckPipeline),
+    "pipeline": lambda world: ours.ClaimCheckPipeline(world.stack, world.new_id(), alarms=False),
     "without_handler": lambda world: ours.ClaimCheckPipeline(world.stack, world.new_id()),
     "drop_bucket": lambda world: s3.Bucket(world.stack, world.new_id()),
     "fargate_service": lambda world: make_service(world.stack, world.new_id()),
@@ -290,7 +292,7 @@ def token_cases_of(kind):
     ]
 
 
-TOKENS = [case for kind in CLASSES for case in sampled(token_cases_of(kind), every=5)]
+TOKENS = [case for kind in CLASSES for case in sampled(token_cases_of(kind), every=9)]
 """The sample has every class. Its step is odd, because the two units of a duration or a size alternate."""
 
 

@@ -30,6 +30,10 @@ from tests.support.templates import PROJECT, flags, imported_queue, make_stack, 
 HANDLER = "claim_check.handlers:none"
 
 
+def pipeline(stack, **options):
+    return ClaimCheckPipeline(stack, "Pipeline", alarms=False, **options)
+
+
 def names(prefix, count):
     return [f"{prefix}{number}" for number in range(count)]
 
@@ -42,7 +46,7 @@ def test_every_entry_point_has_its_settings():
     "make, variable",
     [
         (
-            lambda stack: Outbox(stack, "O", destinations={"a": ClaimCheckPipeline(stack, "P")}, max_attempts=0),
+            lambda stack: Outbox(stack, "O", destinations={"a": pipeline(stack)}, max_attempts=0),
             "CLAIM_CHECK_OUTBOX_MAX_ATTEMPTS = '0'",
         ),
         (
@@ -50,9 +54,7 @@ def test_every_entry_point_has_its_settings():
             "CLAIM_CHECK_INGEST_RATE = '0'",
         ),
         (
-            lambda stack: ClaimCheckPipeline(
-                stack, "P", handler=HANDLER, handler_environment={"CLAIM_CHECK_OUTBOX_NAME": "orders"}
-            ),
+            lambda stack: pipeline(stack, handler=HANDLER, handler_environment={"CLAIM_CHECK_OUTBOX_NAME": "orders"}),
             "CLAIM_CHECK_OUTBOX_TABLE is not set",
         ),
     ],
@@ -76,7 +78,7 @@ def test_the_settings_of_your_own_function_are_loaded_as_they_are_in_the_end():
         timeout=cdk.Duration.minutes(3),
         memory_size=512,
     )
-    ClaimCheckPipeline(stack, "Pipeline").add_consumer(function)
+    pipeline(stack).add_consumer(function)
     function.add_environment("CLAIM_CHECK_TRACEBACKS", "yes")
     with pytest.raises(RuntimeError, match="CLAIM_CHECK_TRACEBACKS = 'yes': must be true or false"):
         Template.from_stack(stack)
@@ -84,7 +86,7 @@ def test_the_settings_of_your_own_function_are_loaded_as_they_are_in_the_end():
 
 def test_more_variables_than_lambda_takes_are_refused():
     stack = make_stack()
-    ClaimCheckPipeline(stack, "Pipeline", handler=HANDLER, payload_access="none", tenants=names("tenant-", 400))
+    pipeline(stack, handler=HANDLER, payload_access="none", tenants=names("tenant-", 400))
     with pytest.raises(RuntimeError, match=r"Lambda allows 4096\. The largest is CLAIM_CHECK_TENANTS"):
         Template.from_stack(stack)
 
@@ -92,7 +94,7 @@ def test_more_variables_than_lambda_takes_are_refused():
 def pipeline_with(tenants, event_types):
     stack = make_stack()
     accepted = dict.fromkeys(names("Type", event_types), (1,))
-    ClaimCheckPipeline(stack, "Pipeline", handler=HANDLER, tenants=names("tenant", tenants), event_types=accepted)
+    pipeline(stack, handler=HANDLER, tenants=names("tenant", tenants), event_types=accepted)
     return stack
 
 
@@ -105,7 +107,7 @@ def test_a_policy_that_iam_refuses_fails_the_synthesis():
 def test_the_policy_of_a_publisher_is_checked_too():
     stack = make_stack()
     role = iam.Role(stack, "Publisher", assumed_by=iam.AccountRootPrincipal())
-    ClaimCheckPipeline(stack, "Pipeline").grant_publish(role, tenants=names("tenant", 200))
+    pipeline(stack).grant_publish(role, tenants=names("tenant", 200))
     with pytest.raises(RuntimeError, match=r"Stack/Publisher.*IAM allows"):
         Template.from_stack(stack)
 
@@ -119,19 +121,19 @@ def small_limit(monkeypatch):
 
 def test_an_asset_that_lambda_refuses_is_refused(small_limit):
     with pytest.raises(InvalidSettingsError, match=r"handler_package = \d+ MiB.*at most 1 MiB.*container image"):
-        ClaimCheckPipeline(make_stack(), "Pipeline", **small_limit)
+        pipeline(make_stack(), **small_limit)
 
 
 def test_the_emulator_takes_it_with_a_warning(small_limit):
     stack = make_stack(app=cdk.App(context={**flags(), "claim-check:local": "true"}))
-    ClaimCheckPipeline(stack, "Pipeline", **small_limit)
+    pipeline(stack, **small_limit)
     Annotations.from_stack(stack).has_warning("*", Match.string_like_regexp("Lambda rejects the function"))
 
 
 @pytest.mark.parametrize("memory, warnings", [(3008, 0), (3009, 1)])
 def test_more_memory_than_a_new_account_has_is_a_warning(memory, warnings):
     stack = make_stack()
-    ClaimCheckPipeline(stack, "Pipeline", handler=HANDLER, memory_size_mib=memory)
+    pipeline(stack, handler=HANDLER, memory_size_mib=memory)
     found = Annotations.from_stack(stack).find_warning("*", Match.string_like_regexp("limited to 3008 MiB"))
     assert len(found) == warnings
 
@@ -152,7 +154,7 @@ def test_a_receive_count_above_that_of_sqs_is_refused(arguments, argument):
 
 def test_attempts_that_need_such_a_receive_count_are_refused_by_their_own_name():
     with pytest.raises(InvalidSettingsError, match="max_attempts = 200: must be from 1 to 100"):
-        ClaimCheckPipeline(make_stack(), "Pipeline", fifo=FifoOptions(on_poison="block"), max_attempts=200)
+        pipeline(make_stack(), fifo=FifoOptions(on_poison="block"), max_attempts=200)
 
 
 @pytest.mark.parametrize("selection", [{"tag_filters": {"a": "b"}}, {"object_size_greater_than": 5}], ids=str)
@@ -191,7 +193,7 @@ def test_consumers_with_one_name_emit_apart_and_the_first_keeps_its_name():
 def test_the_default_inline_limit_fits_a_queue_of_small_messages():
     stack = make_stack()
     queue = MessageQueue(stack, "Q", function_timeout=cdk.Duration.minutes(3), max_message_size=cdk.Size.kibibytes(32))
-    variables = ClaimCheckPipeline(stack, "Pipeline", queue=queue).producer_environment()
+    variables = pipeline(stack, queue=queue).producer_environment()
     assert variables["CLAIM_CHECK_INLINE_LIMIT_BYTES"] == str(32 * 1024)
 
 

@@ -36,7 +36,11 @@ ELSEWHERE = cdk.Environment(account="111122223333", region="us-east-1")
 
 
 def pipeline(scope: Any, construct_id: str = "Pipeline", **settings: Any) -> ClaimCheckPipeline:
-    return ClaimCheckPipeline(
+    return ClaimCheckPipeline(scope, construct_id, alarms=False, **settings)
+
+
+def consumer(scope: Any, construct_id: str = "Pipeline", **settings: Any) -> ClaimCheckPipeline:
+    return pipeline(
         scope, construct_id, handler="claim_check_examples.documents:handle", handler_package=PACKAGE, **settings
     )
 
@@ -49,6 +53,7 @@ def ingest(scope: Any, construct_id: str = "Ingest", **settings: Any) -> S3Inges
         apply_delete="claim_check_examples.inventory:remove",
         handler_package=PACKAGE,
         through="eventbridge",
+        reconcile=False,
         **settings,
     )
 
@@ -60,12 +65,12 @@ def two_pipelines_of_one_name(app: cdk.App) -> None:
 
 def two_consumers(app: cdk.App) -> None:
     one, two = (make_stack(name, app=app) for name in ("One", "Two"))
-    pipeline(two, "Other", queue=pipeline(one).queue)
+    consumer(two, "Other", queue=consumer(one).queue)
 
 
 def two_kinds_of_consumers(app: cdk.App) -> None:
     one, two = (make_stack(name, app=app) for name in ("One", "Two"))
-    ingest(two, queue=pipeline(one).queue)
+    ingest(two, queue=consumer(one).queue)
 
 
 def two_ledgers_in_one(app: cdk.App) -> None:
@@ -126,7 +131,7 @@ def test_what_can_be_shared_is() -> None:
     stack = make_stack()
     inbox, ledger, bucket = InboxTable(stack, "Inbox"), LedgerTable(stack, "Ledger"), s3.Bucket(stack, "Bucket")
     for name in ("One", "Two"):
-        pipeline(stack, name, inbox=inbox)
+        consumer(stack, name, inbox=inbox)
         ingest(stack, f"{name}Ingest", ledger=ledger)
         ingest(stack, f"{name}Follower", bucket=bucket, filters=[KeyFilter(prefix=name)], ledger=ledger)
 

@@ -15,14 +15,15 @@ from claim_check.limits import GIB, MIB
 from claim_check.settings import WORKER_OUTPUT
 from claim_check_cdk import ClaimCheckPipeline, InvalidSettingsError, MessageQueue, PostgresMigration, PostgresStore
 from tests.support.fargate import add_worker, make_service
-from tests.support.templates import findings, make_function, make_stack, only, resources
+from tests.support.templates import findings, imported_vpc, make_function, make_stack, only, resources
 
 LARGE_FILES = {"max_payload": Size.gibibytes(20), "payload_access": "file"}
 
 
 def stack_with(pipeline=None, task=None, **worker):
     stack = make_stack()
-    add_worker(ClaimCheckPipeline(stack, "Scans", **pipeline or {}), make_service(stack, **task or {}), **worker)
+    scans = ClaimCheckPipeline(stack, "Scans", alarms=False, **pipeline or {})
+    add_worker(scans, make_service(stack, vpc=imported_vpc(stack), **task or {}), **worker)
     return stack
 
 
@@ -47,7 +48,9 @@ def worker_outputs(stack):
 
 @pytest.fixture(scope="module")
 def plain():
-    return stack_with()
+    stack = make_stack()
+    add_worker(ClaimCheckPipeline(stack, "Scans"), make_service(stack))
+    return stack
 
 
 @pytest.fixture(scope="module")
@@ -128,13 +131,13 @@ def test_what_does_not_fit_is_refused(pipeline, task, worker, says):
 
 def test_a_queue_and_a_service_have_one_worker():
     stack = make_stack()
-    pipeline = ClaimCheckPipeline(stack, "Scans")
+    pipeline = ClaimCheckPipeline(stack, "Scans", alarms=False)
     service = make_service(stack)
     add_worker(pipeline, service)
     with pytest.raises(InvalidSettingsError, match="already receives its messages"):
         add_worker(pipeline, make_service(stack, "Second"))
     with pytest.raises(InvalidSettingsError, match="already has a container named Worker"):
-        add_worker(ClaimCheckPipeline(stack, "Other"), service)
+        add_worker(ClaimCheckPipeline(stack, "Other", alarms=False), service)
 
 
 def test_cdk_nag_finds_only_what_the_user_has_made(plain):
@@ -209,7 +212,7 @@ def test_postgresql_accepts_the_service_which_starts_after_the_migration():
     vpc = ec2.Vpc(stack, "Vpc")
     engine = rds.DatabaseInstanceEngine.postgres(version=rds.PostgresEngineVersion.of("17.5", "17"))
     store = PostgresStore(rds.DatabaseInstance(stack, "Database", engine=engine, vpc=vpc, database_name="scans"))
-    add_worker(ClaimCheckPipeline(stack, "Scans", store=store), make_service(stack, vpc=vpc))
+    add_worker(ClaimCheckPipeline(stack, "Scans", store=store, alarms=False), make_service(stack, vpc=vpc))
     PostgresMigration(stack, "Migration", store=store)
     template = Template.from_stack(stack)
     rules = resources(template, "AWS::EC2::SecurityGroupIngress").values()
@@ -220,7 +223,9 @@ def test_postgresql_accepts_the_service_which_starts_after_the_migration():
     assert "secretsmanager:GetSecretValue" in json.dumps(policy)
     assert any(name.startswith("Migration") for name in policy["DependsOn"])
     with pytest.raises(InvalidSettingsError, match="must be at most max_connections"):
-        add_worker(ClaimCheckPipeline(stack, "More", store=store), make_service(stack, "Second"), max_tasks=7)
+        add_worker(
+            ClaimCheckPipeline(stack, "More", store=store, alarms=False), make_service(stack, "Second"), max_tasks=7
+        )
 
 
 @pytest.mark.parametrize(
@@ -229,19 +234,21 @@ def test_postgresql_accepts_the_service_which_starts_after_the_migration():
 )
 def test_the_limits_of_lambda_apply_once_there_is_a_function(arguments, says):
     stack = make_stack()
-    pipeline = ClaimCheckPipeline(stack, "Scans", **arguments)
+    pipeline = ClaimCheckPipeline(stack, "Scans", alarms=False, **arguments)
     with pytest.raises(InvalidSettingsError, match=says):
         pipeline.add_consumer(make_function(stack))
 
 
 def test_only_the_pipeline_of_a_worker_has_the_output():
     stack = make_stack()
-    ClaimCheckPipeline(stack, "Elsewhere").grant_worker(iam.Role(stack, "Role", assumed_by=iam.AccountRootPrincipal()))
-    ClaimCheckPipeline(stack, "Foreign").grant_consume(iam.AccountPrincipal("111122223333"))
+    ClaimCheckPipeline(stack, "Elsewhere", alarms=False).grant_worker(
+        iam.Role(stack, "Role", assumed_by=iam.AccountRootPrincipal())
+    )
+    ClaimCheckPipeline(stack, "Foreign", alarms=False).grant_consume(iam.AccountPrincipal("111122223333"))
     function = make_function(stack)
     function.node.default_child.timeout = 180
     function.node.default_child.memory_size = 512
-    ClaimCheckPipeline(stack, "Own").add_consumer(function)
+    ClaimCheckPipeline(stack, "Own", alarms=False).add_consumer(function)
     (output,) = worker_outputs(stack)
     assert output.startswith("Elsewhere")
 
@@ -251,5 +258,5 @@ def test_a_service_that_scales_already_is_rejected_before_it_is_changed():
     service = make_service(stack)
     service.auto_scale_task_count(max_capacity=3)  # as QueueProcessingFargateService does
     with pytest.raises(InvalidSettingsError, match=r"1 invalid setting:\n.*already has auto scaling.*grant_worker"):
-        add_worker(ClaimCheckPipeline(stack, "Scans"), service)
+        add_worker(ClaimCheckPipeline(stack, "Scans", alarms=False), service)
     assert service.task_definition.find_container("Worker") is None

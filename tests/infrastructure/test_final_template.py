@@ -46,8 +46,13 @@ def new_stack(**context: Any) -> cdk.Stack:
     return cdk.Stack(new_app(**context), "Stack")
 
 
+def without_function(scope: Construct, construct_id: str = "Tested", **arguments: Any) -> ClaimCheckPipeline:
+    """No rule looks at alarms."""
+    return ClaimCheckPipeline(scope, construct_id, alarms=False, **arguments)
+
+
 def pipeline(scope: Construct, **arguments: Any) -> ClaimCheckPipeline:
-    return ClaimCheckPipeline(scope, "Tested", handler=HANDLER, handler_package=PACKAGE, **arguments)
+    return without_function(scope, handler=HANDLER, handler_package=PACKAGE, **arguments)
 
 
 def ingest(scope: Construct) -> None:
@@ -55,7 +60,7 @@ def ingest(scope: Construct) -> None:
 
 
 def outbox(scope: Construct) -> None:
-    Outbox(scope, "Tested", destinations={"orders": ClaimCheckPipeline(scope, "Orders")})
+    Outbox(scope, "Tested", destinations={"orders": without_function(scope, "Orders")})
 
 
 def queue_alone(scope: Construct) -> None:
@@ -75,7 +80,7 @@ def archive(scope: Construct) -> None:
 
 
 def subscribed(scope: Construct) -> None:
-    ClaimCheckPipeline(scope, "Tested").subscribe(sns.Topic(scope, "Topic"))
+    without_function(scope).subscribe(sns.Topic(scope, "Topic"))
 
 
 def archived_queue(scope: Construct) -> None:
@@ -84,10 +89,6 @@ def archived_queue(scope: Construct) -> None:
 
 def with_files(scope: Construct) -> None:
     pipeline(scope, ephemeral_storage=cdk.Size.gibibytes(2))
-
-
-def without_function(scope: Construct) -> None:
-    ClaimCheckPipeline(scope, "Tested")
 
 
 def cfn_at(scope: Construct, path: str) -> cdk.CfnResource:
@@ -461,7 +462,7 @@ def test_the_mapping_of_a_function_of_your_own_is_checked(target: str) -> None:
         function = lambda_.Function.from_function_attributes(stack, "Other", function_arn=arn, role=function.role)
     else:
         function = function.add_alias("live") if target == "alias" else function.current_version
-    ClaimCheckPipeline(stack, "Tested").add_consumer(function)
+    without_function(stack).add_consumer(function)
     cfn_at(stack, f"Tested/{MAPPING}").add_property_deletion_override("FunctionResponseTypes")
     assert rules_of(stack) - {"consumer-environment"} == {"event-source"}
 
@@ -471,6 +472,6 @@ def test_the_task_of_a_worker_is_checked() -> None:
     task = ecs.FargateTaskDefinition(stack, "Task", cpu=512, memory_limit_mib=4096)
     service = ecs.FargateService(stack, "Service", cluster=ecs.Cluster(stack, "Cluster"), task_definition=task)
     image = ecs.ContainerImage.from_registry("worker")
-    ClaimCheckPipeline(stack, "Tested").add_worker(service, image=image, handler=HANDLER)
+    without_function(stack).add_worker(service, image=image, handler=HANDLER)
     cfn_at(stack, "Task").add_property_override("Memory", "1024")
     assert rules_of(stack) == {"function-size"}

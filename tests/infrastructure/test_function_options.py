@@ -7,7 +7,6 @@ from typing import Any
 
 import aws_cdk as cdk
 import pytest
-from aws_cdk import aws_ec2 as ec2
 from aws_cdk import aws_iam as iam
 from aws_cdk.assertions import Template
 
@@ -21,7 +20,7 @@ from claim_check_cdk import (
     S3Ingest,
     UploadApi,
 )
-from tests.support.templates import findings, make_stack, resources
+from tests.support.templates import findings, imported_vpc, make_stack, resources
 
 HANDLER = "claim_check.handlers:none"
 BOUNDARY = "arn:aws:iam::111122223333:policy/team"
@@ -33,9 +32,7 @@ class Company:
     def __init__(self) -> None:
         """Synthesize."""
         stack = make_stack()
-        vpc = ec2.Vpc.from_vpc_attributes(
-            stack, "Vpc", vpc_id="vpc-1", availability_zones=["a"], private_subnet_ids=["subnet-1"]
-        )
+        vpc = imported_vpc(stack)
         options: dict[str, Any] = {"function_options": {"vpc": vpc, "environment": {"TEAM": "billing"}}}
         pipeline = ClaimCheckPipeline(stack, "Pipeline", handler=HANDLER, **options)
         ProducerFunction(stack, "Producer", pipeline=pipeline, **options)

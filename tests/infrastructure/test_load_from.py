@@ -24,6 +24,10 @@ GLOBEX = {"prefix": "globex/", "tenant_id": "globex", "event_type": "Orders"}
 HERE = cdk.Environment(account="111122223333", region="eu-west-1")
 
 
+def make_pipeline(stack, *, alarms=False, **options):
+    return ClaimCheckPipeline(stack, "Pipeline", alarms=alarms, **options)
+
+
 def imported(stack, construct_id="Drops"):
     return s3.Bucket.from_bucket_name(stack, construct_id, "drops")
 
@@ -43,7 +47,7 @@ def load_from_variable(template):
 
 def test_partners_share_one_rule_and_the_consumer_reads_only_their_files():
     stack = make_stack()
-    pipeline = ClaimCheckPipeline(stack, "Pipeline", **HANDLER)
+    pipeline = make_pipeline(stack, **HANDLER, alarms=True)
     pipeline.load_from(imported(stack), **ACME)
     pipeline.load_from(imported(stack, "SameAgain"), **GLOBEX)
     template = Template.from_stack(stack)
@@ -77,7 +81,7 @@ def test_it_adds_no_finding_with_a_customer_managed_key(kind):
             bucket = s3.Bucket.from_bucket_attributes(home, "Drops", bucket_name="drops", encryption_key=key)
         else:
             bucket = s3.Bucket(home, "Drops", encryption_key=key)
-        pipeline = ClaimCheckPipeline(stack, "Pipeline", **HANDLER, encryption_key=key)
+        pipeline = make_pipeline(stack, **HANDLER, encryption_key=key)
         if loads:
             pipeline.load_from(bucket, **ACME)
         return stack, home
@@ -91,7 +95,7 @@ def test_it_adds_no_finding_with_a_customer_managed_key(kind):
 def test_the_consumer_may_use_the_key_of_the_bucket():
     stack = make_stack()
     bucket = s3.Bucket(stack, "Drops", encryption_key=kms.Key(stack, "DropKey"))
-    ClaimCheckPipeline(stack, "Pipeline", **HANDLER).load_from(bucket, **ACME)
+    make_pipeline(stack, **HANDLER).load_from(bucket, **ACME)
     ((decrypt,),) = granted(Template.from_stack(stack), "DropKey").values()
     assert decrypt["Action"] == "kms:Decrypt"
 
@@ -100,7 +104,7 @@ def test_the_consumer_may_use_the_key_of_the_bucket():
 @pytest.mark.parametrize("consumer", ["add_consumer", "grant_worker", "add_worker"])
 def test_a_consumer_gets_settings_and_permissions_in_either_order(consumer, loads_first):
     stack = make_stack()
-    pipeline = ClaimCheckPipeline(stack, "Pipeline")
+    pipeline = make_pipeline(stack)
 
     def add():
         if consumer == "add_consumer":
@@ -130,7 +134,7 @@ def test_a_consumer_gets_settings_and_permissions_in_either_order(consumer, load
 
 def test_variables_that_were_copied_too_early_are_an_error():
     stack = make_stack()
-    pipeline = ClaimCheckPipeline(stack, "Pipeline")
+    pipeline = make_pipeline(stack)
     pipeline.load_from(imported(stack), **ACME)
     assert "acme/" in pipeline.consumer_environment()["CLAIM_CHECK_LOAD_FROM"]
     with pytest.raises(InvalidSettingsError, match="after the last load_from"):
@@ -140,9 +144,8 @@ def test_variables_that_were_copied_too_early_are_an_error():
 def test_it_works_beside_filters_other_producers_and_isolated_tenants():
     stack = make_stack()
     bucket = imported(stack)
-    pipeline = ClaimCheckPipeline(
+    pipeline = make_pipeline(
         stack,
-        "Pipeline",
         **HANDLER,
         event_types={"Orders": [1]},
         tenants=["acme", "globex"],
@@ -161,9 +164,10 @@ def test_an_ingest_on_the_same_bucket_keeps_its_notifications(loads_first):
     stack = make_stack()
     bucket = s3.Bucket(stack, "Drops")
     handlers = {"apply_put": "catalogue.handlers:add", "apply_delete": "catalogue.handlers:remove"}
+    package = EXAMPLES / "ingest" / "catalogue"
     steps = [
-        lambda: ClaimCheckPipeline(stack, "Pipeline").load_from(bucket, **ACME),
-        lambda: S3Ingest(stack, "Files", bucket=bucket, handler_package=EXAMPLES / "ingest" / "catalogue", **handlers),
+        lambda: make_pipeline(stack).load_from(bucket, **ACME),
+        lambda: S3Ingest(stack, "Files", bucket=bucket, handler_package=package, reconcile=False, **handlers),
     ]
     for step in steps if loads_first else reversed(steps):
         step()
@@ -178,7 +182,7 @@ def test_other_notifications_of_the_cdk_must_come_first(loads_first):
     stack = make_stack()
     bucket = s3.Bucket(stack, "Drops")
     steps = [
-        lambda: ClaimCheckPipeline(stack, "Pipeline").load_from(bucket, **ACME),
+        lambda: make_pipeline(stack).load_from(bucket, **ACME),
         lambda: bucket.add_object_removed_notification(notifications.SnsDestination(sns.Topic(stack, "Topic"))),
     ]
     for step in steps if loads_first else reversed(steps):
@@ -194,7 +198,7 @@ def test_other_notifications_of_the_cdk_must_come_first(loads_first):
 def test_the_owner_of_a_bucket_in_another_account_must_forward_its_events():
     stack = make_stack(env=HERE)
     bucket = s3.Bucket.from_bucket_attributes(stack, "Drops", bucket_name="drops", account="444455556666")
-    ClaimCheckPipeline(stack, "Pipeline").load_from(bucket, **ACME)
+    make_pipeline(stack).load_from(bucket, **ACME)
     assert not resources(Template.from_stack(stack), "Custom::S3BucketNotifications")
     Annotations.from_stack(stack).has_warning("*", Match.string_like_regexp("default event bus of account 1111"))
 
@@ -211,7 +215,7 @@ def test_the_owner_of_a_bucket_in_another_account_must_forward_its_events():
 )
 def test_a_bucket_that_loses_files_or_drops_its_own_fails_the_synthesis(options, error):
     stack = make_stack()
-    ClaimCheckPipeline(stack, "Pipeline").load_from(s3.Bucket(stack, "Drops", **options), **ACME)
+    make_pipeline(stack).load_from(s3.Bucket(stack, "Drops", **options), **ACME)
     with pytest.raises(RuntimeError, match=error):
         Template.from_stack(stack)
 
@@ -230,7 +234,7 @@ def test_a_bucket_that_loses_files_or_drops_its_own_fails_the_synthesis(options,
 )
 def test_mistakes_are_rejected_by_name(of_pipeline, changed, argument):
     stack = make_stack()
-    pipeline = ClaimCheckPipeline(stack, "Pipeline", **of_pipeline)
+    pipeline = make_pipeline(stack, **of_pipeline)
     with pytest.raises(InvalidSettingsError) as raised:
         pipeline.load_from(imported(stack), **ACME | changed)
     assert [mistake.argument for mistake in raised.value.mistakes] == [argument]
@@ -238,7 +242,7 @@ def test_mistakes_are_rejected_by_name(of_pipeline, changed, argument):
 
 def test_overlaps_the_payload_bucket_and_other_regions_are_rejected():
     stack = make_stack(env=HERE)
-    pipeline = ClaimCheckPipeline(stack, "Pipeline")
+    pipeline = make_pipeline(stack)
     pipeline.load_from(imported(stack), **ACME)
     far = s3.Bucket.from_bucket_attributes(stack, "Far", bucket_name="far", region="us-east-1")
     cases = [(imported(stack, "SameAgain"), "overlaps"), (pipeline.bucket.bucket, "payload bucket"), (far, "Region")]

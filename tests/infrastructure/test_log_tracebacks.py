@@ -13,8 +13,8 @@ HANDLER = "claim_check.handlers:none"
 @pytest.mark.parametrize("options", [{}, {"log_tracebacks": True}], ids=["default", "on"])
 def test_the_functions_get_the_setting(options):
     stack = make_stack()
-    ClaimCheckPipeline(stack, "Pipeline", handler=HANDLER, **options)
-    S3Ingest(stack, "Ingest", apply_put=HANDLER, apply_delete=HANDLER, **options)
+    ClaimCheckPipeline(stack, "Pipeline", handler=HANDLER, alarms=False, **options)
+    S3Ingest(stack, "Ingest", apply_put=HANDLER, apply_delete=HANDLER, reconcile=False, **options)
     functions = Template.from_stack(stack).find_resources("AWS::Lambda::Function").values()
     variables = {}
     for function in functions:

@@ -52,9 +52,7 @@ def test_bucket_queue_and_key_allow_a_principal_of_another_account(
     principal: Callable[[cdk.Stack], iam.IPrincipal], env: cdk.Environment | None
 ) -> None:
     stack = make_stack(env=env)
-    pipeline = ClaimCheckPipeline(
-        stack, "Pipeline", handler="claim_check.handlers:none", encryption_key=kms.Key(stack, "Key")
-    )
+    pipeline = ClaimCheckPipeline(stack, "Pipeline", alarms=False, encryption_key=kms.Key(stack, "Key"))
     theirs = principal(stack)
     pipeline.grant_publish(theirs).assert_success()
     pipeline.bucket.grant_read(theirs, tenants=["t-1"]).assert_success()

@@ -35,8 +35,8 @@ DAY = 86_400
 
 
 def make_pipeline(stack: cdk.Stack, name: str = "Pipeline", **options: Any) -> ClaimCheckPipeline:
-    """A pipeline."""
-    return ClaimCheckPipeline(stack, name, handler="claim_check.handlers:none", **options)
+    """The parts of a pipeline that an outbox uses."""
+    return ClaimCheckPipeline(stack, name, alarms=False, **options)
 
 
 class Sample:
@@ -129,7 +129,9 @@ def test_the_mapping_takes_inserts_and_gives_nothing_up_in_silence(sample: Sampl
 def test_the_handler_of_a_pipeline_can_stage() -> None:
     stack = make_stack()
     outbox = Outbox(stack, "Outbox", destinations={"invoices": make_pipeline(stack, "Invoices")})
-    orders = make_pipeline(stack, "Orders", handler_environment=outbox.stage_environment())
+    orders = make_pipeline(
+        stack, "Orders", handler="claim_check.handlers:none", handler_environment=outbox.stage_environment()
+    )
     outbox.grant_stage(orders.consumer)
     template = Template.from_stack(stack)
     function = resources(template, "AWS::Lambda::Function")[stack.get_logical_id(orders.function.node.default_child)]  # type: ignore[arg-type]
@@ -374,14 +376,14 @@ def test_wrong_settings_are_refused(settings: Mapping[str, Any], argument: str) 
     assert argument in {mistake.argument for mistake in caught.value.mistakes}
 
 
-@pytest.mark.parametrize("name", ["no name", "taken"])
-def test_wrong_destinations_are_refused(name: str) -> None:
+def test_wrong_destinations_are_refused() -> None:
     stack = make_stack()
     pipeline = make_pipeline(stack)
     outbox = Outbox(stack, "Outbox", destinations={"taken": pipeline})
-    with pytest.raises(InvalidSettingsError) as caught:
-        outbox.add_destination(name, pipeline)
-    assert [mistake.argument for mistake in caught.value.mistakes] == ["name"]
+    for name in ("no name", "taken"):
+        with pytest.raises(InvalidSettingsError) as caught:
+            outbox.add_destination(name, pipeline)
+        assert [mistake.argument for mistake in caught.value.mistakes] == ["name"]
 
 
 def test_who_stages_learns_of_destinations_that_are_added_later() -> None:

@@ -196,7 +196,7 @@ def test_the_local_database_replaces_that_of_the_app() -> None:
         assert url["Fn::Join"][1][-1] == ":secret:local"
     store = PostgresStore(secret, vpc=ec2.Vpc(stack, "Vpc"))
     for name in ("Orders", "Stock", "Mail"):  # more connections than the database of an app has, unless it has a proxy
-        ClaimCheckPipeline(stack, name, handler=HANDLER, store=store)
+        ClaimCheckPipeline(stack, name, handler=HANDLER, store=store, alarms=False)
     assert not Annotations.from_stack(stack).find_warning("*", Match.string_like_regexp("security group"))
 
 
@@ -375,7 +375,7 @@ def test_endpoints_count_whenever_they_are_added(home: str) -> None:
     vpc = isolated_vpc(stack if home == "Shop" else Stack(app, home))
     add_endpoints(vpc, "S3", "SQS")
     store = PostgresStore(secretsmanager.Secret(stack, "Secret"), vpc=vpc)
-    ClaimCheckPipeline(stack, "Orders", handler=HANDLER, store=store)
+    ClaimCheckPipeline(stack, "Orders", handler=HANDLER, alarms=False, store=store)
     add_endpoints(vpc, "SECRETS_MANAGER")
     assert missing_endpoints(stack) == []
     assert len(warnings_of(stack, "doesn't know the database's security group")) == 1
@@ -389,7 +389,7 @@ def test_each_service_that_a_function_may_call_needs_an_endpoint_in_its_own_vpc(
     add_endpoints(vpc, "SECRETS_MANAGER")
     vpc.add_interface_endpoint("Sqs", service=ec2.InterfaceVpcEndpointAwsService.SQS, private_dns_enabled=False)
     store = PostgresStore(secretsmanager.Secret(stack, "Secret"), vpc=vpc)
-    pipeline = ClaimCheckPipeline(stack, "Orders", handler=HANDLER, store=store, isolate_tenants=True)
+    pipeline = ClaimCheckPipeline(stack, "Orders", handler=HANDLER, alarms=False, store=store, isolate_tenants=True)
     sns.Topic(stack, "Topic").grant_publish(pipeline.function)
     events.EventBus(stack, "Bus").grant_put_events_to(pipeline.function)
     DomainTable(stack, "Table").table.grant_read_data(pipeline.function)

@@ -39,11 +39,17 @@ class Consumer:
     inbox: InboxTable
 
 
+def make_pipeline(stack: cdk.Stack, name: str = "Pipeline", **options: Any) -> ClaimCheckPipeline:
+    """The parts of a pipeline that a reconciler uses."""
+    return ClaimCheckPipeline(stack, name, alarms=False, **options)
+
+
 def make(stack: cdk.Stack, *, bucket: Mapping[str, Any] | None = None, **options: Any) -> Reconciler:
-    """A reconciler of a pipeline."""
+    """A reconciler of a pipeline, unless it gets other consumers."""
     payloads = PayloadBucket(stack, "Payloads", expiration=cdk.Duration.days(60), **(bucket or {}))
-    pipeline = ClaimCheckPipeline(stack, "Pipeline", handler="claim_check.handlers:none", bucket=payloads)
-    return Reconciler(stack, "Reconciler", bucket=payloads, **{"consumers": [pipeline], **options})
+    if "consumers" not in options:
+        options["consumers"] = [make_pipeline(stack, bucket=payloads)]
+    return Reconciler(stack, "Reconciler", bucket=payloads, **options)
 
 
 def own(template: Template) -> list[Mapping[str, Any]]:
@@ -127,7 +133,7 @@ def test_versions_are_looked_at_where_there_are_any(sample: Sample) -> None:
 
 def test_it_reads_outbox_rows_and_writes_none() -> None:
     stack = make_stack()
-    pipeline = ClaimCheckPipeline(stack, "Target", handler="claim_check.handlers:none")
+    pipeline = make_pipeline(stack, "Target")
     rows = Outbox(stack, "Outbox", destinations={"orders": pipeline})
     made = make(stack, outboxes=[rows])
     name = stack.get_logical_id(rows.outbox_table.node.find_child("Table").node.default_child)  # type: ignore[arg-type]
@@ -140,7 +146,7 @@ def test_with_keep_completed_it_deletes_what_every_receiver_completed(sample: Sa
     stack = make_stack()
     payloads = PayloadBucket(stack, "Payloads")
     all_types, one_type = (
-        ClaimCheckPipeline(stack, name, handler="claim_check.handlers:none", bucket=payloads, event_types=types)
+        make_pipeline(stack, name, bucket=payloads, event_types=types)
         for name, types in (("All", None), ("One", {"OrderPlaced": {1}}))
     )
     made = Reconciler(
@@ -166,7 +172,7 @@ def test_with_keep_completed_it_deletes_what_every_receiver_completed(sample: Sa
 def test_nothing_is_deleted_that_something_else_refers_to() -> None:
     stack = make_stack()
     payloads = PayloadBucket(stack, "Payloads")
-    webhooks = WebhookDelivery(stack, "Webhooks", bucket=payloads)
+    webhooks = WebhookDelivery(stack, "Webhooks", bucket=payloads, alarms=False)
     Reconciler(
         stack,
         "Reconciler",
@@ -174,7 +180,7 @@ def test_nothing_is_deleted_that_something_else_refers_to() -> None:
         consumers=[webhooks.pipeline],
         keep_completed=cdk.Duration.days(7),
     )
-    ClaimCheckPipeline(stack, "Forgotten", handler="claim_check.handlers:none", bucket=payloads)
+    make_pipeline(stack, "Forgotten", bucket=payloads)
     with pytest.raises(RuntimeError) as caught:
         Template.from_stack(stack)
     for name in ("MessageQueue 'Stack/Forgotten/Queue'", "WebhookDelivery 'Stack/Webhooks'"):
@@ -194,7 +200,7 @@ def test_a_consumer_of_another_app_accounts_for_one_queue_only(
     external = Consumer("search", InboxTable(stack, "Inbox", time_to_live=cdk.Duration.days(60)))
     made = Reconciler(stack, "Reconciler", bucket=payloads, consumers=[external], keep_completed=cdk.Duration.days(7))
     if forgotten:
-        ClaimCheckPipeline(stack, "Forgotten", handler="claim_check.handlers:none", bucket=payloads)
+        make_pipeline(stack, "Forgotten", bucket=payloads)
     for number in range(bare_queues):
         payloads.retain_for(MessageQueue(stack, f"Bare{number}"))
     assert [text.split("'")[1].removeprefix("Stack/") for text in made.node.validate()] == refused
@@ -224,7 +230,7 @@ def test_the_function_reads_what_the_construct_wrote(sample: Sample) -> None:
 
 def test_every_consumer_and_destination_is_told_with_its_table() -> None:
     stack = make_stack()
-    pipeline = ClaimCheckPipeline(stack, "Target", handler="claim_check.handlers:none")
+    pipeline = make_pipeline(stack, "Target")
     rows = Outbox(stack, "Outbox", destinations={"orders": pipeline, "invoices": pipeline})
     inbox = InboxTable(stack, "Inbox", time_to_live=cdk.Duration.days(60))
     consumers = [Consumer("search", inbox), Consumer("audit", inbox)]
@@ -286,7 +292,7 @@ def test_keys_of_the_consumers_tables_are_granted() -> None:
 def test_in_a_stack_of_its_own_it_reads_what_others_made() -> None:
     app = cdk.App()
     home = make_stack("Home", app=app)
-    pipeline = ClaimCheckPipeline(home, "Pipeline", handler="claim_check.handlers:none")
+    pipeline = make_pipeline(home)
     stack = make_stack(app=app)
     made = Reconciler(
         stack,

@@ -51,9 +51,9 @@ ACCOUNT: Final = {"Ref": "AWS::AccountId"}
 DEAD_LETTER: Final = FifoOptions(on_poison="dead-letter")
 
 
-def ingest(stack: cdk.Stack, construct_id: str = "Ingest", **settings: Any) -> S3Ingest:
-    """An ingest with the example's handlers."""
-    return S3Ingest(stack, construct_id, **{**HANDLERS, **settings})
+def ingest(stack: cdk.Stack, construct_id: str = "Ingest", *, reconcile: bool = False, **settings: Any) -> S3Ingest:
+    """An ingest with the example's handlers, and without a reconciliation unless it is asked for."""
+    return S3Ingest(stack, construct_id, reconcile=reconcile, **{**HANDLERS, **settings})
 
 
 def refusal(make: Callable[[cdk.Stack], object]) -> str:
@@ -187,7 +187,7 @@ def test_bucket_key_and_queue_in_three_stacks_make_no_circle(through: str, *, wi
     key = kms.Key(key_stack, "Key", enable_key_rotation=True)
     named = "team-inbox" if through == "notification" else None
     bucket = s3.Bucket(bucket_stack, "Inbox", bucket_name=named, encryption_key=key, enforce_ssl=True)
-    made = ingest(queue_stack, bucket=bucket, through=through, encryption_key=key)
+    made = ingest(queue_stack, bucket=bucket, through=through, encryption_key=key, reconcile=True)
     table = DomainTable(queue_stack, "Rows", encryption_key=key)
     made.grant_handler_table(table.table, ["put"])
     assembly = app.synth()
@@ -315,6 +315,7 @@ def test_a_reconciliation_can_be_timed_or_left_out() -> None:
     stack = make_stack()
     ingest(
         stack,
+        reconcile=True,
         reconcile_every=cdk.Duration.hours(6),
         reconcile_grace=cdk.Duration.minutes(5),
         reconcile_rate=50,
@@ -323,10 +324,11 @@ def test_a_reconciliation_can_be_timed_or_left_out() -> None:
     settings = ReconciliationSettings.from_environment(variables(Template.from_stack(stack), "IngestReconciler"))
     assert (settings.every_seconds, settings.grace_seconds, settings.rate, settings.pad) == (21_600, 300, 50, "left")
     without = make_stack()
-    assert ingest(without, reconcile=False).reconciler is None
+    made = ingest(without, reconcile=False)
+    assert made.reconciler is None
     template = Template.from_stack(without)
     template.resource_count_is("AWS::Lambda::Function", 1)
-    assert "IngestDifferences" not in ingest(make_stack(), reconcile=False).alarms
+    assert "IngestDifferences" not in made.alarms
 
 
 def test_reconciliations_go_off_often_and_never_overlap(template: Template) -> None:
@@ -430,22 +432,22 @@ def test_cdk_nag_finds_nothing_where_the_bucket_is_elsewhere() -> None:
     named = s3.Bucket(
         home, "Named", bucket_name="team-inbox", enforce_ssl=True, server_access_logs_bucket=logs, encryption=None
     )
-    ingest(stack, "Named", bucket=named, filters=[KeyFilter(prefix="in/")])
+    ingest(stack, "Named", bucket=named, filters=[KeyFilter(prefix="in/")], reconcile=True)
     imported = s3.Bucket.from_bucket_name(stack, "Theirs", "their-inbox")
-    ingest(stack, "Imported", bucket=imported, manage_notifications=False)
+    ingest(stack, "Imported", bucket=imported, manage_notifications=False, reconcile=True)
     assert findings(stack) == []
 
 
 def test_no_feature_flag_is_needed() -> None:
     stack = make_stack(with_flags=False)
-    ingest(stack, access_logs_bucket=AccessLogBucket(stack, "Logs").bucket)
+    ingest(stack, access_logs_bucket=AccessLogBucket(stack, "Logs").bucket, reconcile=True)
     assert findings(stack) == []
 
 
 @pytest.mark.parametrize("region", ["cn-north-1", "us-gov-west-1"])
 def test_other_partitions_need_no_change(region: str) -> None:
     stack = make_stack(env=cdk.Environment(account="111122223333", region=region))
-    ingest(stack)
+    ingest(stack, reconcile=True)
     ingest(stack, "Ordered", through="eventbridge", fifo=DEAD_LETTER)
     assert "arn:aws:" not in json.dumps(Template.from_stack(stack).to_json())
 
@@ -460,11 +462,11 @@ def test_handlers_may_put_derived_objects_beside_what_is_ingested() -> None:
     assert ["s3:PutObject"] in rights(Template.from_stack(stack), "IngestIngester").values()
 
 
-@pytest.mark.parametrize("prefix", ["in/thumbnails/", "i", ""])
-def test_derived_objects_that_would_be_ingested_in_turn_are_refused(prefix: str) -> None:
+def test_derived_objects_that_would_be_ingested_in_turn_are_refused() -> None:
     made = ingest(make_stack(), filters=[KeyFilter(prefix="in/")])
-    with pytest.raises(InvalidSettingsError, match="every object written there would be ingested too"):
-        made.grant_handler_objects(made.bucket, prefix=prefix)
+    for prefix in ("in/thumbnails/", "i", ""):
+        with pytest.raises(InvalidSettingsError, match="every object written there would be ingested too"):
+            made.grant_handler_objects(made.bucket, prefix=prefix)
 
 
 # --- Refusals -------------------------------------------------------------------------------------------------------

@@ -28,9 +28,9 @@ from tests.support.templates import findings, make_stack, only, resources, state
 HANDLER = "claim_check.handlers:none"
 
 
-def pipeline(stack: cdk.Stack, name: str = "Scans", **options: Any) -> ClaimCheckPipeline:
-    """A pipeline without a function, unless it gets a handler."""
-    return ClaimCheckPipeline(stack, name, **options)
+def pipeline(stack: cdk.Stack, name: str = "Scans", *, alarms: bool = False, **options: Any) -> ClaimCheckPipeline:
+    """A pipeline without a function or alarms, unless it is asked for them."""
+    return ClaimCheckPipeline(stack, name, alarms=alarms, **options)
 
 
 def test_each_pipeline_gets_what_it_accepts_and_its_own_queue_of_what_could_not_be_delivered() -> None:
@@ -251,7 +251,7 @@ def test_a_queue_in_the_stack_of_its_topic_is_subscribed():
 def test_two_topics_with_one_id_are_two_subscriptions_and_the_first_keeps_its_logical_ids():
     def synthesized(*topic_stacks: str) -> Template:
         shop = make_stack("Shop")
-        scans = pipeline(shop)
+        scans = pipeline(shop, alarms=True)
         for name in topic_stacks:
             scans.subscribe(sns.Topic(cdk.Stack(shop.node.root, name), "Topic"))
         return Template.from_stack(shop)

@@ -33,10 +33,14 @@ def jwt() -> authorizers.HttpJwtAuthorizer:
     return authorizers.HttpJwtAuthorizer("Jwt", "https://issuer.example.com", jwt_audience=["uploads"])
 
 
+def make_pipeline(stack: cdk.Stack, **options: Any) -> ClaimCheckPipeline:
+    """The parts of a pipeline that an upload API uses."""
+    return ClaimCheckPipeline(stack, "Pipeline", alarms=False, **options)
+
+
 def make(stack: cdk.Stack, *, pipeline: Mapping[str, Any] | None = None, **options: Any) -> UploadApi:
     """An upload API before a pipeline."""
-    made = ClaimCheckPipeline(stack, "Pipeline", handler="claim_check.handlers:none", **(pipeline or {}))
-    return UploadApi(stack, "Uploads", pipeline=made, **options)
+    return UploadApi(stack, "Uploads", pipeline=make_pipeline(stack, **(pipeline or {})), **options)
 
 
 def of_uploads(stack: cdk.Stack) -> list[tuple[str, str]]:
@@ -171,9 +175,9 @@ def test_another_authorizer_with_a_tenants_claim(given: str, claim: str | None) 
     template = Template.from_stack(stack)
     routes = resources(template, "AWS::ApiGatewayV2::Route").values()
     assert {route["AuthorizationType"] for route in routes} == {"JWT"}
-    found = [one["Environment"]["Variables"] for one in resources(template, "AWS::Lambda::Function").values()]
-    assert {one.get("CLAIM_CHECK_UPLOAD_TENANT_CLAIM") for one in found} == {None, claim}
-    assert {one.get("CLAIM_CHECK_UPLOAD_EVENT_TYPES") for one in found} == {None, "Photo,Scan"}
+    variables = only(template, "AWS::Lambda::Function")["Environment"]["Variables"]
+    assert variables.get("CLAIM_CHECK_UPLOAD_TENANT_CLAIM") == claim
+    assert variables["CLAIM_CHECK_UPLOAD_EVENT_TYPES"] == "Photo,Scan"
 
 
 def test_access_logs_need_no_room_in_the_accounts_policy_of_logs(sample: Sample) -> None:
@@ -190,7 +194,7 @@ def test_access_logs_need_no_room_in_the_accounts_policy_of_logs(sample: Sample)
 
 def test_the_plan_counts_grant_upload_and_confirm(sample: Sample) -> None:
     without = make_stack()
-    ClaimCheckPipeline(without, "Pipeline", handler="claim_check.handlers:none")
+    make_pipeline(without)
     before = lifecycle(Template.from_stack(without))["expire-payloads"]["ExpirationInDays"]
     rules = lifecycle(sample.template)
     # before_send is 15 min + 6 h + 7 d - 1 h in place of a day; the sum is rounded up to whole days.
@@ -221,6 +225,12 @@ def test_fifo_too() -> None:
 # --- What is refused ------------------------------------------------------------------------------------------------
 
 
+@pytest.fixture(scope="module")
+def unchanged() -> ClaimCheckPipeline:
+    """A pipeline for APIs that are refused before they change it."""
+    return make_pipeline(make_stack())
+
+
 @pytest.mark.parametrize(
     "options, argument",
     [
@@ -243,9 +253,9 @@ def test_fifo_too() -> None:
         ({"allowed_origins": ORIGIN}, "allowed_origins"),
     ],
 )
-def test_settings_that_cannot_work(options: dict[str, Any], argument: str) -> None:
+def test_settings_that_cannot_work(unchanged: ClaimCheckPipeline, options: dict[str, Any], argument: str) -> None:
     with pytest.raises(InvalidSettingsError, match="Fix: ") as caught:
-        make(make_stack(), **options)
+        UploadApi(make_stack(), "Uploads", pipeline=unchanged, **options)
     assert {mistake.argument for mistake in caught.value.mistakes} == {argument}
 
 
@@ -253,7 +263,7 @@ def test_a_bucket_made_elsewhere_must_tell() -> None:
     stack = make_stack()
     imported = s3.Bucket.from_bucket_name(stack, "Theirs", "their-payloads")
     bucket = PayloadBucket(stack, "Payloads", bucket=imported, expiration=cdk.Duration.days(90))
-    pipeline = ClaimCheckPipeline(stack, "Pipeline", handler="claim_check.handlers:none", bucket=bucket)
+    pipeline = make_pipeline(stack, bucket=bucket)
     with pytest.raises(InvalidSettingsError, match="confirm_within"):
         UploadApi(stack, "Silent", pipeline=pipeline)
     UploadApi(stack, "Told", pipeline=pipeline, confirm_within=cdk.Duration.days(1), allowed_origins=[ORIGIN])

@@ -7,11 +7,13 @@ import os
 import subprocess
 import sys
 from collections.abc import Mapping, Sequence
-from functools import cache
+from functools import cache, partial
 from pathlib import Path
 from typing import Any, Final
+from unittest import mock
 
 import aws_cdk as cdk
+from aws_cdk import aws_ec2 as ec2
 from aws_cdk import aws_lambda as lambda_
 from aws_cdk import aws_sqs as sqs
 from aws_cdk.assertions import Template
@@ -35,6 +37,14 @@ def run_app(output: Path, *, command: Sequence[str] = ("app.py",), **context: st
     return subprocess.run(  # noqa: S603 - our own
         [sys.executable, *command], cwd=PROJECT, env=environment, capture_output=True, text=True, check=False
     )
+
+
+def call_app(output: Path, **context: str) -> None:
+    """The same in this process, whose CDK is loaded already."""
+    import app  # noqa: PLC0415 - few tests need all stacks
+
+    with mock.patch.object(cdk, "App", partial(cdk.App, context={**flags(), **context}, outdir=str(output))):
+        app.main()
 
 
 def make_stack(
@@ -100,3 +110,10 @@ def imported_queue(scope: cdk.Stack, construct_id: str = "Imported", *, fifo: bo
     """A queue that another app made."""
     suffix = ".fifo" if fifo else ""
     return sqs.Queue.from_queue_arn(scope, construct_id, f"arn:aws:sqs:eu-west-1:111122223333:orders{suffix}")
+
+
+def imported_vpc(scope: cdk.Stack) -> ec2.IVpc:
+    """A network that another app made."""
+    return ec2.Vpc.from_vpc_attributes(
+        scope, "Vpc", vpc_id="vpc-1", availability_zones=["a"], private_subnet_ids=["subnet-1"]
+    )
