@@ -34,18 +34,21 @@ def production_sales() -> Template:
     """The stack that this app has only if the context names a database."""
     app = cdk.App(context={**flags(), ENVIRONMENT_CONTEXT: "production"})
     settings = Settings.from_context(app.node)
-    return Template.from_stack(SalesStack(app, "Sales", settings=settings, database_secret="sales"))
+    stack = SalesStack(
+        app, "Sales", settings=settings, database_secret="sales", stack_name="claim-check-sales-production"
+    )
+    return Template.from_stack(stack)
 
 
 @pytest.fixture
-def wheelhouse(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
-    """The only place that installers look at."""
+def wheelhouse(tmp_path: Path, tmp_path_factory: pytest.TempPathFactory, monkeypatch: pytest.MonkeyPatch) -> Path:
+    """The only place that installers look at. uv's cache has what it knows about Pythons, and wheels by their path."""
     folder = tmp_path / "wheels"
     folder.mkdir()
     for tool in ("UV", "PIP"):
         monkeypatch.setenv(f"{tool}_FIND_LINKS", str(folder))
         monkeypatch.setenv(f"{tool}_NO_INDEX", "1")
-    monkeypatch.setenv("UV_NO_CACHE", "1")
+    monkeypatch.setenv("UV_CACHE_DIR", str(tmp_path_factory.getbasetemp() / "uv-cache"))
     return folder
 
 
@@ -59,6 +62,7 @@ def use_runtime(monkeypatch: pytest.MonkeyPatch, wheelhouse: Path) -> UseRuntime
         package.mkdir(parents=True)
         (package / "__init__.py").write_text('"""Runtime."""\n')
         (package / "contract.py").write_text("NAMES = {'b', 'a'}\nLIMIT = 1\n")
+        (package / "handlers.py").write_text("def consumer(event, context): ...\n")
         (package / "requirements.lock").write_text(lock)
         monkeypatch.delitem(sys.modules, bundling.RUNTIME_PACKAGE, raising=False)
         monkeypatch.syspath_prepend(folder)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import subprocess
 import sys
+from collections.abc import Iterable, Mapping
 from pathlib import Path
 from typing import Any, Final
 
@@ -32,9 +33,12 @@ from stacks.settings import ENVIRONMENT_CONTEXT, ENVIRONMENTS_CONTEXT, Settings
 from stacks.template import write
 from stacks.wallet_stack import WalletStack
 from tests.releases.resources import REPLACED_WITH, stateful_resources
-from tests.support.templates import acknowledged, findings, flags, make_stack, resources, run_app
+from tests.support.effort import EVERYTHING
+from tests.support.templates import acknowledged, call_app, findings, flags, make_stack, resources, run_app
 
 STATEFUL: Final = tuple(REPLACED_WITH)[:4]
+
+REQUIRED_OF_AN_ALARM: Final = ("ComparisonOperator", "EvaluationPeriods", "MetricName")
 
 EXPLAINED_LINT: Final = {
     # The CDK lets a function wait for its role and the role's policy; the first is implied by the reference to it.
@@ -210,15 +214,32 @@ def everything() -> cdk.Stack:
     return stack
 
 
-def _write(name: str, template: Template, folder: Path) -> str:
+def _write(name: str, template: Mapping[str, Any], folder: Path) -> str:
     path = folder / f"{name}.template.json"
-    path.write_text(json.dumps(template.to_json()), encoding="utf-8")
+    path.write_text(json.dumps(template), encoding="utf-8")
     return str(path)
 
 
+def _sample_alarms(templates: Iterable[Mapping[str, Any]]) -> None:
+    """Of the alarms that differ only in whom they watch, all but the first keep just what an alarm must have."""
+    seen = set()
+    for template in templates:
+        for resource in template["Resources"].values():
+            if resource["Type"] != "AWS::CloudWatch::Alarm":
+                continue
+            alarm = resource["Properties"]
+            advice = str(alarm.get("AlarmDescription")).partition(": ")[2]
+            kind = json.dumps(alarm | {"AlarmName": None, "Dimensions": None, "AlarmDescription": advice})
+            if kind in seen:
+                resource["Properties"] = {name: alarm[name] for name in REQUIRED_OF_AN_ALARM}
+            seen.add(kind)
+
+
 def test_cfn_lint_is_content(sample: Sample, tmp_path: Path) -> None:
-    templates = [_write(name, template, tmp_path) for name, template in sample.templates.items()]
-    templates.append(_write("Everything", sample.everything, tmp_path))
+    stacks = {name: one.to_json() for name, one in {**sample.templates, "Everything": sample.everything}.items()}
+    if not EVERYTHING:
+        _sample_alarms(stacks.values())
+    templates = [_write(name, template, tmp_path) for name, template in stacks.items()]
     write(tmp_path, retention=cdk.Duration.days(4))
     templates.append(str(tmp_path / "pipeline.json"))
     command = [
@@ -353,6 +374,5 @@ def test_a_finding_of_either_pack_fails_the_synthesis(tmp_path: Path) -> None:
 
 
 def test_the_app_names_an_environment_that_does_not_exist(tmp_path: Path) -> None:
-    result = run_app(tmp_path, **{ENVIRONMENT_CONTEXT: "staging"})
-    assert result.returncode != 0
-    assert "claim-check:environment = 'staging'" in result.stderr
+    with pytest.raises(ValueError, match="claim-check:environment = 'staging'"):
+        call_app(tmp_path, **{ENVIRONMENT_CONTEXT: "staging"})

@@ -41,6 +41,7 @@ def warnings_of(stack: cdk.Stack) -> str:
 # --- Layouts --------------------------------------------------------------------------------------------------------
 
 
+@pytest.mark.usefixtures("runtime")
 @pytest.mark.parametrize(
     "files, folder, handler, place",
     [
@@ -63,6 +64,7 @@ def test_the_handler_is_importable_from_the_asset(tmp_path, stack, *, files, fol
     assert sources[str(tmp_path / folder)] == place
 
 
+@pytest.mark.usefixtures("runtime")
 def test_a_function_takes_the_current_folder_and_a_handler_with_a_colon(tmp_path, stack, monkeypatch) -> None:
     monkeypatch.chdir(write_files(tmp_path, {"main.py": HANDLE}))
     function = ClaimCheckFunction(stack, "Function", handler="main:handle", handler_package=".")
@@ -98,6 +100,7 @@ def test_a_folder_has_its_own_dependencies_and_src_those_of_its_project(tmp_path
     assert requirements_of(tmp_path / folder) == (found and tmp_path / found)
 
 
+@pytest.mark.usefixtures("runtime")
 def test_a_package_installs_nothing_unless_it_is_asked_to(tmp_path, stack) -> None:
     write_files(tmp_path, {"shop/__init__.py": HANDLE, "shop/requirements.txt": "not a requirement"})
     function = ClaimCheckFunction(stack, "Function", handler="shop.handle", handler_package=tmp_path / "shop")
@@ -234,6 +237,7 @@ def test_synthesis_names_each_module_its_place_and_the_fix(tmp_path, stack) -> N
         assert fix in line
 
 
+@pytest.mark.usefixtures("runtime")
 @pytest.mark.parametrize("source", ["layers provides it", "environment adds it", "code adds it", None])
 def test_a_module_that_can_come_from_elsewhere_does_not_fail_the_synthesis(tmp_path, stack, source) -> None:
     code = "import sys\nsys.path.append('vendor')\n" if source == "code adds it" else ""
@@ -251,6 +255,7 @@ def test_a_module_that_can_come_from_elsewhere_does_not_fail_the_synthesis(tmp_p
         assert source in warnings_of(stack)
 
 
+@pytest.mark.usefixtures("runtime")
 def test_a_boto3_that_is_too_old_is_shipped_with_a_warning(tmp_path, stack) -> None:
     files = {"main.py": HANDLE, "boto3/__init__.py": "", "boto3-1.20.0.dist-info/METADATA": ""}
     ClaimCheckFunction(stack, "Function", handler="main.handle", handler_package=write_files(tmp_path, files))
@@ -264,6 +269,7 @@ def pipeline_of(stack, folder, handler="handler.handle", python=HERE):
     )
 
 
+@pytest.mark.usefixtures("runtime")
 def test_a_syntax_error_fails_synthesis(tmp_path, stack) -> None:
     write_files(tmp_path, {"lambda/handler.py": f"import helper\n{HANDLE}", "lambda/helper.py": "\ndef (:"})
     pipeline_of(stack, tmp_path / "lambda")
@@ -271,6 +277,7 @@ def test_a_syntax_error_fails_synthesis(tmp_path, stack) -> None:
         synthesize(stack)
 
 
+@pytest.mark.usefixtures("runtime")
 def test_an_import_that_begins_with_the_code_folder_is_explained(tmp_path, stack) -> None:
     write_files(tmp_path, {"src/handler.py": f"from src.common import x\n{HANDLE}", "src/common.py": "x = 1"})
     pipeline_of(stack, tmp_path / "src")
@@ -278,6 +285,7 @@ def test_an_import_that_begins_with_the_code_folder_is_explained(tmp_path, stack
         synthesize(stack)
 
 
+@pytest.mark.usefixtures("runtime")
 def test_files_that_look_like_secrets_are_named(tmp_path, stack) -> None:
     files = {"__init__.py": "", "orders.py": HANDLE, "prod.env": "", "ca.pem": "CERTIFICATE-----"}
     write_files(tmp_path / "shop", files | {"own.pem": "PRIVATE KEY-----", "../.env": ""})

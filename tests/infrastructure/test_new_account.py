@@ -14,7 +14,7 @@ from aws_cdk.assertions import Template
 from claim_check_cdk.shared.postgres_store import DATABASE_CONTEXT
 from docs import generate_costs
 from stacks.settings import ENVIRONMENT_CONTEXT, ENVIRONMENTS_CONTEXT
-from tests.support.templates import flags, make_stack, run_app
+from tests.support.templates import call_app, flags, make_stack
 
 MEMORY_MB = 3008
 CONCURRENCY = 10
@@ -28,8 +28,7 @@ ENVIRONMENTS = flags()[ENVIRONMENTS_CONTEXT]
 
 def synthesize(folder: Path, environment: str) -> Path:
     """All stacks of an environment; a finding of cdk-nag fails this."""
-    done = run_app(folder, **{ENVIRONMENT_CONTEXT: environment, DATABASE_CONTEXT: "database"})
-    assert done.returncode == 0, done.stderr
+    call_app(folder, **{ENVIRONMENT_CONTEXT: environment, DATABASE_CONTEXT: "database"})
     return folder
 
 
