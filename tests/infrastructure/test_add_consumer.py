@@ -26,6 +26,11 @@ def function(stack: cdk.Stack, **options: Any) -> lambda_.Function:
     return lambda_.Function(stack, "Own", code=code, handler="index.handler", runtime=runtime, **options)
 
 
+def without_alarms(stack: cdk.Stack, construct_id: str, **options: Any) -> ClaimCheckPipeline:
+    """A pipeline for a test that does not look at them."""
+    return ClaimCheckPipeline(stack, construct_id, alarms=False, **options)
+
+
 def outcome(*, own: bool) -> list[Any]:
     """What a pipeline with its own function, or with the user's, consists of."""
     stack = make_stack()
@@ -61,7 +66,7 @@ def test_a_pipeline_for_a_worker_has_alarms_and_a_dashboard_without_a_function()
 
 def test_one_that_does_not_fit_is_refused() -> None:
     stack = make_stack()
-    pipeline = ClaimCheckPipeline(stack, "Scans")
+    pipeline = without_alarms(stack, "Scans")
     says = r"timeout 3 s, 128 MiB .*: must have the pipeline's timeout of 180 s, .* 512 MiB"
     with pytest.raises(InvalidSettingsError, match=says):
         pipeline.add_consumer(function(stack))
@@ -84,39 +89,39 @@ def test_a_function_has_one_pipeline() -> None:
     """The settings of a second one would replace those of the first."""
     stack = make_stack()
     own = function(stack, **FITTING)
-    ClaimCheckPipeline(stack, "Scans").add_consumer(own)
+    without_alarms(stack, "Scans").add_consumer(own)
     with pytest.raises(InvalidSettingsError, match="'Stack/Scans' already uses it"):
-        ClaimCheckPipeline(stack, "Others").add_consumer(own)
+        without_alarms(stack, "Others").add_consumer(own)
 
 
 def test_a_function_of_another_stack_needs_a_pipeline_there() -> None:
     stack = make_stack()
     other = make_stack("Other", app=cdk.App.of(stack))  # type: ignore[arg-type]
     own = function(other, **FITTING)
-    first = ClaimCheckPipeline(stack, "Scans")
+    first = without_alarms(stack, "Scans")
     with pytest.raises(InvalidSettingsError, match="must be in the same stack as 'Stack/Scans'"):
         first.add_consumer(own)
     parts: dict[str, Any] = {"queue": first.queue, "bucket": first.bucket, "inbox": first.inbox}
-    ClaimCheckPipeline(other, "Scans", consumer_name="there", **parts).add_consumer(own)
+    without_alarms(other, "Scans", consumer_name="there", **parts).add_consumer(own)
     assert "Stack:Export" in str(resources(Template.from_stack(other), "AWS::Lambda::Function"))
 
 
 def test_a_timeout_that_is_known_at_deployment_is_not_compared() -> None:
     stack = make_stack()
     timeout = cdk.Duration.seconds(cdk.CfnParameter(stack, "Timeout", type="Number").value_as_number)
-    ClaimCheckPipeline(stack, "Scans", timeout=timeout).add_consumer(function(stack, **FITTING))
+    without_alarms(stack, "Scans", timeout=timeout).add_consumer(function(stack, **FITTING))
 
 
 def test_a_pipeline_has_one_consumer() -> None:
     stack = make_stack()
-    pipeline = ClaimCheckPipeline(stack, "Scans", handler=HANDLER)
+    pipeline = without_alarms(stack, "Scans", handler=HANDLER)
     with pytest.raises(InvalidSettingsError, match="already receives its messages"):
         pipeline.add_consumer(function(stack, **FITTING))
 
 
 def test_the_environment_of_an_imported_function_is_reported() -> None:
     stack = make_stack(env=cdk.Environment(account="111122223333", region="eu-west-1"))
-    pipeline = ClaimCheckPipeline(stack, "Scans")
+    pipeline = without_alarms(stack, "Scans")
     arn = "arn:aws:lambda:eu-west-1:111122223333:function:scans"
     with pytest.raises(InvalidSettingsError, match="'Stack/Alone': must have a role"):
         pipeline.add_consumer(lambda_.Function.from_function_arn(stack, "Alone", arn))
@@ -157,7 +162,7 @@ def test_settings_that_contradict_each_other_are_refused(settings: dict[str, Any
 def test_provisioned_pollers_replace_the_maximum_concurrency() -> None:
     stack = make_stack()
     pollers = lambda_.ProvisionedPollerConfig(minimum_pollers=5, maximum_pollers=100)
-    ClaimCheckPipeline(stack, "Scans", handler=HANDLER, provisioned_pollers=pollers)
+    without_alarms(stack, "Scans", handler=HANDLER, provisioned_pollers=pollers)
     (mapping,) = resources(Template.from_stack(stack), "AWS::Lambda::EventSourceMapping").values()
     assert mapping["ProvisionedPollerConfig"] == {"MinimumPollers": 5, "MaximumPollers": 100}
     assert "ScalingConfig" not in mapping

@@ -292,11 +292,16 @@ def token_cases_of(kind):
     ]
 
 
-TOKENS = [case for kind in CLASSES for case in sampled(token_cases_of(kind), every=9)]
-"""The sample has every class. Its step is odd, because the two units of a duration or a size alternate."""
+def token_cases():
+    """A sample with every class, and every kind of token."""
+    by_class = [token_cases_of(kind) for kind in CLASSES]
+    by_token = {case.id.partition(" ")[2]: case for cases in by_class for case in reversed(cases)}
+    # The step is odd, because the two units of a duration or a size alternate.
+    chosen = [case for cases in by_class for case in sampled(cases, every=11)]
+    return chosen + [case for case in by_token.values() if case not in chosen]
 
 
-@pytest.mark.parametrize("case, make", TOKENS)
+@pytest.mark.parametrize("case, make", token_cases())
 def test_a_token_works_or_is_refused_by_name(case, make):
     world = ValidArguments()
     assert_works_or_is_refused(world, case, make(world))

@@ -15,7 +15,7 @@ VARIABLE = "CLAIM_CHECK_COMPRESSION"
 @pytest.mark.parametrize("compression", ["gzip", None])
 def test_the_setting_is_written_only_if_it_is_used(compression):
     stack = make_stack()
-    pipeline = ClaimCheckPipeline(stack, "Pipeline", compression=compression)
+    pipeline = ClaimCheckPipeline(stack, "Pipeline", alarms=False, compression=compression)
     outbox = Outbox(stack, "Outbox")
     outbox.add_destination("orders", pipeline)
     assert pipeline.producer_environment().get(VARIABLE) == compression

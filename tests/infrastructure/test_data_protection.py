@@ -20,8 +20,8 @@ DAY: Final = 86_400
 def test_the_table_has_the_retention_of_the_constructs() -> None:
     stack = make_stack()
     handler = "claim_check.handlers:none"
-    ClaimCheckPipeline(stack, "Pipeline", handler=handler)
-    archived = ClaimCheckPipeline(stack, "Archived", handler=handler)
+    ClaimCheckPipeline(stack, "Pipeline", handler=handler, alarms=False)
+    archived = ClaimCheckPipeline(stack, "Archived", handler=handler, alarms=False)
     DlqMonitor(stack, "Archive", queue=archived.queue, consumer_name="Archived", archive=ArchiveOptions())
     template = Template.from_stack(stack)
 

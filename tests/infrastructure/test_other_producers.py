@@ -33,7 +33,7 @@ def test_a_lifecycle_rule_must_outlast_the_messages(prefix, days, refused):
     stack = make_stack()
     rule = s3.LifecycleRule(prefix=prefix, expiration=cdk.Duration.days(days))
     foreign = ForeignMessages(buckets=[s3.Bucket(stack, "Theirs", lifecycle_rules=[rule])], prefix="in/{tenant}/")
-    ClaimCheckPipeline(stack, "Pipeline", foreign=foreign)
+    ClaimCheckPipeline(stack, "Pipeline", foreign=foreign, alarms=False)
     if refused:
         with pytest.raises(RuntimeError, match="= 7 d: must be at least 39 d"):
             Template.from_stack(stack)

@@ -16,7 +16,7 @@ from tests.support.templates import findings, make_stack, only, statements
 
 
 def pipeline_and_role(stack, **arguments):
-    pipeline = ClaimCheckPipeline(stack, "Pipeline", consumer_name="invoices", **arguments)
+    pipeline = ClaimCheckPipeline(stack, "Pipeline", consumer_name="invoices", alarms=False, **arguments)
     return pipeline, iam.Role(stack, "Web", assumed_by=iam.AccountRootPrincipal())
 
 

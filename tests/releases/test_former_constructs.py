@@ -69,6 +69,11 @@ def new_stack(context=None):
     return cdk.Stack(new_app(context), "Stack")
 
 
+def bare_pipeline(stack, construct_id="Pipeline", **arguments):
+    """For a test that needs neither its function nor its alarms."""
+    return ClaimCheckPipeline(stack, construct_id, alarms=False, **arguments)
+
+
 def template_of(stack):
     return Template.from_stack(stack).to_json()
 
@@ -133,7 +138,7 @@ def test_with_the_setting_the_orders_stack_deletes_no_completed_payloads():
 def test_the_setting_reaches_functions_that_have_no_other_settings_and_functions_of_the_user():
     stack = new_stack({"claim-check:compatibility": 0.1})
     ClaimCheckFunction(stack, "Bare")
-    ClaimCheckPipeline(stack, "Pipeline").add_consumer(
+    bare_pipeline(stack).add_consumer(
         lambda_.Function(
             stack,
             "Own",
@@ -152,7 +157,7 @@ def test_with_the_setting_reconcilers_of_two_stacks_can_have_one_name():
     services = []
     for name in ("First", "Second"):
         stack = cdk.Stack(app, name)
-        pipeline = ClaimCheckPipeline(stack, "Pipeline")
+        pipeline = bare_pipeline(stack)
         services.append(Reconciler(stack, "Reconciler", bucket=pipeline.bucket, consumers=[pipeline]).service)
     assert services == ["Reconciler", "Reconciler"]
 
@@ -214,7 +219,7 @@ def test_the_former_imported_bucket_grants_its_key_adds_no_rule_and_checks_its_e
         expiration=Duration.days(39),
         encryption_key=kms.Key(stack, "Key"),
     )
-    ClaimCheckPipeline(stack, "Pipeline", bucket=payloads)
+    bare_pipeline(stack, bucket=payloads)
     actions = actions_after(stack, payloads.grant_read)
     assert "kms:Decrypt" in actions
     assert "GetObjectVersion" not in actions
@@ -254,7 +259,7 @@ def test_the_key_of_an_imported_dlq_is_granted():
 def test_only_the_message_groups_of_0_1_are_written_and_reach_every_producer(tenant_groups):
     stack = new_stack()
     fifo = FifoOptions(on_poison="block", tenant_groups=tenant_groups)
-    pipeline = ClaimCheckPipeline(stack, "Pipeline", fifo=fifo, **HANDLER)
+    pipeline = ClaimCheckPipeline(stack, "Pipeline", fifo=fifo, alarms=False, **HANDLER)
     library.ProducerFunction(stack, "Producer", pipeline=pipeline)
     library.UploadApi(stack, "Uploads", pipeline=pipeline)
     outbox = Outbox(stack, "Outbox", destinations={"orders": pipeline})
@@ -290,13 +295,13 @@ def test_an_outbox_that_parks_continues():
     stack = new_stack()
     outbox = Outbox(stack, "Outbox")
     with deprecated("'continue'"):
-        outbox.add_destination("orders", ClaimCheckPipeline(stack, "Pipeline"), on_poison="park")
+        outbox.add_destination("orders", bare_pipeline(stack), on_poison="park")
     assert destination_of(stack, outbox).on_poison == "continue"
 
 
 def required_arguments(name, stack):
     if name in {"Outbox", "ProducerFunction", "Reconciler", "UploadApi"}:
-        pipeline = ClaimCheckPipeline(stack, "Other")
+        pipeline = bare_pipeline(stack, "Other")
         if name == "Reconciler":
             return {"bucket": pipeline.bucket, "consumers": [pipeline]}
         return {"destinations": {"orders": pipeline}} if name == "Outbox" else {"pipeline": pipeline}
@@ -422,7 +427,7 @@ def test_what_has_no_equivalent_or_is_wrong_is_refused(build, arguments, error):
 
 
 def test_the_environment_of_a_producer_has_no_tracer():
-    pipeline = ClaimCheckPipeline(new_stack(), "Pipeline")
+    pipeline = bare_pipeline(new_stack())
     with deprecated("OpenTelemetry"):
         assert pipeline.producer_environment(tracer=False) == pipeline.producer_environment()
     assert tracer_warnings(pipeline) == []
@@ -706,7 +711,7 @@ def test_a_pipeline_takes_the_foreign_messages_and_the_bucket_of_a_copied_file(c
         stack = new_stack()
         buckets = [module.ExtendedClientBucket(stack, "Old")]
         foreign = module.ForeignMessages(tenant_id="acme", event_type="Order", buckets=buckets, allow_unverified=True)
-        ClaimCheckPipeline(stack, "Pipeline", foreign=foreign, **HANDLER)
+        ClaimCheckPipeline(stack, "Pipeline", foreign=foreign, alarms=False, **HANDLER)
         templates.append(template_of(stack))
     assert templates[0] == templates[1]
 
@@ -714,6 +719,6 @@ def test_a_pipeline_takes_the_foreign_messages_and_the_bucket_of_a_copied_file(c
 @pytest.mark.parametrize("release, tenant_groups, warnings", [("0.1", True, 1), ("0.1", False, 0), ("", True, 0)])
 def test_an_upgrade_from_0_1_is_warned_of_new_message_groups(release, tenant_groups, warnings):
     stack = cdk.Stack(cdk.App(context={"claim-check:compatibility": release}), "Stack")
-    ClaimCheckPipeline(stack, "Pipeline", fifo=FifoOptions(on_poison="block", tenant_groups=tenant_groups))
+    bare_pipeline(stack, fifo=FifoOptions(on_poison="block", tenant_groups=tenant_groups))
     text = assertions.Match.string_like_regexp("tenant_groups=False")
     assert len(assertions.Annotations.from_stack(stack).find_warning("*", text)) == warnings
