@@ -28,7 +28,7 @@ from claim_check_ops.local import EmbeddedAws
 from claim_check_ops.local import server as emulator_process
 from claim_check_ops.local.isolation import replace_environment
 from tests.support.caller import neutral
-from tests.support.effort import EVERYTHING
+from tests.support.effort import EVERYTHING, effort
 from tests.support.worker_world import PATIENCE_SECONDS
 
 if TYPE_CHECKING:
@@ -62,7 +62,11 @@ typer.testing._get_command = functools.cache(typer.main.get_command)  # type: ig
 
 # The same examples in every run, however slow the machine is; `make test-all` looks for new ones.
 settings.register_profile(
-    "tests", deadline=None, derandomize=not EVERYTHING, suppress_health_check=[HealthCheck.too_slow]
+    "tests",
+    deadline=None,
+    derandomize=not EVERYTHING,
+    max_examples=effort(100, sample=30),
+    suppress_health_check=[HealthCheck.too_slow],
 )
 settings.load_profile("tests")
 
@@ -194,9 +198,16 @@ def database(postgres_server: "EmbeddedPostgres") -> Iterator["Database"]:
 
 
 @pytest.fixture(params=["dynamodb", "postgres"])
-def store_url(request: pytest.FixtureRequest) -> str | None:
+def store_url(request: pytest.FixtureRequest) -> Iterator[str | None]:
     """The URL of a new database for one test; None for DynamoDB."""
-    return None if request.param == "dynamodb" else _create_database(request.getfixturevalue("postgres_server"))
+    if request.param == "dynamodb":
+        yield None
+        return
+    from claim_check.aws import postgres  # noqa: PLC0415 - as above
+
+    url = _create_database(request.getfixturevalue("postgres_server"))
+    with closing(postgres.database(url)):  # the library keeps these connections for the whole process
+        yield url
 
 
 @pytest.fixture(scope="session")

@@ -126,7 +126,7 @@ class Environment:
 
     def variables(self, project: Path) -> dict[str, str]:
         """The environment variables of a process in a project: uv and the CDK command line are installed."""
-        hidden = ("PYTHON", "VIRTUAL_ENV", "CDK_", "AWS_", "CLAIM_CHECK_")
+        hidden = ("PYTHON", "VIRTUAL_ENV", "CDK_", "JSII_NODE", "AWS_", "CLAIM_CHECK_")
         kept = {name: value for name, value in os.environ.items() if not name.startswith(hidden)}
         tools = (sysconfig.get_path("scripts"), str(ROOT / "node_modules" / ".bin"), os.environ["PATH"])
         return kept | {

@@ -9,7 +9,7 @@ from dataclasses import dataclass, replace
 from typing import Any
 
 import pytest
-from hypothesis import given, settings
+from hypothesis import given
 from hypothesis import strategies as st
 
 from claim_check import tables
@@ -21,7 +21,6 @@ from claim_check.dynamodb.transaction import TableWrite
 from claim_check.errors import CommitFailed, ReadRefused, Unavailable
 from claim_check.ingest.ledger import LedgerRefused, LedgerRow, LedgerTable
 from claim_check.testing.ledger import InMemoryLedger
-from tests.support.effort import effort
 from tests.support.ledger_table import create_ledger
 
 NOW = 1_783_332_930.25
@@ -273,7 +272,6 @@ ROWS = st.builds(
 
 
 @given(ROWS)
-@settings(max_examples=effort(100, sample=30))
 def test_every_row_survives_the_round_trip(row: LedgerRow) -> None:
     assert ledger_row(from_dynamodb(to_dynamodb(ledger_item(row)))) == row
 

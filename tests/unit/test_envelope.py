@@ -10,7 +10,7 @@ from typing import Any
 
 import jsonschema
 import pytest
-from hypothesis import given, settings
+from hypothesis import given
 from hypothesis import strategies as st
 
 import claim_check
@@ -18,7 +18,6 @@ from claim_check import object_keys
 from claim_check.errors import InvalidEnvelope, UnsupportedVersion
 from claim_check.messages.envelope import Claim, Envelope, Inline, decode, encode
 from claim_check.object_keys import NAME_PATTERN
-from tests.support.effort import effort
 
 FOLDER = Path(__file__).parent / "envelopes"
 GOLDEN = {path.stem: path.read_text(encoding="utf-8").rstrip("\n") for path in sorted(FOLDER.glob("*.json"))}
@@ -71,7 +70,6 @@ def test_decode_is_the_inverse_of_encode_and_sqs_takes_the_body(envelope: Envelo
 
 
 @given(ENVELOPE)
-@settings(max_examples=effort(100, sample=30))
 def test_whatever_is_encoded_fits_the_schema(envelope: Envelope) -> None:
     jsonschema.Draft202012Validator(SCHEMA).validate(json.loads(encode(envelope)))
 
@@ -149,7 +147,6 @@ JSON = st.recursive(
 
 # FIELD: aws-powertools/powertools-lambda-typescript#4411
 @given(st.text() | JSON.map(json.dumps) | st.dictionaries(st.sampled_from(list(changed())), JSON).map(json.dumps))
-@settings(max_examples=effort(100, sample=30))
 def test_any_body_decodes_or_is_one_clear_error(body: str) -> None:
     try:
         decode(body)

@@ -7,7 +7,7 @@ import json
 from dataclasses import replace
 
 import pytest
-from hypothesis import given, settings
+from hypothesis import given
 from hypothesis import strategies as st
 
 from benchmarks.orders import order_json
@@ -18,7 +18,6 @@ from claim_check.consume.inbox import KEPT_MESSAGE_BYTES, SKIPPED, message_of
 from claim_check.consume.inbox.kept_messages import why_not_kept
 from claim_check.dynamodb.items import item_size
 from claim_check.messages.envelope import decode
-from tests.support.effort import effort
 from tests.support.harness import Fakes
 
 
@@ -50,7 +49,6 @@ def test_a_row_that_fits_is_not_compressed(payload, inline):
 @given(
     st.text(st.characters(codec="utf-8"), max_size=200), st.integers(1, 20), st.sampled_from(["COMPLETED", "FAILED"])
 )
-@settings(max_examples=effort(100, sample=30))
 def test_every_message_is_read_back_and_never_grows(text, repeats, state):
     row = replace(ROW, state=state, message=json.dumps({"text": text * repeats}, ensure_ascii=False))
     item = inbox_item(row)

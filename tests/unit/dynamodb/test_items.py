@@ -14,7 +14,7 @@ import pandas as pd
 import pydantic
 import pytest
 from boto3.dynamodb.types import Binary, TypeDeserializer, TypeSerializer
-from hypothesis import given, settings
+from hypothesis import given
 from hypothesis import strategies as st
 
 from claim_check import Condition, Table, Transaction, TransactionLimit
@@ -22,7 +22,6 @@ from claim_check.aws.dynamodb import from_dynamodb, to_dynamodb
 from claim_check.runtime import Deadline
 from claim_check.testing import InMemoryOutbox, run, run_ingest
 from claim_check.testing.clock import ManualClock
-from tests.support.effort import effort
 
 ROWS = Table("rows", partition_key="pk")
 ID = UUID("0b5bd1a2-6f2f-4a3e-9d2b-5a3f6c2d9e10")
@@ -227,7 +226,6 @@ SETS = st.one_of(st.sets(kind, min_size=1) for kind in (st.text(), st.binary(), 
 
 
 @given(nested(st.none() | st.booleans() | st.text() | st.binary() | st.integers(-(10**37), 10**37) | DECIMALS | SETS))
-@settings(max_examples=effort(100, sample=30))
 def test_what_boto3_takes_is_stored_as_boto3_stores_it(value):
     ours = to_dynamodb({"v": written(value)})
     theirs = TypeDeserializer().deserialize(TypeSerializer().serialize(value))
@@ -236,7 +234,6 @@ def test_what_boto3_takes_is_stored_as_boto3_stores_it(value):
 
 
 @given(nested(st.floats(1e-129, 1e125) | st.floats(-1e125, -1e-129) | st.text() | st.none()))
-@settings(max_examples=effort(100, sample=30))
 def test_parsed_json_is_stored_with_the_digits_of_its_text(document):
     text = json.dumps(document)
     stored = from_dynamodb(to_dynamodb({"v": written(json.loads(text))}))

@@ -9,13 +9,12 @@ from typing import Any
 from urllib.parse import quote, quote_plus
 
 import pytest
-from hypothesis import given, settings
+from hypothesis import given
 from hypothesis import strategies as st
 
 from claim_check.errors import InvalidNotification
 from claim_check.ingest.events import SYNTHETIC, Action, ObjectEvent, ObjectKey, OtherEvent, Seen
 from claim_check.ingest.notifications import parse, synthetic
-from tests.support.effort import effort
 from tests.support.fakes.ingest import FakeBucket
 from tests.support.ingest_world import IngestWorld
 
@@ -374,7 +373,6 @@ JSON = st.recursive(
 
 @pytest.mark.slow
 @given(JSON)
-@settings(max_examples=effort(100, sample=30))
 def test_no_document_is_more_than_malformed(document: object) -> None:
     with contextlib.suppress(InvalidNotification):
         parse(json.dumps(document))

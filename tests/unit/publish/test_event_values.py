@@ -10,12 +10,11 @@ from uuid import UUID
 import numpy as np
 import pydantic
 import pytest
-from hypothesis import given, settings
+from hypothesis import given
 from hypothesis import strategies as st
 
 from claim_check import AlreadyStaged, Event, InvalidEvent
 from claim_check.testing import InMemoryOutbox, run
-from tests.support.effort import effort
 
 ID = UUID("0b5bd1a2-6f2f-4a3e-9d2b-5a3f6c2d9e10")
 
@@ -82,7 +81,6 @@ SCALARS = st.none() | st.booleans() | st.integers() | st.floats(allow_nan=False,
 
 
 @given(st.recursive(SCALARS, lambda inner: st.lists(inner) | st.tuples(inner) | st.dictionaries(SCALARS, inner)))
-@settings(max_examples=effort(100, sample=30))
 def test_plain_values_have_the_bytes_of_the_standard_library_also_beside_a_decimal(document):
     text = json.dumps(document, ensure_ascii=False, separators=(",", ":"))
     assert encoded(document) == text

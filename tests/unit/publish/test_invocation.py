@@ -7,7 +7,7 @@ from datetime import UTC, datetime
 from typing import Any
 
 import pytest
-from hypothesis import given, settings
+from hypothesis import given
 from hypothesis import strategies as st
 
 from claim_check.errors import EventTooLarge, InvalidEvent
@@ -15,7 +15,6 @@ from claim_check.limits import LAMBDA_MAX_REQUEST_BYTES
 from claim_check.messages.envelope import Claim, Inline
 from claim_check.publish import invocation
 from claim_check.publish.producer import Published
-from tests.support.effort import effort
 
 BASE: dict[str, Any] = {"tenantId": "t-1", "eventType": "DocumentUploaded"}
 
@@ -119,7 +118,6 @@ JSON = st.recursive(
 
 
 @given(st.dictionaries(st.sampled_from([*invocation.FIELDS, *invocation._PAYLOADS, "sensitive"]), JSON))
-@settings(max_examples=effort(100, sample=30))
 def test_any_json_is_an_event_or_a_clear_error(document: dict[str, Any]) -> None:
     for fields in (document, BASE | document):
         try:

@@ -6,7 +6,7 @@ import hashlib
 from typing import Any
 
 import pytest
-from hypothesis import given, settings
+from hypothesis import given
 from hypothesis import strategies as st
 
 from claim_check import object_keys
@@ -16,7 +16,6 @@ from claim_check.messages.envelope import Claim, decode
 from claim_check.messages.event import Event
 from claim_check.metrics import Metric
 from claim_check.uploads.grants import MAX_GENERATIONS, to_declaration
-from tests.support.effort import effort
 from tests.support.harness import BUCKET, EVENT_TYPE, TENANT
 from tests.support.upload_world import CONTENT, MAX_PAYLOAD, UploadWorld, declaration
 
@@ -332,7 +331,6 @@ json_values = st.recursive(
 
 
 @given(document=json_values | st.fixed_dictionaries(dict.fromkeys(declaration(), json_values)))
-@settings(max_examples=effort(100, sample=30))
 def test_no_json_at_all_is_more_than_a_refusal(document: object) -> None:
     with pytest.raises(InvalidEvent):
         to_declaration(document, max_bytes=MAX_PAYLOAD)
