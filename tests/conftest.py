@@ -21,6 +21,7 @@ import pytest
 import typer.testing
 from botocore.loaders import JSONFileLoader
 from hypothesis import HealthCheck, settings
+from hypothesis.internal.conjecture import providers
 
 from claim_check import _former
 from claim_check.aws.session import shared
@@ -36,7 +37,7 @@ if TYPE_CHECKING:
     from claim_check_ops.local.postgres import EmbeddedPostgres
     from tests.support.recorded_spans import Spans
 
-replace_environment(neutral(os.environ))
+replace_environment(neutral(os.environ))  # the caller's settings of AWS and of this library must not reach a test
 os.environ["CDK_VALIDATION"] = "false"  # seconds in each process that synthesizes; one test switches it on
 # A deployment finds the Lambda asset where it was built. Hundreds of apps need no copy of it.
 os.environ["CDK_CONTEXT_JSON"] = '{"aws:cdk:disable-asset-staging": true}'
@@ -69,6 +70,9 @@ settings.register_profile(
     suppress_health_check=[HealthCheck.too_slow],
 )
 settings.load_profile("tests")
+if not EVERYTHING:
+    # Hypothesis also draws the constants of loaded modules. Those depend on what a process has run, and take seconds.
+    providers._get_local_constants = providers.Constants
 
 _ADDRESS = " at 0x"
 
@@ -189,7 +193,7 @@ def _create_database(server: "EmbeddedPostgres") -> str:
 
 @pytest.fixture(scope="module")
 def database(postgres_server: "EmbeddedPostgres") -> Iterator["Database"]:
-    """A new database with the tables of the library."""
+    """A database with the tables of the library, which the tests of a module share."""
     from claim_check.sql import Connection, Database  # noqa: PLC0415 - as above
 
     url = _create_database(postgres_server)
@@ -199,7 +203,7 @@ def database(postgres_server: "EmbeddedPostgres") -> Iterator["Database"]:
 
 @pytest.fixture(params=["dynamodb", "postgres"])
 def store_url(request: pytest.FixtureRequest) -> Iterator[str | None]:
-    """The URL of a new database for one test; None for DynamoDB."""
+    """Runs a test on both stores: with None for DynamoDB, and with the URL of a new PostgreSQL database."""
     if request.param == "dynamodb":
         yield None
         return

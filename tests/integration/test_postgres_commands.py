@@ -10,6 +10,7 @@ import threading
 import time
 import uuid
 from collections.abc import Iterator
+from contextlib import closing
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
@@ -113,7 +114,8 @@ def event(identity: str, *, refused: bool = False) -> Event:
 def place(embedded_aws: EmbeddedAws, postgres_server: EmbeddedPostgres) -> Iterator[Place]:
     """Its tables were made by the command."""
     name = f"test_{uuid.uuid4().hex}"
-    database(postgres_server.url).execute(f"CREATE DATABASE {name}".encode())
+    with closing(database(postgres_server.url)) as server:
+        server.execute(f"CREATE DATABASE {name}".encode())
     url = postgres_server.url.replace(":@/postgres", f":{PASSWORD}@/{name}")
     made = Place(embedded_aws, url)
     assert "Fix: run claim-check db migrate" in made.run("status", code=2)
