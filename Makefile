@@ -31,7 +31,7 @@ unexport LANGUAGE
 # Container images often set this. Without byte code every process compiles aws_cdk and boto3 anew, for seconds.
 unexport PYTHONDONTWRITEBYTECODE
 
-# mypy over aws_cdk costs 2 minutes and 3.3 GB when its cache is cold: never two at once, and everything in one run.
+# mypy over aws_cdk costs about a minute and gigabytes of memory when its cache is cold: never two at once, and everything in one run.
 ONE_AT_A_TIME := $(if $(shell command -v flock),flock .mypy_cache.lock,)
 CHECKED := $(wildcard app.py stacks constructs/claim_check_cdk lambda_src/claim_check lambda_src/claim_check_examples ops/claim_check_ops demo benchmarks \
   docs/generate_*.py docs/examples/*/*.py docs/examples/*/*/*.py ops/claim_check_ops/project/*.py)
