@@ -9,9 +9,11 @@ from aws_cdk.assertions import Match, Template
 
 from claim_check import limits, object_keys
 from claim_check.backoff import DEFAULT_BACKOFF, DEFAULT_OUTAGE_SECONDS
-from claim_check.consume import failures, load_items, load_size, races
+from claim_check.consume import failures, races
 from claim_check.consume.inbox.kept_messages import KEPT_MESSAGE_BYTES
 from claim_check.consume.inbox.message_copies import COPY_BYTES
+from claim_check.consume.loads import items as load_items
+from claim_check.consume.loads import size as load_size
 from claim_check.dynamodb import items, reads
 from claim_check.limits import DAY_SECONDS, GIB, KIB, MIB
 from claim_check.messages import event

@@ -11,10 +11,10 @@ from typing import TYPE_CHECKING, Any, TypeAlias
 from claim_check.consume.calling import check_before_download
 from claim_check.consume.commit import Deadlock, TransactionConflict, commit, repeat
 from claim_check.consume.duplicate_events import repeat_after_duplicates
+from claim_check.consume.frameworks.orms import watching_orms
+from claim_check.consume.frameworks.powertools import own_log_keys
 from claim_check.consume.inbox import PAUSED
-from claim_check.consume.log_keys import own_log_keys
 from claim_check.consume.message import Message
-from claim_check.consume.orms import watching_orms
 from claim_check.consume.payload_reader import handle_payload
 from claim_check.consume.progress import Progress
 from claim_check.consume.races import error_of_refusal, errors_of_consistent_reads, repeat_lost_races

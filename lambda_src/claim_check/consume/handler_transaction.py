@@ -28,7 +28,7 @@ _OUTER_TRANSACTION: Final = (
 
 @former("resumable", "steps")
 class BaseTransaction(ABC):
-    """The base of each store's transaction. `claim_check.consume.load` uses the members with an underscore."""
+    """The base of each store's transaction. `claim_check.consume.loads.loads` uses the members with an underscore."""
 
     _progress: Progress | None = None
     """That of the handler's call; None outside of a consumer."""
@@ -79,7 +79,7 @@ class BaseTransaction(ABC):
                 attempt's.
             Exception: Whatever ``apply`` raises for a batch of one item. The attempt fails even if you catch it.
         """
-        from claim_check.consume.load import Loads  # noqa: PLC0415 - shortens the cold start of other handlers
+        from claim_check.consume.loads.loads import Loads  # noqa: PLC0415 - shortens the cold start of other handlers
 
         if self._progress is None:
             raise InvalidSetting(NO_INBOX_ROW)

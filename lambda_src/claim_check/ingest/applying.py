@@ -15,8 +15,8 @@ from typing import TYPE_CHECKING, Any, Final, TypeAlias
 from claim_check._former import forward
 from claim_check.consume.calling import synchronous
 from claim_check.consume.commit import commit
+from claim_check.consume.frameworks.powertools import own_log_keys
 from claim_check.consume.inbox import WriteRefused
-from claim_check.consume.log_keys import own_log_keys
 from claim_check.consume.payload_reader import fetching, payload_for
 from claim_check.consume.races import error_of_refusal, errors_of_consistent_reads, repeat_lost_races
 from claim_check.dynamodb.transaction import Transaction

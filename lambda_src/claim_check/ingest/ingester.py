@@ -21,7 +21,7 @@ from claim_check.consume.failures import (
     reason_of,
     retried_after_backoff,
 )
-from claim_check.consume.orms import watching_orms
+from claim_check.consume.frameworks.orms import watching_orms
 from claim_check.consume.outcomes import Outcome, Reading
 from claim_check.consume.payload_reader import handle_payload
 from claim_check.consume.permits import Permits

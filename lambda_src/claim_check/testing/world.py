@@ -12,8 +12,8 @@ from typing import TYPE_CHECKING, Any, Final
 from claim_check.backoff import MIN_RECEIVE_COUNT
 from claim_check.consume.batch import Consumer
 from claim_check.consume.calling import synchronous
+from claim_check.consume.frameworks.orms import close_django_connections
 from claim_check.consume.message import Message
-from claim_check.consume.orms import close_django_connections
 from claim_check.consume.progress import Paused
 from claim_check.dynamodb.transaction import TableWrite
 from claim_check.errors import InfrastructureUnavailable

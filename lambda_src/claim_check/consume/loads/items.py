@@ -9,8 +9,8 @@ from dataclasses import dataclass, field, replace
 from itertools import islice
 from typing import Any, Final
 
-from claim_check.consume.load_digest import encode
-from claim_check.consume.load_size import BATCH_SECONDS, MAX_ITEMS
+from claim_check.consume.loads.digest import encode
+from claim_check.consume.loads.size import BATCH_SECONDS, MAX_ITEMS
 from claim_check.errors import InvalidSetting
 from claim_check.limits import MIB
 

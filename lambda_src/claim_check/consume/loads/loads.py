@@ -16,9 +16,9 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 from claim_check.consume.calling import synchronous
 from claim_check.consume.commit import TransactionConflict, repeat
 from claim_check.consume.inbox.rows import Position
-from claim_check.consume.load_items import Batch, ItemSource
-from claim_check.consume.load_records import are_lines_of_payload, carries_data
-from claim_check.consume.load_size import BatchSize
+from claim_check.consume.loads.items import Batch, ItemSource
+from claim_check.consume.loads.records import are_lines_of_payload, carries_data
+from claim_check.consume.loads.size import BatchSize
 from claim_check.consume.progress import SKIP_FIX, is_interruption
 from claim_check.consume.races import LostRace, error_of_refusal, errors_of_consistent_reads, repeat_lost_races
 from claim_check.errors import AlreadyStaged, CommitFailed, DeadlineExceeded, InvalidPayload, InvalidSetting
