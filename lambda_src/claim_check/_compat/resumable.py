@@ -15,7 +15,8 @@ from typing import TYPE_CHECKING, Any, Final, Generic, Protocol, TypeVar
 from claim_check._compat.kept_writes import KeptWrites
 from claim_check.consume.handler_transaction import NO_INBOX_ROW
 from claim_check.consume.inbox.rows import Position
-from claim_check.consume.progress import SKIP_FIX, is_interruption
+from claim_check.consume.progress import SKIP_FIX
+from claim_check.consume.races import is_interruption
 from claim_check.dynamodb.transaction import Transaction
 from claim_check.errors import ConsumeError, DeadlineExceeded, InvalidSetting
 

@@ -9,15 +9,12 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, TypeAlias
 
 from claim_check.consume.calling import check_before_download
-from claim_check.consume.commit import Deadlock, TransactionConflict, commit, repeat
-from claim_check.consume.duplicate_events import repeat_after_duplicates
-from claim_check.consume.frameworks.orms import watching_orms
-from claim_check.consume.frameworks.powertools import own_log_keys
+from claim_check.consume.commit import Deadlock, TransactionConflict, commit
 from claim_check.consume.inbox import PAUSED
 from claim_check.consume.message import Message
-from claim_check.consume.payload_reader import handle_payload
 from claim_check.consume.progress import Progress
-from claim_check.consume.races import error_of_refusal, errors_of_consistent_reads, repeat_lost_races
+from claim_check.consume.races import error_of_refusal, errors_of_consistent_reads
+from claim_check.consume.repeats import Repeats
 from claim_check.consume.replacement import dropped_file, replacement_note
 from claim_check.consume.rerun import is_rerun
 from claim_check.payloads.payload import verified
@@ -32,6 +29,7 @@ if TYPE_CHECKING:
     from claim_check.consume.permits import Permit
     from claim_check.messages.delivery import Delivery
     from claim_check.messages.envelope import Envelope
+    from claim_check.payloads.payload import Payload
     from claim_check.runtime import Deadline, Runtime
 
 Handler: TypeAlias = Callable[[Message, Any], object]
@@ -70,28 +68,34 @@ class Attempt:
         return None if self.progress is None else self.progress.place
 
     def run(self) -> None:
-        """Process the message. The handler is called again after a lost race, a conflict, or a damaged download.
+        """Process the message. `Repeats` has the reasons for which the handler is called again.
 
         Raises:
             Paused: A load continues with the next delivery.
             LostLease: Another worker has the message.
             Exception: Whatever the handler, the payload, or the commit raises.
         """
-        # Each line wraps the one before, and repeats it after one kind of error.
-        after_races = partial(repeat_lost_races, self._call_handler, self.deadline, self.runtime, self.log.fields)
-        after_conflicts = partial(
-            repeat, after_races, TransactionConflict, self.deadline, self.runtime, **self.log.fields
-        )
-        after_duplicates = partial(repeat_after_duplicates, after_conflicts, self.runtime.telemetry, self.log.fields)
-        with own_log_keys(), watching_orms(self.held.lease.row.key):
-            handle_payload(after_duplicates, self.permit, self.runtime.telemetry, **self.log.fields)
+        repeats = Repeats(self.deadline, self.runtime, self.log.fields)
+        repeats.of_handler(self._call, self.permit, effect_token=self.held.lease.row.key)
 
-    def _call_handler(self) -> None:
+    def _call(self) -> None:
         self.progress = None
         handler = self.handler
         if self.envelope.idempotency_key.startswith(TEST_PREFIX):
             handler = _handle_test_message
         check_before_download(handler, self.envelope)
+        message, payload = self._open_message()
+        self.progress = progress = self._progress_of(message, payload)
+        with self._transaction(message) as transaction:
+            with verified(payload, last_attempt=self.is_last), span("handler"), errors_of_consistent_reads(transaction):
+                progress.call(handler, message, transaction)
+            self.log.step("handled")
+            refused = self._complete(transaction.end())
+            if refused is not None:
+                raise error_of_refusal(transaction, refused)
+        self.log.step("committed")
+
+    def _open_message(self) -> tuple[Message, Payload | None]:
         replaced_file = dropped_file(self.delivery, self.envelope, self.payloads.drop_locations)
         payload = self.payloads.open(self.envelope, self.permit)
         self.log.step("payload opened")
@@ -109,7 +113,11 @@ class Attempt:
         )
         message._log = self.log  # noqa: SLF001 - not for handlers
         message.payload = replaced_file or message.payload
-        self.progress = progress = Progress(
+        return message, payload
+
+    def _progress_of(self, message: Message, payload: Payload | None) -> Progress:
+        row = self.held.lease.row
+        return Progress(
             start=row.position,
             deadline=self.deadline,
             runtime=self.runtime,
@@ -122,14 +130,6 @@ class Attempt:
             is_replacement=row.position.loops > 0 and replacement_note(self.delivery) is not None,
             has_failed_before=self.conflicts > 0 or row.last_code not in {None, PAUSED},
         )
-        with self._transaction(message) as transaction:
-            with verified(payload, last_attempt=self.is_last), span("handler"), errors_of_consistent_reads(transaction):
-                progress.call(handler, message, transaction)
-            self.log.step("handled")
-            refused = self._complete(transaction.end())
-            if refused is not None:
-                raise error_of_refusal(transaction, refused)
-        self.log.step("committed")
 
     @contextmanager
     def _transaction(self, message: Message) -> Iterator[HandlerTransaction]:

@@ -8,7 +8,6 @@ from typing import Final, TypeVar
 from claim_check.errors import CommitFailed, ConsumeError, Unavailable
 from claim_check.retry import Backoff
 from claim_check.runtime import Deadline, Runtime
-from claim_check.telemetry import Telemetry
 from claim_check.telemetry.spans import span
 
 _COMMIT_BACKOFF: Final = Backoff(base=0.1, cap=1.0)
@@ -46,42 +45,31 @@ def commit(
         DeadlineExceeded: No time was left to start.
     """
     deadline.check()
-
-    def traced() -> _Answer:
-        with span("commit"):
-            return write()
-
-    return repeat(traced, Unavailable, deadline, runtime, **log_fields)
-
-
-def repeat(
-    call: Callable[[], _Answer],
-    temporary: type[ConsumeError],
-    deadline: Deadline,
-    runtime: Runtime,
-    **log_fields: str | float | None,
-) -> _Answer:
-    """Call a function, and again while it raises ``temporary`` and there is time; then raise `CommitUnavailable`."""
     failures = 0
     while True:
         try:
-            return call()
-        except temporary as error:
+            with span("commit"):
+                return write()
+        except Unavailable as error:
             failures += 1
-            pause = _COMMIT_BACKOFF.pause(failures, runtime.random())
-            if deadline.remaining() <= pause:
-                raise CommitUnavailable(str(error)) from None
-            _report(error, failures, runtime.telemetry, log_fields)
-            runtime.sleep(pause)
+            pause_after(error, failures, deadline, runtime, log_fields)
 
 
-def _report(
-    error: ConsumeError, failures: int, telemetry: Telemetry, log_fields: Mapping[str, str | float | None]
+def pause_after(
+    error: ConsumeError,
+    failures: int,
+    deadline: Deadline,
+    runtime: Runtime,
+    log_fields: Mapping[str, str | float | None],
 ) -> None:
-    """A worker can repeat a commit for hours before the attempt fails."""
-    if failures.bit_count() == 1 or failures % _LOG_EVERY == 0:
-        telemetry.log(
+    """Back off after so many conflicts or throttles, or raise `CommitUnavailable` if there is no time for that."""
+    pause = _COMMIT_BACKOFF.pause(failures, runtime.random())
+    if deadline.remaining() <= pause:
+        raise CommitUnavailable(str(error)) from None
+    if failures.bit_count() == 1 or failures % _LOG_EVERY == 0:  # a worker can repeat a commit for hours
+        runtime.telemetry.log(
             "warning", f"the commit is repeated: {error}", errorCode=error.code, attempts=failures, **log_fields
         )
     if failures >= _COUNTED_FROM:
-        telemetry.count(error.code)
+        runtime.telemetry.count(error.code)
+    runtime.sleep(pause)

@@ -9,16 +9,15 @@ from __future__ import annotations
 
 import inspect
 import traceback
-from collections.abc import Callable, Hashable, Mapping
+from collections.abc import Hashable, Iterator, Mapping
+from contextlib import contextmanager
 from contextvars import ContextVar
-from typing import TYPE_CHECKING, Final, TypeVar
+from typing import TYPE_CHECKING, Final
 
 from claim_check.errors import AlreadyStaged
 
 if TYPE_CHECKING:
     from claim_check.telemetry import Telemetry
-
-_Result = TypeVar("_Result")
 
 _WARNING: Final = (
     "an event of type {} is in the outbox already, so it is not sent again. The handler's other writes are committed; "
@@ -46,6 +45,15 @@ class DuplicateEvents:
         self._log_fields = log_fields
         self.transaction: object = None
         self._uncaught: set[Hashable] = set()
+
+    @contextmanager
+    def watching(self) -> Iterator[None]:
+        """The block in which the handler is called."""
+        token = current_duplicates.set(self)
+        try:
+            yield
+        finally:
+            current_duplicates.reset(token)
 
     @staticmethod
     def place_of(event_type: str) -> Hashable:
@@ -82,20 +90,3 @@ def _duplicates_in(error: BaseException) -> list[StagedAgain]:
 
 
 current_duplicates: Final[ContextVar[DuplicateEvents | None]] = ContextVar("duplicates of an attempt", default=None)
-
-
-def repeat_after_duplicates(
-    call: Callable[[], _Result], telemetry: Telemetry, log_fields: Mapping[str, str | float | None]
-) -> _Result:
-    """Call a handler and commit its writes, and again for each place at which it does not catch a duplicate."""
-    duplicates = DuplicateEvents(telemetry, log_fields)
-    token = current_duplicates.set(duplicates)
-    try:
-        while True:
-            try:
-                return call()
-            except (StagedAgain, ExceptionGroup) as error:
-                if not duplicates.calls_again(error):
-                    raise
-    finally:
-        current_duplicates.reset(token)

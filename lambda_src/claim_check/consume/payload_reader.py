@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from functools import partial
 from io import BytesIO
-from typing import TYPE_CHECKING, Final, TypeVar
+from typing import TYPE_CHECKING, Final
 
 from claim_check.errors import (
     ChecksumMismatch,
@@ -21,11 +21,9 @@ from claim_check.metrics import Metric
 from claim_check.payloads.decompression import holds_compressed, is_senders_gzip, payload_body, payload_length
 from claim_check.payloads.download import Download
 from claim_check.payloads.payload import Payload
-from claim_check.payloads.room import StartOver
 from claim_check.payloads.text import charset_of
 from claim_check.runtime import Runtime
 from claim_check.settings import is_accepted_type
-from claim_check.telemetry import Telemetry
 from claim_check.telemetry.spans import span
 
 if TYPE_CHECKING:
@@ -33,8 +31,6 @@ if TYPE_CHECKING:
     from claim_check.messages.event import Content
     from claim_check.payloads.objects import ByteStream, ObjectStore, OpenedObject, StoredObject
     from claim_check.settings import ConsumerSettings
-
-_Result = TypeVar("_Result")
 
 _IF_COMPRESSED: Final = (
     'Fix: if the object is compressed, use gzip and send "compression": "gzip" in the claim, or send the size and the '
@@ -47,29 +43,6 @@ _RESTORE_FILE: Final = (
 
 _DEFAULT_TYPES: Final = ("binary/octet-stream", "application/octet-stream", "")
 """What an object has if another producer did not set its type."""
-
-
-def handle_payload(
-    handle: Callable[[], _Result], permit: Permit, telemetry: Telemetry, **fields: str | float | None
-) -> _Result:
-    """Handle a payload, and again from the start where that helps.
-
-    That is once if the payload differs, since the bytes of one response may have been damaged, and after `StartOver`.
-    """
-    differed = False
-    while True:
-        try:
-            return handle()
-        except ChecksumMismatch:
-            if differed:
-                raise
-            differed = True
-            telemetry.log("warning", "the payload differs; it is read once more", **fields)
-            continue
-        except StartOver as request:
-            permit.spool_first |= request.spooled
-        telemetry.log("info", "the handler starts over when its payload is ready", **fields)
-        permit.start_over()  # not in the except block, whose traceback keeps the handler's data in memory
 
 
 def payload_for(download: Download, content_type: str, permit: Permit) -> Payload:

@@ -9,8 +9,8 @@ from typing import TYPE_CHECKING, Any, Final, Protocol, TypeVar
 
 from claim_check.consume.duplicate_events import DuplicateEvents, current_duplicates
 from claim_check.consume.inbox.rows import PAUSED, Position
-from claim_check.errors import ConsumeError, DeadlineExceeded, InvalidPayload, InvalidSetting, LostLease, WorkerStopped
-from claim_check.payloads.room import StartOver
+from claim_check.consume.races import is_interruption
+from claim_check.errors import ConsumeError, InvalidPayload, InvalidSetting, WorkerStopped
 
 if TYPE_CHECKING:
     from claim_check.consume.message_log import MessageLog
@@ -36,12 +36,6 @@ class Paused(ConsumeError):
 
     code = PAUSED
     refunded = True
-
-
-def is_interruption(error: BaseException) -> bool:
-    """Whether an error comes from the consumer or the infrastructure, so that no item of a load is at fault."""
-    is_refunded = isinstance(error, ConsumeError) and error.refunded
-    return is_refunded or isinstance(error, LostLease | DeadlineExceeded | StartOver)
 
 
 class Loader(Protocol):

@@ -15,10 +15,9 @@ from typing import TYPE_CHECKING, Any, Final, TypeAlias
 from claim_check._former import forward
 from claim_check.consume.calling import synchronous
 from claim_check.consume.commit import commit
-from claim_check.consume.frameworks.powertools import own_log_keys
 from claim_check.consume.inbox import WriteRefused
 from claim_check.consume.payload_reader import fetching, payload_for
-from claim_check.consume.races import error_of_refusal, errors_of_consistent_reads, repeat_lost_races
+from claim_check.consume.races import error_of_refusal, errors_of_consistent_reads
 from claim_check.dynamodb.transaction import Transaction
 from claim_check.errors import (
     ChecksumMismatch,
@@ -117,9 +116,7 @@ class Applier:
             event = replace(event, sequencer=None)  # or all later events of this object would count as stale
         for _ in range(ROUNDS):
             permit.deadline.check()
-            once = partial(self._judge_and_apply, event, permit)
-            with own_log_keys():
-                outcome = repeat_lost_races(once, permit.deadline, self._runtime, {"payloadKeyHash": event.key.hash})
+            outcome = self._judge_and_apply(event, permit)
             self._telemetry.count(outcome or Metric.INGEST_CONFLICTS)
             if outcome is not None:
                 return outcome in {Metric.INGESTED_PUTS, Metric.INGESTED_DELETES}

@@ -9,7 +9,6 @@ from typing import TYPE_CHECKING, Any, Final
 from claim_check._former import former
 from claim_check.consume.batch import Consumer
 from claim_check.consume.dead_lettering import DeadLetterSender
-from claim_check.consume.duplicate_events import repeat_after_duplicates
 from claim_check.consume.failures import (
     after_failed_dead_lettering,
     code_of_failed_dead_lettering,
@@ -21,10 +20,9 @@ from claim_check.consume.failures import (
     reason_of,
     retried_after_backoff,
 )
-from claim_check.consume.frameworks.orms import watching_orms
 from claim_check.consume.outcomes import Outcome, Reading
-from claim_check.consume.payload_reader import handle_payload
 from claim_check.consume.permits import Permits
+from claim_check.consume.repeats import Repeats
 from claim_check.consume.retry_time import RetryTime
 from claim_check.errors import (
     PublishError,
@@ -168,11 +166,8 @@ class _Processor:
         with self._permits.hold(record.size or 0, deadline) as permit:
             if permit is None:
                 raise Unavailable("no memory or temporary storage was free in time")
-            apply = partial(self._applier.apply, record, permit)
-            log_fields = {"payloadKeyHash": record.key.hash}
-            apply = partial(repeat_after_duplicates, apply, self._telemetry, log_fields)
-            with watching_orms():
-                return handle_payload(apply, permit, self._telemetry, **log_fields)
+            repeats = Repeats(permit.deadline, self._runtime, {"payloadKeyHash": record.key.hash})
+            return repeats.of_handler(partial(self._applier.apply, record, permit), permit)
 
     def _failed(self, delivery: Delivery, errors: Sequence[tuple[Parsed, Exception]], *, began: float) -> Outcome:
         """One answer for the message: what can succeed later is retried before anything is dead-lettered."""

@@ -14,8 +14,9 @@ from typing import TYPE_CHECKING, BinaryIO, Final
 
 from claim_check.consume.acceptance import read
 from claim_check.consume.inbox import SKIPPED
-from claim_check.consume.payload_reader import PayloadReader, handle_payload
+from claim_check.consume.payload_reader import PayloadReader
 from claim_check.consume.permits import Permit, Permits
+from claim_check.consume.repeats import Repeats
 from claim_check.dead_letters.archive import ArchivedMessage, UnreadableDelivery, encode_archived
 from claim_check.dead_letters.exported import (
     ENVELOPE_FILE,
@@ -156,7 +157,7 @@ def _save_payload(dlq: DeadLetterQueue, message: DeadLetteredMessage, event: Exp
             with verified(payload):
                 _save(open_stream(payload), folder / name)
 
-    handle_payload(save, permit, dlq.runtime.telemetry)
+    Repeats(permit.deadline, dlq.runtime, {}).of_handler(save, permit)
 
 
 # --- Notifications of ingests ---------------------------------------------------------------------------------------

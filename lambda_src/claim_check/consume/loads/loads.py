@@ -10,17 +10,17 @@ from __future__ import annotations
 import hashlib
 import threading
 from collections.abc import Callable, Iterable
-from functools import partial
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from claim_check.consume.calling import synchronous
-from claim_check.consume.commit import TransactionConflict, repeat
+from claim_check.consume.commit import TransactionConflict
 from claim_check.consume.inbox.rows import Position
 from claim_check.consume.loads.items import Batch, ItemSource
 from claim_check.consume.loads.records import are_lines_of_payload, carries_data
 from claim_check.consume.loads.size import BatchSize
-from claim_check.consume.progress import SKIP_FIX, is_interruption
-from claim_check.consume.races import LostRace, error_of_refusal, errors_of_consistent_reads, repeat_lost_races
+from claim_check.consume.progress import SKIP_FIX
+from claim_check.consume.races import LostRace, error_of_refusal, errors_of_consistent_reads, is_interruption
+from claim_check.consume.repeats import Repeats
 from claim_check.errors import AlreadyStaged, CommitFailed, DeadlineExceeded, InvalidPayload, InvalidSetting
 
 if TYPE_CHECKING:
@@ -184,28 +184,40 @@ class Loads:
 
     def _apply_all(self, source: ItemSource, apply: Callable[..., object], size: BatchSize) -> None:
         progress = self._progress
-        apply_once = partial(self._apply_next, source, apply, size)
-        apply_next = partial(repeat_lost_races, apply_once, progress.deadline, progress.runtime, progress.log.fields)
-        while repeat(apply_next, TransactionConflict, progress.deadline, progress.runtime, **progress.log.fields):
+        while self._apply_next(source, apply, size):
             pass
         if progress.pauses_early and progress.has_advanced:  # shows what the code after the load depends on
             progress.pause()
 
     def _apply_next(self, source: ItemSource, apply: Callable[..., object], size: BatchSize) -> bool:
-        """Commit the next batch, or return it to the source to be split. False if there are no more items."""
+        """Commit the next batch, however often it must be split or repeated. False if there are no more items."""
         progress = self._progress
-        began = progress.runtime.monotonic()
-        batch = self._take(source, size.current, bounded=size.is_automatic)
-        if not batch:
-            return False
-        is_interrupted = progress.is_interrupted_by_test(self._items, before=self._items_before)
-        if is_interrupted or progress.is_time_to_pause(self._slowest_seconds):
-            progress.pause()
-        progress.place = self._place(len(batch), line=batch.first_line)
+        repeats = Repeats(progress.deadline, progress.runtime, progress.log.fields)
+        while True:
+            began = progress.runtime.monotonic()
+            batch = self._take(source, size.current, bounded=size.is_automatic)
+            if not batch:
+                return False
+            is_interrupted = progress.is_interrupted_by_test(self._items, before=self._items_before)
+            if is_interrupted or progress.is_time_to_pause(self._slowest_seconds):
+                progress.pause()
+            progress.place = self._place(len(batch), line=batch.first_line)
+            try:
+                if self._commit_or_put_back(batch, source, apply, size, began=began):
+                    return True
+            except (LostRace, TransactionConflict) as error:
+                repeats.wait_after(error, began)
+
+    def _commit_or_put_back(
+        self, batch: Batch, source: ItemSource, apply: Callable[..., object], size: BatchSize, *, began: float
+    ) -> bool:
+        """False if the batch is back in the source. A race or a conflict also puts it back, but is raised."""
+        progress = self._progress
         original = batch.preserved()
         try:
-            if not self._commit_unless_duplicate(batch, apply, size):
-                source.put_back(original())
+            if self._commit_unless_duplicate(batch, apply, size):
+                return True
+            source.put_back(original())
         except Exception as error:
             is_conflict = isinstance(error, TransactionConflict) or _is_race(error, items=len(batch))
             can_split = len(batch) > 1 and _may_be_split(error) and progress.failure is None
@@ -219,7 +231,7 @@ class Loads:
             progress.log.step(f"{progress.place}: split after {type(error).__qualname__}")
         finally:
             self._slowest_seconds = max(self._slowest_seconds, progress.runtime.monotonic() - began)
-        return True
+        return False
 
     def _commit_unless_duplicate(self, batch: Batch, apply: Callable[..., object], size: BatchSize) -> bool:
         """False if the batch must be applied again, because ``apply`` has not caught `AlreadyStaged`."""

@@ -1,0 +1,97 @@
+"""The one loop that calls a handler again within an attempt, and the reasons for which it does."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from typing import TYPE_CHECKING, Final, TypeVar
+
+from claim_check.backoff import Backoff
+from claim_check.consume.commit import TransactionConflict, pause_after
+from claim_check.consume.duplicate_events import DuplicateEvents, StagedAgain
+from claim_check.consume.frameworks.orms import watching_orms
+from claim_check.consume.frameworks.powertools import own_log_keys
+from claim_check.consume.races import MAX_CALLS, LostRace, NoTimeAfterRace
+from claim_check.errors import ChecksumMismatch
+from claim_check.payloads.room import StartOver
+
+if TYPE_CHECKING:
+    from claim_check.consume.permits import Permit
+    from claim_check.runtime import Deadline, Runtime
+
+_SHORTEST_CALL_SECONDS: Final = 0.02
+_LONGEST_DELAY_IN_CALLS: Final = 4
+_LONGEST_DELAY_SECONDS: Final = 1.0
+"""The longest delay is the larger of these two."""
+
+_Result = TypeVar("_Result")
+
+
+class Repeats:
+    """Counts the calls of a handler in one attempt, or those of ``apply`` for one batch of a load."""
+
+    def __init__(self, deadline: Deadline, runtime: Runtime, log_fields: Mapping[str, str | float | None]) -> None:
+        self._deadline = deadline
+        self._runtime = runtime
+        self._log_fields = log_fields
+        self._races = 0
+        self._conflicts = 0
+        self._failed_condition: object = None
+
+    def of_handler(self, call: Callable[[], _Result], permit: Permit, effect_token: str | None = None) -> _Result:
+        """Run ``call``, which opens a payload, calls a handler and commits, for as long as another call can help."""
+        telemetry = self._runtime.telemetry
+        duplicates = DuplicateEvents(telemetry, self._log_fields)
+        has_differed = False
+        with own_log_keys(), watching_orms(effect_token), duplicates.watching():
+            while True:
+                began = self._runtime.monotonic()
+                try:
+                    return call()
+                except (LostRace, TransactionConflict) as error:
+                    self.wait_after(error, began)
+                    continue
+                except (StagedAgain, ExceptionGroup) as error:
+                    if not duplicates.calls_again(error):
+                        raise
+                    continue
+                except ChecksumMismatch:  # the bytes of one response may have been damaged
+                    if has_differed:
+                        raise
+                    has_differed = True
+                    telemetry.log("warning", "the payload differs; it is read once more", **self._log_fields)
+                    continue
+                except StartOver as request:
+                    permit.spool_first |= request.spooled
+                telemetry.log("info", "the handler starts over when its payload is ready", **self._log_fields)
+                permit.start_over()  # not in the except block, whose traceback keeps the handler's data in memory
+
+    def wait_after(self, error: LostRace | TransactionConflict, began: float) -> None:
+        """Wait for the next call after one that began at this monotonic time, or raise if no other call follows."""
+        if isinstance(error, LostRace):
+            self._wait_after_race(error, max(_SHORTEST_CALL_SECONDS, self._runtime.monotonic() - began))
+        else:
+            self._conflicts += 1
+            pause_after(error, self._conflicts, self._deadline, self._runtime, self._log_fields)
+
+    def _wait_after_race(self, race: LostRace, call_seconds: float) -> None:
+        self._races += 1
+        is_certain = race.condition is None
+        if self._races >= MAX_CALLS or (not is_certain and race.condition == self._failed_condition):
+            raise race.error from None
+        self._failed_condition = race.condition
+        delay = _delay(self._races, call_seconds, self._runtime.random())
+        if self._deadline.stopping or self._deadline.remaining() <= delay + 2 * call_seconds:
+            if is_certain:
+                text = "an item changed after tx.get(), and no time is left to call the handler again"
+                raise NoTimeAfterRace(text) from None
+            raise race.error from None
+        self._runtime.telemetry.log(
+            "debug", "a condition failed; the handler is called again", attempts=self._races, **self._log_fields
+        )
+        self._runtime.sleep(delay)
+
+
+def _delay(calls: int, call_seconds: float, fraction: float) -> float:
+    """Anything from zero to a ceiling, which spreads the losers over more time than one call takes."""
+    cap = max(_LONGEST_DELAY_SECONDS, _LONGEST_DELAY_IN_CALLS * call_seconds)
+    return fraction * Backoff(base=call_seconds, cap=cap).ceiling(calls)
