@@ -150,7 +150,6 @@ class Loops:
         self._slowest_seconds = 0.0
         self._loops = 0
         self._items = 0
-        self._items_before_loop = 0
         self._in_loop = False
 
     @property
@@ -211,7 +210,6 @@ class Loops:
             raise InvalidSetting(_NESTED)
         self._in_loop = True
         self._loops += 1
-        self._items_before_loop = self._items
         self._progress.verify()
         self._steps.begin_loop(repeated=self._loops <= start.loops)
         self._end_step(None, self._progress.runtime.monotonic())
@@ -235,10 +233,9 @@ class Loops:
         """Called when there is another item, so that the handler has one left after an interruption."""
         progress = self._progress
         must_end = progress.is_time_to_pause(self._slowest_seconds)
-        must_end |= progress.is_interrupted_by_test(self._kept.items, before=self._items_before_loop)
         if must_end or now >= self._commit_at or self._steps.is_full() or self._is_due_after_failure():
             self._commit_if_possible()
-        if must_end:
+        if must_end or progress.deadline.stopping:  # a stop can arrive during the commit
             progress.pause()
         progress.deadline.check()
 

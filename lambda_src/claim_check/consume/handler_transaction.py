@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Final, Self, TypeVar
 
 from claim_check._former import former
 from claim_check.consume.duplicate_events import DuplicateEvents, current_duplicates
-from claim_check.errors import InvalidSetting
+from claim_check.errors import AlreadyStaged, InvalidSetting
 
 if TYPE_CHECKING:
     from claim_check.consume.progress import Progress
@@ -28,7 +28,7 @@ _OUTER_TRANSACTION: Final = (
 
 @former("resumable", "steps")
 class BaseTransaction(ABC):
-    """The base of each store's transaction. `claim_check.consume.loads.loads` uses the members with an underscore."""
+    """The base of each store's transaction. Loads use the members with an underscore."""
 
     _progress: Progress | None = None
     """That of the handler's call; None outside of a consumer."""
@@ -86,6 +86,33 @@ class BaseTransaction(ABC):
         if self._is_batch:
             raise InvalidSetting(_NESTED)
         return self._progress.loader(Loads, self).run(items, apply, size)
+
+    @abstractmethod
+    def end(self) -> object:
+        """Close the transaction to further writes, and return what is committed. Only the library calls this."""
+
+    def _apply_batch(self, batch: Self, apply: Callable[[list[_Item], Self], object], items: list[_Item]) -> None:
+        """Let ``apply`` write to the transaction of a batch, and raise unless that can be committed."""
+        progress = self._progress
+        assert progress is not None  # noqa: S101 - `load` has checked it
+        progress.attach(batch)
+        batch._is_batch = True
+        self._is_suspended = True
+        count = len(items)  # `apply` may change the list
+        try:
+            apply(items, batch)
+        finally:
+            self._is_suspended = False
+            progress.attach(self)
+            batch.end()
+        if batch._overflow is not None:  # `apply` has caught the error, and left the write out
+            raise batch._overflow
+        if batch._has_done_work and count > 1:  # likewise, and it may have left out the other items
+            raise AlreadyStaged
+        batch._check_flushed()
+        self._check_flushed()
+        if progress.failure is not None:  # in another thread, or `apply` has caught it
+            raise progress.failure
 
     def _check_not_suspended(self) -> None:
         if self._is_suspended and self._progress is not None:

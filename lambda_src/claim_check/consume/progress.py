@@ -62,7 +62,6 @@ class Progress:
         is_rerun: Whether the event was completed before, and an operator has reopened it.
         is_replacement: Whether ``start`` may have been committed from another file, which an operator has replaced.
         has_failed_before: Whether the previous call failed. A load then commits early, to get as far as it can.
-        pauses_early: Whether a load is interrupted often, which tests ask for.
         committed: What is committed now.
         place: The items that an error is about, such as ``item 7``.
         failure: What has ended a load. The call fails even if the handler catches it.
@@ -80,7 +79,6 @@ class Progress:
     is_rerun: bool
     has_failed_before: bool
     is_replacement: bool = False
-    pauses_early: bool = False
     committed: Position = field(init=False)
     place: str | None = field(default=None, init=False)
     failure: Exception | None = field(default=None, init=False)
@@ -169,10 +167,6 @@ class Progress:
     def is_time_to_pause(self, slowest_seconds: float) -> bool:
         """Whether the worker is stopping, or another step may not end in time."""
         return self.deadline.stopping or self.deadline.remaining() < PAUSE_SECONDS + 2 * slowest_seconds
-
-    def is_interrupted_by_test(self, items: int, *, before: int) -> bool:
-        """Whether a load that has ``before`` items ahead of it has doubled what earlier attempts committed of it."""
-        return self.pauses_early and items - before >= max(1, 2 * (self.start.items - before))
 
     def pause(self) -> None:
         """End the call if it has committed something. Otherwise it continues for as long as it may."""

@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import sys
 from collections.abc import Callable, Mapping, Sequence
+from contextlib import nullcontext
 from copy import deepcopy
 from functools import wraps
 from typing import TYPE_CHECKING, Any, Final
@@ -23,6 +24,7 @@ from claim_check.publish.producer import Producer
 from claim_check.telemetry import Level, Silent
 from claim_check.testing.clock import ManualClock
 from claim_check.testing.faults import Crash
+from claim_check.testing.interruptions import interrupting
 from claim_check.testing.objects import InMemoryObjects
 from claim_check.testing.queue import InMemoryQueues
 from claim_check.testing.results import Result, result_of
@@ -73,10 +75,10 @@ class Simulation:
         def watched(*arguments: object) -> object:
             self._errors.append(None)
             progress = getattr(arguments[-1], "_progress", None)
-            if progress is not None:
-                progress.pauses_early = self._interruptions > 0
+            interruptions = interrupting(arguments[-1], progress) if progress and self._interruptions else nullcontext()
             try:
-                result = call(*arguments)
+                with interruptions:
+                    result = call(*arguments)
             except Exception as error:
                 self._errors[-1] = error
                 raise

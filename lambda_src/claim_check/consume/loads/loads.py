@@ -69,10 +69,6 @@ _AT_THE_SAME_TIME: Final = "tx.load() was called while another load was running.
 _STILL_RUNNING: Final = "the handler returned while tx.load() was running. Fix: wait for threads and tasks"
 
 
-class _Discarded(Exception):
-    """In a test, the first batch is rolled back and applied again, which shows what ``apply`` remembers of it."""
-
-
 class _Digest(NamedTuple):
     """The parts of `Position.digest`.
 
@@ -104,7 +100,6 @@ class Loads:
         self._items_before = 0
         """Items of the loads before the current one."""
         self._slowest_seconds = 0.0
-        self._has_discarded = False
         self._running = threading.Lock()
 
     @property
@@ -139,17 +134,18 @@ class Loads:
             raise InvalidSetting(f"apply: of type {type(apply).__name__}. Fix: pass a function: tx.load(items, save)")
         if progress.start.loops and not progress.start.digest:
             raise InvalidSetting(_BEGUN_AS_LOOP)
-        batch_size = BatchSize(size, begins_small=progress.has_failed_before or progress.pauses_early)
+        batch_size = BatchSize(size, begins_small=progress.has_failed_before)
         self._check_only_read(_BEFORE_LOAD)
         progress.verify()
         self._file = hashlib.sha256(progress.content_id().encode()).hexdigest()[:_SHORT_LENGTH]
         source = ItemSource(items, progress.runtime.monotonic)
         self._loads += 1
         self._items_before = self._items
-        self._has_discarded = False
         self._digest.update(_NEXT_LOAD)
         self._skip_committed(source, are_lines=are_lines_of_payload(items))
-        self._apply_all(source, synchronous(apply), batch_size)
+        apply = synchronous(apply)
+        while self._apply_next(source, apply, batch_size):
+            pass
         progress.place = None
         return self._items - self._items_before
 
@@ -182,13 +178,6 @@ class Loads:
         self._readings.update(batch.readings)
         self._items += len(batch)
 
-    def _apply_all(self, source: ItemSource, apply: Callable[..., object], size: BatchSize) -> None:
-        progress = self._progress
-        while self._apply_next(source, apply, size):
-            pass
-        if progress.pauses_early and progress.has_advanced:  # shows what the code after the load depends on
-            progress.pause()
-
     def _apply_next(self, source: ItemSource, apply: Callable[..., object], size: BatchSize) -> bool:
         """Commit the next batch, however often it must be split or repeated. False if there are no more items."""
         progress = self._progress
@@ -198,8 +187,7 @@ class Loads:
             batch = self._take(source, size.current, bounded=size.is_automatic)
             if not batch:
                 return False
-            is_interrupted = progress.is_interrupted_by_test(self._items, before=self._items_before)
-            if is_interrupted or progress.is_time_to_pause(self._slowest_seconds):
+            if progress.is_time_to_pause(self._slowest_seconds):
                 progress.pause()
             progress.place = self._place(len(batch), line=batch.first_line)
             try:
@@ -221,7 +209,7 @@ class Loads:
         except Exception as error:
             is_conflict = isinstance(error, TransactionConflict) or _is_race(error, items=len(batch))
             can_split = len(batch) > 1 and _may_be_split(error) and progress.failure is None
-            if not (is_conflict or can_split or isinstance(error, _Discarded)):
+            if not (is_conflict or can_split):
                 raise
             progress.verify()
             source.put_back(original())
@@ -256,38 +244,16 @@ class Loads:
         began = progress.runtime.monotonic()
         with progress.transaction() as transaction:
             with errors_of_consistent_reads(transaction):
-                self._call(apply, batch, transaction)
-            if progress.pauses_early and not self._has_discarded:
-                self._has_discarded = True
-                raise _Discarded
+                self._handlers_transaction._apply_batch(transaction, apply, list(batch.items))  # noqa: SLF001 - not for handlers
             seconds = batch.seconds + progress.runtime.monotonic() - began
             refused = progress.commit(transaction.end(), position)
             if refused is not None:
                 raise error_of_refusal(transaction, refused)
         self._count(batch)
-        size.grow(len(batch), seconds=seconds, capacity=transaction._capacity(len(batch)))
-
-    def _call(self, apply: Callable[..., object], batch: Batch, transaction: Any) -> None:  # noqa: ANN401 - of any store
-        self._progress.attach(transaction)
-        transaction._is_batch = True
-        self._handlers_transaction._is_suspended = True
-        try:
-            apply(list(batch.items), transaction)
-        finally:
-            self._handlers_transaction._is_suspended = False
-            self._progress.attach(self._handlers_transaction)
-            transaction.end()
-        if transaction._overflow is not None:  # `apply` has caught the error, and left the write out
-            raise transaction._overflow
-        if transaction._has_done_work and len(batch) > 1:  # likewise, and it may have left out the other items
-            raise AlreadyStaged
-        transaction._check_flushed()
-        self._handlers_transaction._check_flushed()
-        if self._progress.failure is not None:  # in another thread, or `apply` has caught it
-            raise self._progress.failure
+        size.grow(len(batch), seconds=seconds, capacity=transaction._capacity(len(batch)))  # noqa: SLF001 - not for handlers
 
     def _check_only_read(self, text: str) -> None:
-        if done := self._handlers_transaction._end_reads():
+        if done := self._handlers_transaction._end_reads():  # noqa: SLF001 - not for handlers
             raise InvalidSetting(text.format(done))
 
     def _position_after(self, batch: Batch) -> Position:
