@@ -20,6 +20,19 @@ import typer.main
 PACKAGES = ("claim_check", "claim_check_cdk", "claim_check_ops")
 SOURCE_ROOTS = ("lambda_src", "constructs", "ops")
 
+INTERNAL = (
+    "claim_check.aws.s3.S3ObjectStore.",  # its members; the constructor is public
+    "claim_check.aws.webhooks.DynamoDbEndpoints",
+    "claim_check.consume.inbox.",
+    "claim_check.sql.Database.",
+    "claim_check.sql.PostgresInbox.",
+    "claim_check.sql.PostgresOutbox.",
+    "claim_check_ops.plan.",
+    "claim_check_ops.selection.",
+    "claim_check_ops.verify.",
+)
+"""Exported by accident. Records up to 0.4 keep what they have of these; later ones add nothing."""
+
 PASSES_ON = "**"
 """In place of an argument: a stand-in for a former name passes on the keywords that it does not list."""
 
@@ -33,9 +46,12 @@ def record(root: Path) -> dict:
     """Everything that a program can rely on in the checkout that this process imports."""
     names = {}
     for path in sorted(_exported(root) | _documented(root)):
-        described = describe(path)
-        if described is not None:
-            names[path] = described
+        described = None if path.startswith(INTERNAL) else describe(path)
+        if described is None:
+            continue
+        if f"{path}.".startswith(INTERNAL):
+            described.pop("members", None)
+        names[path] = described
     return {
         "names": names,
         "commands": commands(),

@@ -21,6 +21,7 @@ from claim_check.environment import Settings
 from claim_check.states import settings as state_settings
 from claim_check_cdk._compat import former_arguments as construct_arguments
 from tests.releases import record, surface
+from tests.releases.released_code import COMMITS
 from tests.support.templates import PROJECT
 
 RELEASES = {file.parent.name: file.parent for file in sorted(record.RELEASES.glob("*/surface.json"))}
@@ -133,8 +134,46 @@ def known_variables():
     return names
 
 
-def test_both_releases_are_recorded():
-    assert RELEASES.keys() >= {"0.1", "0.2"}
+def promises(release):
+    """The names, members and arguments of a record, each as its import path followed by the names within it."""
+    found = set()
+    for path, described in release["names"].items():
+        found.add((path,))
+        found.update((path, argument) for argument in described.get("arguments", ()))
+        for member, arguments in described.get("members", {}).items():
+            found.add((path, member))
+            found.update((path, member, argument) for argument in arguments or ())
+    return found
+
+
+def is_in_reference(path, *names):
+    """Whether the reference has a section on what is at a path, or a line if it has none, with these names in it."""
+    owner = path.rpartition(".")[2]
+    text = "".join(page.read_text(encoding="utf-8") for page in sorted((PROJECT / "docs" / "reference").glob("*.md")))
+    parts = re.split(r"^#{2,3} ", text, flags=re.MULTILINE)
+    sections = [part for part in parts if re.match(rf"(\w+\.)?{owner}\n", part)]
+    lines = [line for line in text.splitlines() if re.search(rf"[`\[]{owner}\b", line)]
+    return any(all(re.search(rf"`{name}\b", part) for name in names) for part in sections or lines)
+
+
+def undocumented_additions():
+    released = set().union(*(promises(recorded(release)) for release in RELEASES))
+    new = promises(surface.record(PROJECT)) - released
+    return sorted(".".join(promise) for promise in new if not is_in_reference(*promise))
+
+
+def test_all_releases_are_recorded():
+    assert RELEASES.keys() >= COMMITS.keys()
+
+
+def test_a_new_public_name_is_in_the_reference():
+    assert undocumented_additions() == []
+
+
+def test_an_undocumented_member_is_noticed_unless_its_class_is_internal(monkeypatch):
+    for path in ("claim_check.Message", "claim_check.consume.inbox.Inbox", "claim_check.aws.s3.S3ObjectStore"):
+        monkeypatch.setattr(pkgutil.resolve_name(path), "weight", 1, raising=False)
+    assert undocumented_additions() == ["claim_check.Message.weight"]
 
 
 @pytest.mark.parametrize("release", RELEASES)
