@@ -411,6 +411,16 @@ def test_a_read_in_the_former_loop_is_rejected(bank):
     assert bank.result.dead_lettered == "HandlerFailed"
 
 
+@pytest.mark.filterwarnings("ignore::DeprecationWarning")
+def test_a_read_after_the_former_loop_sees_its_writes(bank):
+    def deposit_then_withdraw(message, tx):
+        for _ in tx.resumable(range(3)):
+            tx.update(bank.table, A, "ADD balance :n", values={":n": 100})
+        bank.withdraw(message, tx)
+
+    assert bank.run(deposit_then_withdraw, interruptions=0) == [{**A, "balance": 1290}]
+
+
 def test_an_ingest_reads_and_repeats(bank):
     deposits = list(range(2000, 2010))
 

@@ -81,33 +81,62 @@ def store(request):
     return DynamoDb() if request.param == "dynamodb" else Postgres(request.getfixturevalue("database"))
 
 
-def test_the_event_is_sent_once_and_all_else_is_committed_with_a_warning(store):
+def test_a_duplicate_alone_completes_with_a_warning(store):
+    def handle(_, tx):
+        store.outbox.stage(event("shared"), tx)
+
+    assert store.deliver(handle) == store.warnings() == []
+    assert (store.deliver(handle), store.staged(), len(store.warnings())) == ([], ["shared"], 1)
+
+
+@pytest.mark.parametrize("other", ["write before", "write after", "event", "load before", "load after"])
+def test_a_duplicate_with_any_other_write_is_dead_lettered(store, other):
+    def load(tx):
+        tx.load(["loaded"], lambda names, batch: store.write(batch, *names))
+
+    def handle(_, tx):
+        if other == "write before":
+            store.write(tx, "twice")
+        if other == "load before":
+            load(tx)
+        store.outbox.stage(event("shared"), tx)
+        if other == "write after":
+            store.write(tx, "twice")
+        if other == "event":
+            store.outbox.stage(event("new"), tx)
+        if other == "load after":
+            load(tx)
+
+    store.deliver(lambda _, tx: store.outbox.stage(event("shared"), tx))
+    assert (store.deliver(handle), store.staged()) == (["AlreadyStaged"], ["shared"])
+    assert store.rows() == (["loaded"] if other == "load before" else [])
+    assert "catch AlreadyStaged" in store.world.telemetry.events("error")[-1]
+
+
+def test_a_handler_that_catches_it_chooses_which_writes_are_committed(store):
     def handler_of(name):
         def handle(_, tx):
-            store.write(tx, f"before {name}")
-            store.outbox.stage(event("shared"), tx)
-            store.outbox.stage(event(name), tx)
-            store.write(tx, f"after {name}")
+            with suppress(AlreadyStaged):
+                store.outbox.stage(event("shared"), tx)
+                store.write(tx, f"once {name}")
+            store.write(tx, f"always {name}")
 
         return handle
 
-    assert store.deliver(handler_of("a")) == store.warnings() == []
-    assert store.deliver(handler_of("b")) == []
-    assert (store.staged(), store.rows()) == (["a", "b", "shared"], ["after a", "after b", "before a", "before b"])
-    (warning,) = store.warnings()
-    assert "catches AlreadyStaged" in warning
+    assert store.deliver(handler_of("a")) == store.deliver(handler_of("b")) == store.warnings() == []
+    assert (store.staged(), store.rows()) == (["shared"], ["always a", "always b", "once a"])
 
 
-@pytest.mark.parametrize("catches, rows", [(True, ["0"]), (False, ["0", "1"])])
-def test_twice_in_one_transaction(store, catches, rows):
+@pytest.mark.parametrize("catches", [True, False])
+def test_twice_in_one_transaction(store, catches):
     def handle(_, tx):
         for name in "01":
             with suppress(AlreadyStaged) if catches else nullcontext():
                 store.outbox.stage(event("shared"), tx)
                 store.write(tx, name)
 
-    assert store.deliver(handle) == []
-    assert (store.staged(), store.rows(), len(store.warnings())) == (["shared"], rows, 0 if catches else 1)
+    outcome = (store.deliver(handle), store.staged(), store.rows())
+    assert outcome == (([], ["shared"], ["0"]) if catches else (["AlreadyStaged"], [], []))
 
 
 def test_a_handler_that_catches_it_for_one_type_still_does(store):
@@ -136,22 +165,24 @@ def test_other_content_under_the_same_id_is_a_conflict(store, in_one_transaction
 
 
 @pytest.mark.parametrize("catches", [False, True])
-def test_a_load_with_many_duplicates(store, catches):
-    calls = []
-
+def test_a_load_never_writes_for_a_duplicate(store, catches):
     def book(numbers, tx):
-        calls.append(numbers)
         for number in numbers:
             with suppress(AlreadyStaged) if catches else nullcontext():
                 store.outbox.stage(event(str(number % 3)), tx)
-                store.write(tx, f"{number:02}")
+                store.write(tx, str(number))
 
-    assert store.deliver(lambda _, tx: tx.load(range(20), book, size=10)) == []
-    assert (store.staged(), store.rows()) == (
-        ["0", "1", "2"],
-        [f"{number:02}" for number in range(3 if catches else 20)],
-    )
-    assert catches or len(calls) <= 4
+    assert store.deliver(lambda _, tx: tx.load(range(20), book, size=10)) == ([] if catches else ["AlreadyStaged"])
+    assert store.staged() == store.rows() == ["0", "1", "2"]
+
+
+def test_a_load_that_only_stages_sends_each_event_once(store):
+    def announce(numbers, tx):
+        for number in numbers:
+            store.outbox.stage(event(str(number // 3)), tx)
+
+    assert store.deliver(lambda _, tx: tx.load(range(20), announce, size=10)) == []
+    assert store.staged() == list("0123456")
 
 
 def test_a_thread_of_the_handler(store):
@@ -175,17 +206,20 @@ def test_a_transaction_that_commits_by_itself_is_never_repeated(store):
 
 @pytest.mark.integration
 @pytest.mark.parametrize("through", ["connection", "session"])
-def test_a_connection_or_a_session_within_the_handlers_transaction(database, through):
+@pytest.mark.parametrize("writes", [False, True])
+def test_a_connection_or_a_session_within_the_handlers_transaction(database, through, writes):
     store = Postgres(database)
 
     def handle(_, tx):
         with Session(sa.create_engine("postgresql+psycopg://", creator=tx.join)) as session:
             store.outbox.stage(event("shared"), session if through == "session" else tx.connection)
             session.commit()
-        store.write(tx, "row")
+        if writes:
+            store.write(tx, "row")
 
-    assert store.deliver(handle) == store.deliver(handle) == []
-    assert (store.staged(), store.rows()) == (["shared"], ["row", "row"])
+    assert store.deliver(handle) == []
+    assert (store.deliver(handle), store.rows()) == ((["AlreadyStaged"], ["row"]) if writes else ([], []))
+    assert store.staged() == ["shared"]
 
 
 @pytest.mark.integration
@@ -206,18 +240,19 @@ def test_another_process_commits_the_event_while_its_payload_is_uploaded(databas
         store.outbox.stage(Event("Booked", tenant_id="t-1", message_id="shared", payload=Raced(b"1")), tx)
         store.write(tx, "row")
 
-    assert (store.deliver(handle), store.staged(), store.rows()) == ([], ["shared"], ["row"])
-    assert len(store.warnings()) == 1
+    assert (store.deliver(handle), store.staged(), store.rows()) == (["AlreadyStaged"], ["shared"], [])
 
 
-def test_the_handler_of_an_ingest():
+@pytest.mark.parametrize("writes", [False, True])
+def test_the_handler_of_an_ingest(writes):
     outbox = InMemoryOutbox()
     with outbox.transaction() as tx:
         outbox.stage(event("shared"), tx)
 
     def put(_change, _stream, tx):
         outbox.stage(event("shared"), tx)
-        tx.put(ROWS, {"id": "a"})
+        if writes:
+            tx.put(ROWS, {"id": "a"})
 
     result = run_ingest(put, put, ("a", b"1"))
-    assert (result.dead_lettered, result.staged, result.rows("rows")) == (None, [], [{"id": "a"}])
+    assert (result.dead_lettered, result.writes) == ("AlreadyStaged" if writes else None, [])

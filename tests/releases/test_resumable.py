@@ -2,6 +2,7 @@
 
 import csv
 import math
+import re
 from contextlib import suppress
 from itertools import groupby
 
@@ -114,17 +115,18 @@ def test_a_bad_item_is_named_and_a_redrive_continues_but_a_rerun_starts_again():
     assert_loaded(world.table.applied, 300, times=2)
 
 
-def test_a_refused_condition_names_its_item():
+@pytest.mark.parametrize("count", [10, 200])
+def test_a_refused_condition_names_its_item(count):
     world = Fakes()
     sent = world.send()
     world.table.refuse_write = 6
 
     def handle(_, tx):
-        for number in tx.resumable(range(200)):
+        for number in tx.resumable(range(count)):
             tx.put(ROWS, {"id": number}, condition=Condition(expression="attribute_not_exists(id)"))
 
     world.settle(lambda: world.consumer(handle, max_attempts=1))
-    assert world.row(sent).last_message == "item 7: the condition of a write (Put on rows) does not hold"
+    assert re.fullmatch(r"item 7: the condition of .* \(Put on rows\) does not hold", world.row(sent).last_message)
     assert world.row(sent).state == "DEAD_LETTERED"
 
 
@@ -294,13 +296,13 @@ def test_the_warning_names_the_risk_and_the_replacement():
     assert warnings[0].filename == __file__
 
 
-def test_everything_is_committed_when_the_loop_ends():
+def test_a_loop_that_has_committed_commits_the_rest_when_it_ends():
     world = Fakes()
     sent = world.send()
 
     def handle(message, tx):
-        loader(world, 3)(message, tx)
-        assert_loaded(world.table.applied, 3)
+        loader(world, 150)(message, tx)
+        assert_loaded(world.table.applied, 150)
 
     world.deliver(world.consumer(handle))
     assert world.row(sent).state == "COMPLETED"
@@ -316,16 +318,16 @@ def test_a_loop_that_is_left_with_break_commits_its_items():
     assert_loaded(run(handle, interruptions=0).writes, 5)
 
 
-def test_an_error_keeps_the_finished_items():
+def test_an_error_after_a_commit_keeps_the_finished_items():
     def handle(_, tx):
-        calls = iter(range(1, 100))
-        for number in tx.resumable(range(1, 61)):
+        calls = iter(range(1, 200))
+        for number in tx.resumable(range(1, 361)):
             write(tx, number)
-            if next(calls) > 20:
+            if next(calls) > 120:
                 raise RetryLater("429", seconds=1)
 
     result = run(handle, interruptions=0)
-    assert_loaded(result.writes, 60)
+    assert_loaded(result.writes, 360)
     assert result.attempts == 3
 
 
@@ -343,9 +345,9 @@ def test_a_resumed_loop_does_not_hide_that_an_event_was_staged_before():
 
     interrupt(world, handle, commits=1)
     world.settle(lambda: world.consumer(handle))
-    assert world.row(sent).state == "COMPLETED"
-    assert [write.key["id"] for write in outbox.writes if write.table == "totals"] == ["a", "b", "a"]
-    assert (len(outbox.staged), world.telemetry.counts["AlreadyStaged"]) == (2, 1)
+    assert (world.row(sent).last_code, world.row(sent).position.items) == ("AlreadyStaged", 2)
+    assert [write.key["id"] for write in outbox.writes if write.table == "totals"] == ["a", "b"]
+    assert len(outbox.staged) == 2
 
 
 def test_nothing_is_committed_after_a_read_of_the_payload_has_failed_even_if_the_error_was_caught():

@@ -193,7 +193,7 @@ def test_a_query_is_no_write_so_collected_rows_are_not_passed(database, url, que
 
 
 @pytest.mark.parametrize("writes_first", [False, True])
-def test_errors_do_not_keep_a_loop_from_advancing(database, url, writes_first):
+def test_errors_do_not_keep_a_loop_that_has_committed_from_advancing(database, url, writes_first):
     def handle(_, tx):
         calls = iter(range(1, 100))
         for number in tx.resumable(range(60)):
@@ -204,17 +204,17 @@ def test_errors_do_not_keep_a_loop_from_advancing(database, url, writes_first):
             if not writes_first:
                 insert(tx, number)
 
-    assert run(handle, database=url, interruptions=0).error is None
+    assert run(handle, database=url, interruptions=1).error is None
     assert written(database) == list(range(60))
 
 
-def test_everything_is_committed_when_the_loop_ends(database, url):
+def test_a_loop_that_has_committed_commits_the_rest_when_it_ends(database, url):
     def handle(_, tx):
         for number in tx.resumable(range(3)):
             insert(tx, number)
         assert written(database) == [0, 1, 2]
 
-    assert run(handle, database=url, interruptions=0).error is None
+    assert run(handle, database=url, interruptions=1).error is None
 
 
 def through_a_temporary_table(tx):

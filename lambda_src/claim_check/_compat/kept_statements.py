@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING, Any, Final
 
 from psycopg.pq import TransactionStatus
@@ -115,8 +115,14 @@ class KeptStatements:
         with state.lock:
             return state.connection.execute(_USES_TEMPORARY_OR_DEFERRED).fetchone() == (True,)
 
-    def commits_at_return(self) -> bool:
+    def before_reading(self, commit: Callable[[], None]) -> None:
+        """A transaction sees its own writes."""
+
+    def join_handlers_commit(self) -> bool:
         return True
+
+    def item_of_write(self, index: int) -> int:  # noqa: ARG002 - the server does not say which
+        return 0
 
     def kept(self) -> KeptStatements:
         return self

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, NamedTuple
+from collections.abc import Callable, Mapping, Sequence
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 from claim_check._compat.merging import merged
 from claim_check.dynamodb.transaction import INBOX_ROW_BYTES
@@ -10,7 +11,8 @@ from claim_check.errors import CommitFailed, ConsumeError, InvalidSetting
 from claim_check.limits import TRANSACTION_MAX_BYTES, TRANSACTION_MAX_ITEMS
 
 if TYPE_CHECKING:
-    from claim_check.dynamodb.transaction import PendingWrites, TableWrite
+    from claim_check.dynamodb.reads import ItemReader
+    from claim_check.dynamodb.transaction import TableWrite, Transaction
 
 
 class _Kept(NamedTuple):
@@ -19,11 +21,27 @@ class _Kept(NamedTuple):
     item: int
 
 
-class KeptWrites:
-    """`claim_check._compat.resumable.Steps` of a `Transaction`, which itself holds only the present step."""
+class _ReaderAfterCommit(NamedTuple):
+    """``tx.get`` after a loop sees the writes of the loop, as it did in release 0.4."""
 
-    def __init__(self, pending: PendingWrites) -> None:
-        self._pending = pending
+    reader: ItemReader
+    commit: Callable[[], None]
+
+    def get(self, table: str, key: Mapping[str, Any]) -> Mapping[str, Any] | None:
+        self.commit()
+        return self.reader.get(table, key)
+
+    def holds(self, checks: Sequence[TableWrite]) -> bool:
+        return self.reader.holds(checks)
+
+
+class KeptWrites:
+    """`claim_check._compat.resumable.Steps` of a `Transaction`, which itself holds only the current step."""
+
+    def __init__(self, transaction: Transaction) -> None:
+        self._transaction = transaction
+        self._reader = transaction._reader
+        self._pending = transaction._pending
         self._kept: dict[object, _Kept] = {}
         self._bytes = 0
 
@@ -74,8 +92,21 @@ class KeptWrites:
     def needs_rest_of_transaction(self) -> bool:
         return False
 
-    def commits_at_return(self) -> bool:
-        return False
+    def before_reading(self, commit: Callable[[], None]) -> None:
+        if self._reader is not None:
+            self._transaction._reader = _ReaderAfterCommit(self._reader, commit)
+
+    def join_handlers_commit(self) -> bool:
+        pending = self._pending
+        if pending.reads or not self.keep(None):
+            return False
+        pending.identities = dict.fromkeys(self._kept)
+        pending.writes = [kept.write for kept in self._kept.values()]
+        pending.refusals = [kept.refusal for kept in self._kept.values()]
+        return True
+
+    def item_of_write(self, index: int) -> int:
+        return list(self._kept.values())[index].item if index < len(self._kept) else 0
 
     def kept(self) -> tuple[TableWrite, ...]:
         return tuple(kept.write for kept in self._kept.values())

@@ -2,12 +2,15 @@
 
 A *step* is what a handler writes before a loop, or for one item. Steps are never divided. The position is that of the
 last step that has written, so that a loop which collects items and writes them together loses none of them.
+
+Until its first commit, a loop behaves as in 0.3: its writes are committed with those that follow it, so a small file is
+all or nothing. From then on it also commits when it ends or fails, as in 0.4.
 """
 
 from __future__ import annotations
 
 import sys
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 from opcode import opname
 from typing import TYPE_CHECKING, Any, Final, Generic, Protocol, TypeVar
@@ -77,8 +80,14 @@ class Steps(Protocol):
     def needs_rest_of_transaction(self) -> bool:
         """Whether the kept steps may depend on what follows their loop, with which release 0.3 committed them."""
 
-    def commits_at_return(self) -> bool:
-        """Whether the handler's own commit contains the kept steps."""
+    def before_reading(self, commit: Callable[[], None]) -> None:
+        """Have a function called before each read that would not see the kept steps."""
+
+    def join_handlers_commit(self) -> bool:
+        """Make the kept steps part of the handler's own commit. False if they must be committed before it."""
+
+    def item_of_write(self, index: int) -> int:
+        """The number of the item that has made a write of that commit; 0 for none, or if it is not known."""
 
     def kept(self) -> Any:  # noqa: ANN401 - what `InboxTable.complete` of the same store takes
         """The writes of the kept steps."""
@@ -102,7 +111,7 @@ def resumable(transaction: Any, items: Iterable[_Item]) -> Resumable[_Item]:  # 
 def steps_of(transaction: Any) -> Steps:  # noqa: ANN401 - of any store
     """What keeps the writes of a transaction until they are committed."""
     if isinstance(transaction, Transaction):
-        return KeptWrites(transaction._pending)
+        return KeptWrites(transaction)
     from claim_check._compat.kept_statements import KeptStatements  # noqa: PLC0415 - psycopg is an extra
 
     return KeptStatements(transaction)
@@ -113,7 +122,7 @@ class Resumable(Generic[_Item]):
 
     Attributes:
         count: Items so far, with those that earlier attempts have committed. In the loop it is the number of the
-            present item, from 1. Behind the loop it is the total.
+            current item, from 1. After the loop it is the total.
     """
 
     def __init__(self, items: Iterable[_Item], loops: Loops) -> None:
@@ -156,6 +165,10 @@ class Loops:
     def reached(self) -> Position:
         return Position(self._loops, self._items)
 
+    @property
+    def _has_committed(self) -> bool:
+        return self._progress.committed.loops > 0
+
     def loop(self, items: Iterator[_Item]) -> Iterator[_Item]:
         """Skip the committed items, and commit between the others."""
         progress = self._progress
@@ -183,13 +196,15 @@ class Loops:
                     self._slowest_seconds = max(self._slowest_seconds, monotonic() - began)
         with self._final_errors():
             self._check_iterator()
-            if not self._steps.needs_rest_of_transaction():
+            if not self._has_committed:
+                self._steps.before_reading(self._commit_before_read)
+            elif not self._steps.needs_rest_of_transaction():
                 self._commit_if_possible()
         self._in_loop = False
         progress.place = None
 
     def finish(self, error: Exception | None) -> None:
-        """Commit the finished items of a loop that was left with ``break``, or by an error of a later item."""
+        """Deal with the finished items that are not committed yet."""
         progress = self._progress
         if type(progress.failure or error) is DeadlineExceeded and self._in_loop and not progress.has_advanced:
             progress.failure = DeadlineExceeded(_NOTHING_COMMITTED)
@@ -197,9 +212,17 @@ class Loops:
             raise progress.failure
         if error is None:
             progress.place = None
-            if not self._steps.commits_at_return():
+            if not self._steps.join_handlers_commit():
                 self._commit_if_possible()
-        elif not is_interruption(error) and self._steps.drop_step():
+        elif self._has_committed and not is_interruption(error) and self._steps.drop_step():
+            self._commit_if_possible()
+
+    def place_of_write(self, index: int) -> str | None:
+        item = self._steps.item_of_write(index)
+        return f"item {item}" if item else None
+
+    def _commit_before_read(self) -> None:
+        with self._final_errors():
             self._commit_if_possible()
 
     def _begin_loop(self) -> None:
@@ -242,8 +265,10 @@ class Loops:
     def _is_due_after_failure(self) -> bool:
         """Commit after 1, 2, 4 and so on new items, because the next error could undo the kept ones again."""
         progress = self._progress
+        if not (progress.has_failed_before and self._has_committed):
+            return False
         committed = progress.committed.items - progress.start.items
-        return progress.has_failed_before and self._kept.items - progress.start.items >= 2 * committed
+        return self._kept.items - progress.start.items >= 2 * committed
 
     def _commit_if_possible(self) -> None:
         if self._kept != self._progress.committed and self._steps.can_commit():

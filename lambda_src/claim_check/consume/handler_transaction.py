@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterable
 from typing import TYPE_CHECKING, Final, Self, TypeVar
 
 from claim_check._former import former
-from claim_check.consume.duplicate_events import DuplicateEvents, current_duplicates
+from claim_check.consume.duplicate_events import DuplicateEvents, check_duplicates, current_duplicates
 from claim_check.errors import AlreadyStaged, InvalidSetting
 
 if TYPE_CHECKING:
@@ -42,6 +42,9 @@ class BaseTransaction(ABC):
 
     _has_done_work = False
     """Whether the outbox has reported that one of the events was staged before."""
+
+    _uncaught_duplicate: str | None = None
+    """The type of an event that was staged before, and for which ``stage`` has returned instead of raising."""
 
     _is_standalone = False
     """Whether it is that of ``outbox.transaction()``, not of a handler."""
@@ -109,6 +112,7 @@ class BaseTransaction(ABC):
             raise batch._overflow
         if batch._has_done_work and count > 1:  # likewise, and it may have left out the other items
             raise AlreadyStaged
+        check_duplicates(batch)
         batch._check_flushed()
         self._check_flushed()
         if progress.failure is not None:  # in another thread, or `apply` has caught it
@@ -122,6 +126,10 @@ class BaseTransaction(ABC):
     @abstractmethod
     def _end_reads(self) -> str | None:
         """Release what reads have held. If there was more than reads, returns what, such as ``written``."""
+
+    @abstractmethod
+    def _has_writes(self) -> bool:
+        """Whether a commit would change anything."""
 
     def _check_flushed(self) -> None:  # noqa: B027 - only PostgreSQL has such libraries
         """Raise if a library holds writes of which the transaction knows nothing."""
@@ -149,6 +157,12 @@ def note_standalone(transaction: object) -> None:
     """Record that a transaction commits by itself, even if a handler has opened it."""
     if isinstance(transaction, BaseTransaction):
         transaction._is_standalone = True  # noqa: SLF001 - its module
+
+
+def note_uncaught_duplicate(transaction: object, event_type: str) -> None:
+    """Record that ``stage`` has left out an event, although the handler does not know."""
+    if isinstance(transaction, BaseTransaction):
+        transaction._uncaught_duplicate = event_type  # noqa: SLF001 - its module
 
 
 def note_done_work(transaction: object) -> None:

@@ -7,7 +7,7 @@ from contextlib import AbstractContextManager
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, Final, Protocol, TypeVar
 
-from claim_check.consume.duplicate_events import DuplicateEvents, current_duplicates
+from claim_check.consume.duplicate_events import DuplicateEvents, check_duplicates, current_duplicates
 from claim_check.consume.inbox.rows import PAUSED, Position
 from claim_check.consume.races import is_interruption
 from claim_check.errors import ConsumeError, InvalidPayload, InvalidSetting, WorkerStopped
@@ -48,6 +48,9 @@ class Loader(Protocol):
     def finish(self, error: Exception | None) -> None:
         """Called when the handler has returned, or has raised an error."""
 
+    def place_of_write(self, index: int) -> str | None:
+        """The item that has made a write of the handler's own commit, if any has."""
+
 
 @dataclass(kw_only=True, slots=True)
 class Progress:
@@ -83,6 +86,7 @@ class Progress:
     place: str | None = field(default=None, init=False)
     failure: Exception | None = field(default=None, init=False)
     duplicates: DuplicateEvents | None = field(default_factory=current_duplicates.get, init=False)
+    _handlers_transaction: object = field(default=None, init=False)
     _loader: Loader | None = field(default=None, init=False)
 
     def __post_init__(self) -> None:
@@ -107,6 +111,7 @@ class Progress:
         Raises:
             InvalidSetting: The handler has returned before it reached the committed position.
         """
+        self._handlers_transaction = transaction
         self.attach(transaction)
         try:
             handler(message, transaction)
@@ -114,6 +119,7 @@ class Progress:
             self._finish(error)
             raise
         self._finish(None)
+        check_duplicates(transaction, has_loaded=self.committed.loops > 0)
 
     def attach(self, transaction: Any) -> None:  # noqa: ANN401 - of any store
         """Make a transaction the one in which the handler writes."""
@@ -135,6 +141,10 @@ class Progress:
                 f"an earlier attempt committed {self.start.items:,} items of a load, but the handler returned after "
                 f"{reached.items:,}. Fix: load the same items in each attempt, {SKIP_FIX}"
             )
+
+    def note_refusal(self, index: int) -> None:
+        """Record which item the rejected write of the handler's own commit is about."""
+        self.place = None if self._loader is None else self._loader.place_of_write(index)
 
     def other_items(self, text: str) -> Exception:
         """The error for items that differ from the committed ones. A handler can be rolled back, so that is retried."""
@@ -158,6 +168,7 @@ class Progress:
 
     def commit(self, writes: object, position: Position) -> int | None:
         """Commit writes together with a position. Returns the number of a rejected write."""
+        check_duplicates(self._handlers_transaction, has_loaded=True)
         self.verify()
         refused = self.advance(writes, position)
         if refused is None:

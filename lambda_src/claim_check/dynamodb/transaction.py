@@ -413,6 +413,9 @@ class Transaction(BaseTransaction, RacingTransaction):
             return "written"
         return "called tx.get()" if self._pending.reads else None
 
+    def _has_writes(self) -> bool:
+        return any(write.action != "ConditionCheck" for write in self._pending.writes)
+
     def _capacity(self, items: int) -> int | None:
         count = self._count()
         if not count:

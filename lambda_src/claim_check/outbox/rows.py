@@ -150,8 +150,7 @@ def staged_before(row: OutboxRow, fingerprint: str) -> AlreadyStaged | Conflict:
     if row.fingerprint == fingerprint:
         return AlreadyStaged(
             f"message {row.message_id}: is already in the outbox, {row.state}, and the writes that went with it "
-            "are committed. Fix: catch AlreadyStaged, which means that this work is done; in a handler, you can "
-            "also stage with its tx"
+            "are committed. Fix: catch AlreadyStaged, which means that this work is done"
         )
     return Conflict(f"message {row.message_id}: is in the outbox with different content, event type, or event version")
 

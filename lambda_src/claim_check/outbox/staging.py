@@ -15,6 +15,7 @@ from claim_check.consume.handler_transaction import (
     duplicates_of,
     note_done_work,
     note_standalone,
+    note_uncaught_duplicate,
     repeats_completed_work,
 )
 from claim_check.errors import AlreadyStaged, Conflict, InvalidEvent
@@ -112,9 +113,8 @@ class Outbox:
 
         Raises:
             AlreadyStaged: This event and the writes that went with it were already committed, so there's nothing left
-                to do. A handler that stages with its own ``tx`` doesn't need to catch this: it's called again, and its
-                other writes are committed without sending the event twice. It's never raised during
-                ``claim-check inbox rerun``.
+                to do. If a handler doesn't catch this, its message is dead-lettered, unless the handler writes
+                nothing else. It's never raised during ``claim-check inbox rerun``.
             Conflict: An event with the same ID but different content was already committed.
             InvalidEvent: The event is invalid, or ``tx`` has no open transaction. Nothing was written.
             PublishError: The upload failed, or its outcome is unknown. It's safe to retry.
@@ -126,10 +126,9 @@ class Outbox:
         owner = self._handlers_transaction(joined) or tx
         duplicates = duplicates_of(owner)
         is_uncaught = duplicates is not None and duplicates.is_uncaught(event.event_type)
+        is_repeated = repeats_completed_work(owner)
         try:
-            return self._stage(
-                name, event, joined, trace_header, allows_duplicate=is_uncaught or repeats_completed_work(owner)
-            )
+            staged, is_new = self._stage(name, event, joined, trace_header, allows_duplicate=is_uncaught or is_repeated)
         except Conflict:
             note_done_work(owner)
             raise
@@ -141,6 +140,9 @@ class Outbox:
             staged_again.event_type = event.event_type
             staged_again.place = duplicates.place_of(event.event_type)
             raise staged_again from None
+        if not (is_new or is_repeated):
+            note_uncaught_duplicate(owner, event.event_type)
+        return staged
 
     async def stage_async(
         self, event: Event, tx: object, *, destination: str | None = None, trace_header: str | None = None
@@ -211,7 +213,8 @@ class Outbox:
 
     def _stage(
         self, name: str, event: Event, tx: object, trace_header: str | None, *, allows_duplicate: bool
-    ) -> Staged:
+    ) -> tuple[Staged, bool]:
+        """The event, and whether this call has added it."""
         producer = self._producers[name]
         key = self._known_key(name, event)
         present = self._store.rows([key], tx).get(key) if key else None
@@ -223,7 +226,7 @@ class Outbox:
             raise staged_before(present, row.fingerprint)
         is_new = present is None and self._add(row, tx, allows_duplicate=allows_duplicate)
         self._runtime.telemetry.log("info", "staged" if is_new else "staged before", **row.log_fields)
-        return _staged(present or row, prepared)
+        return _staged(present or row, prepared), is_new
 
     def _add(self, row: OutboxRow, tx: object, *, allows_duplicate: bool) -> bool:
         """False if this transaction has the row already, or another one has just committed it."""

@@ -498,7 +498,7 @@ def test_a_transaction_without_an_inbox_row_names_the_alternative():
 
 
 @pytest.mark.parametrize("commits", [1, 2])
-def test_a_resumed_load_reports_that_an_event_was_staged_before_and_applies_its_item(commits):
+def test_a_resumed_load_stops_before_an_item_whose_event_was_staged_before(commits):
     outbox = InMemoryOutbox()
     world = Fakes()
     world.table.applied = outbox.writes
@@ -514,9 +514,9 @@ def test_a_resumed_load_reports_that_an_event_was_staged_before_and_applies_its_
 
     interrupt(world, handle, commits=commits)
     world.settle(lambda: world.consumer(handle))
-    assert world.row(sent).state == "COMPLETED"
-    assert [write.key["id"] for write in outbox.writes if write.table == "totals"] == ["a", "b", "a"]
-    assert (len(outbox.staged), world.telemetry.counts["AlreadyStaged"]) == (2, 1)
+    assert (world.row(sent).last_code, world.row(sent).position.items) == ("AlreadyStaged", 2)
+    assert [write.key["id"] for write in outbox.writes if write.table == "totals"] == ["a", "b"]
+    assert len(outbox.staged) == 2
 
 
 def test_a_function_that_catches_already_staged_around_its_batch_leaves_out_only_that_item():

@@ -221,6 +221,12 @@ def test_the_core_imports_no_store_and_no_optional_feature(package: str, allowed
     assert parts_imported_by(package) - IN_THE_ROOT - {package} == set(allowed.split())
 
 
+def test_only_a_load_imports_the_code_of_loads() -> None:
+    loads = "claim_check.consume.loads"
+    users = {module for module, names in import_graph().items() if any(within(name, loads) for name in names)}
+    assert {module for module in users if not within(module, loads)} == {"claim_check.consume.handler_transaction"}
+
+
 def test_current_code_reaches_former_names_only_through_the_hooks() -> None:
     current = [path for path in sources(LIBRARY) if "_compat" not in path.parts]
     assert offences(current, lambda name: within(name, "claim_check._compat")) == []

@@ -53,13 +53,12 @@ def test_an_ingest_sees_what_it_has_staged():
 def test_a_duplicate_in_a_task_group_is_no_failure(in_load):
     outbox = InMemoryOutbox()
 
-    async def book(names, tx):
+    async def book(_names, tx):
         async with asyncio.TaskGroup() as group:
             group.create_task(asyncio.to_thread(outbox.stage, billed(), tx))
-        tx.put(BOOKINGS, {"pk": names[0]})
 
     def handle(message, tx):
         return tx.load([message.message_id], book) if in_load else book([message.message_id], tx)
 
     result = twice(handle)
-    assert (len(result.rows("bookings")), len(result.staged), result.dead_lettered) == (2, 1, None)
+    assert (len(result.staged), result.dead_lettered) == (1, None)

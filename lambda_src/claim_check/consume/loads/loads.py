@@ -110,6 +110,9 @@ class Loads:
         if self._running.locked():
             self._progress.failure = error or InvalidSetting(_STILL_RUNNING)
 
+    def place_of_write(self, index: int) -> None:
+        """No item writes to the handler's own transaction."""
+
     def run(self, items: Iterable[Any], apply: Callable[..., object], size: int | None) -> int:
         """See `BaseTransaction.load`."""
         progress = self._progress
