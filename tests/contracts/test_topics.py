@@ -227,5 +227,5 @@ def test_an_outbox_publishes_to_a_fifo_topic_which_keeps_the_order(clients: Clie
 def test_events_of_a_bus_have_no_attributes() -> None:
     settings = ProducerSettings(bucket="b", queue_url=BUS, before_send_seconds=3600)
     made = producer(settings, clients=Answers("events"))
-    with pytest.raises(InvalidEvent, match="attributes: kind, but EventBridge events have no groups"):
+    with pytest.raises(InvalidEvent, match="attributes: kind, but EventBridge events have no attributes"):
         made.publish(Event("Scanned", tenant_id="acme", payload=b"{}", attributes={"kind": "b2b"}))

@@ -101,7 +101,7 @@ class Preparation:
         if event.attributes and is_event_bus(self.queue_url):
             raise InvalidEvent(
                 "attributes",
-                f"{', '.join(event.attributes)}, but EventBridge events have no groups",
+                f"{', '.join(event.attributes)}, but EventBridge events have no attributes",
                 limit="no attributes",
                 fix="use domain_ref, which rules can match, too",
             )
