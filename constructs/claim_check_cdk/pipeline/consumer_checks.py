@@ -15,16 +15,15 @@ from claim_check.function_names import module_and_function, names_a_function
 from claim_check.limits import (
     LAMBDA_MIN_TEMP_MIB,
     SQS_MAX_BATCH_ENTRIES,
-    SQS_MAX_VISIBILITY_SECONDS,
     START_SECONDS,
     STOP_SECONDS,
 )
-from claim_check_cdk.pipeline.message_queue import VISIBILITY_FACTOR
 from claim_check_cdk.pipeline.parts import PipelineQueue
 from claim_check_cdk.pipeline.payload_bucket import check_names
 from claim_check_cdk.pipeline.queue_consumer import (
     FunctionSize,
 )
+from claim_check_cdk.rules.queues import least_visibility
 from claim_check_cdk.shared.bundling import has_function
 from claim_check_cdk.shared.code_folders import how_to_find
 from claim_check_cdk.shared.postgres_store import PostgresStore
@@ -197,7 +196,7 @@ def check_given_queue(
     seconds = known_seconds(timeout)
     if visibility is None or seconds is None:
         return
-    least = min(VISIBILITY_FACTOR * seconds + (known_seconds(window) or 0), SQS_MAX_VISIBILITY_SECONDS)
+    least = least_visibility(seconds, known_seconds(window) or 0)
     mistakes.require(
         visibility >= least,
         "queue",
