@@ -11,7 +11,7 @@ from claim_check.aws import wiring
 from claim_check.aws.session import Clients
 from claim_check.errors import InvalidSetting
 from claim_check.runtime import Runtime
-from claim_check.testing.telemetry import RecordedTelemetry
+from tests.support.fakes.telemetry import RecordedTelemetry
 from tests.support.harness import documents, settings
 
 pytestmark = pytest.mark.integration

@@ -13,7 +13,6 @@ import pytest
 import claim_check
 import claim_check_cdk
 from claim_check import errors, settings, tables, telemetry, testing
-from claim_check.consume.dead_lettering import dead_letter_copy
 from claim_check.consume.inbox import InboxRow
 from claim_check.dead_letters.messages import redriven_copy
 from claim_check.foreign import extended_client
@@ -22,6 +21,7 @@ from claim_check.messages.delivery import Delivery
 from claim_check.messages.envelope import decode, encode
 from claim_check.metrics import Metric
 from claim_check.tables import InboxState, LedgerState, OutboxState
+from tests.support.dead_letters import dead_letter_copy
 from tests.support.pages import DOCS, ROOT, blocks
 
 REFERENCE = DOCS / "reference"

@@ -31,7 +31,7 @@ from claim_check.messages.delivery import from_api
 from claim_check.payloads.objects import OpenedObject
 from claim_check.runtime import Runtime
 from claim_check.settings import ConsumerSettings
-from claim_check.testing.telemetry import RecordedTelemetry
+from tests.support.fakes.telemetry import RecordedTelemetry
 
 STOPPED = "STOPPED"
 

@@ -21,7 +21,6 @@ from claim_check.aws.dynamodb import from_dynamodb
 from claim_check.aws.inbox_table import inbox_row
 from claim_check.aws.sqs import SqsQueue
 from claim_check.aws.wiring import producer
-from claim_check.consume.dead_lettering import dead_letter_copy
 from claim_check.consume.inbox import InboxRow
 from claim_check.dead_letters.archive import ArchivedMessage
 from claim_check.errors import ErrorCode
@@ -31,6 +30,7 @@ from claim_check.tables import PARTITION_KEY, inbox_key
 from claim_check_examples.documents import document_key
 from demo.deployment import Deployment
 from demo.waiting import wait_until
+from tests.support.dead_letters import dead_letter_copy
 from tests.support.deployed import run_command
 from tests.support.effort import effort
 

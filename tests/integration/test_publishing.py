@@ -25,9 +25,9 @@ from claim_check.payloads.verified_stream import VerifiedStream
 from claim_check.publish.producer import Producer
 from claim_check.runtime import Runtime
 from claim_check.settings import ProducerSettings
-from claim_check.testing.telemetry import RecordedTelemetry
 from claim_check_ops.local import EmbeddedAws
 from tests.support.examples import load
+from tests.support.fakes.telemetry import RecordedTelemetry
 
 pytestmark = pytest.mark.integration
 

@@ -6,7 +6,6 @@ import itertools
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 
-from claim_check.consume.dead_lettering import dead_letter_copy
 from claim_check.consume.message import Message
 from claim_check.dead_letters.archive import ArchivedMessage, decode_archived
 from claim_check.dead_letters.archive_job import DeadLetterJob
@@ -16,6 +15,7 @@ from claim_check.errors import PermanentError
 from claim_check.limits import DAY_SECONDS
 from claim_check.messages.delivery import Delivery
 from claim_check.settings import DeadLetterSettings
+from tests.support.dead_letters import dead_letter_copy
 from tests.support.fakes.archive import FakeArchive
 from tests.support.fakes.inbox_reader import FakeInboxReader
 from tests.support.harness import CONSUMER, TTL_SECONDS, Fakes

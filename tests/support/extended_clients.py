@@ -17,9 +17,9 @@ from claim_check.publish.producer import Producer
 from claim_check.runtime import Runtime
 from claim_check.settings import ConsumerSettings, ForeignMessages, ProducerSettings, WireFormat
 from claim_check.tables import OPEN_INDEX, OPEN_SHARD, OPEN_SINCE, PARTITION_KEY
-from claim_check.testing.telemetry import RecordedTelemetry
 from claim_check_ops.local import EmbeddedAws
 from demo.extended_client import sns_client, sqs_client
+from tests.support.fakes.telemetry import RecordedTelemetry
 
 TENANT, EVENT_TYPE = "t-1", "OrderPlaced"
 LARGE = "a large order, € included; " * 12_000

@@ -29,8 +29,8 @@ from claim_check.testing.faults import Faults
 from claim_check.testing.inbox import InMemoryInbox
 from claim_check.testing.objects import InMemoryObjects
 from claim_check.testing.queue import InMemoryQueues, StoredMessage
-from claim_check.testing.telemetry import RecordedTelemetry
 from claim_check.wire_format import ATTRIBUTE_DEAD_LETTERED
+from tests.support.fakes.telemetry import RecordedTelemetry
 
 CONSUMER = "documents"
 BUCKET = "payloads-bucket"

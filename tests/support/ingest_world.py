@@ -23,9 +23,9 @@ from claim_check.testing.clock import ManualClock
 from claim_check.testing.faults import Faults
 from claim_check.testing.ledger import InMemoryLedger
 from claim_check.testing.queue import InMemoryQueues
-from claim_check.testing.telemetry import RecordedTelemetry
 from tests.support.fakes.ingest import BUCKET, FakeBucket
 from tests.support.fakes.reconciliation import FakeCheckpoint
+from tests.support.fakes.telemetry import RecordedTelemetry
 
 TARGET = Table("target", "key")
 TOMBSTONE_SECONDS = 45 * 86_400

@@ -13,9 +13,9 @@ from claim_check.errors import ERROR_CODES, PermanentError, PublishError
 from claim_check.messages.delivery import MessageAttribute
 from claim_check.messages.envelope import encode
 from claim_check.messages.event import Event
-from claim_check.testing.telemetry import RecordedTelemetry
 from claim_check.wire_format import ATTRIBUTE_PAYLOAD_SIZE, ATTRIBUTE_REDRIVE
 from tests.support import archive_world, foreign_world, harness, reconciliation_world
+from tests.support.fakes.telemetry import RecordedTelemetry
 from tests.support.ingest_world import IngestWorld
 from tests.support.outbox_world import OutboxWorld
 from tests.support.upload_world import UploadWorld, declaration

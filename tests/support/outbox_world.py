@@ -24,8 +24,8 @@ from claim_check.testing.clock import ManualClock
 from claim_check.testing.faults import Faults
 from claim_check.testing.objects import InMemoryObjects
 from claim_check.testing.queue import InMemoryQueues
-from claim_check.testing.telemetry import RecordedTelemetry
 from tests.support.fakes.outbox_table import OUTBOX, FakeOutboxTable
+from tests.support.fakes.telemetry import RecordedTelemetry
 
 BUCKET = "payloads-bucket"
 DESTINATION = "invoices"

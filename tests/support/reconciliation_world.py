@@ -16,11 +16,11 @@ from claim_check.tables import InboxState, OutboxState
 from claim_check.testing.clock import ManualClock
 from claim_check.testing.faults import Faults
 from claim_check.testing.objects import InMemoryObjects
-from claim_check.testing.telemetry import RecordedTelemetry
 from tests.support.fakes.inbox_reader import FakeInboxReader
 from tests.support.fakes.object_listing import FakeListing
 from tests.support.fakes.outbox_table import FakeOutboxTable
 from tests.support.fakes.reconciliation import FakeCheckpoint
+from tests.support.fakes.telemetry import RecordedTelemetry
 
 BUCKET = "payloads-bucket"
 TENANT = "t-1"

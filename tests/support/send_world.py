@@ -10,8 +10,8 @@ from claim_check.testing.clock import ManualClock
 from claim_check.testing.faults import Faults
 from claim_check.testing.objects import InMemoryObjects
 from claim_check.testing.queue import InMemoryQueues
-from claim_check.testing.telemetry import RecordedTelemetry
 from claim_check_ops.send import File, Sent, send_files
+from tests.support.fakes.telemetry import RecordedTelemetry
 
 STANDARD = "https://sqs/0/documents"
 FIFO = "https://sqs/0/documents.fifo"

@@ -23,7 +23,7 @@ from claim_check.outbox.failed import FailedRows
 from claim_check.outbox.relay import Relay
 from claim_check.outbox.sweep import Sweep
 from claim_check.runtime import Runtime
-from claim_check.testing.telemetry import RecordedTelemetry
+from tests.support.fakes.telemetry import RecordedTelemetry
 
 TENANT = "acme"
 CONSUMER = "orders"

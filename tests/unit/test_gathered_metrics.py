@@ -11,7 +11,7 @@ import pytest
 
 from claim_check.metrics import Metric
 from claim_check.telemetry.gathered_metrics import GatheredMetrics
-from claim_check.testing.telemetry import RecordedTelemetry
+from tests.support.fakes.telemetry import RecordedTelemetry
 from tests.support.harness import Fakes
 
 PRELUDE = """

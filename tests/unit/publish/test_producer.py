@@ -43,8 +43,8 @@ from claim_check.testing.clock import ManualClock
 from claim_check.testing.faults import Crash, Faults, When
 from claim_check.testing.objects import InMemoryObjects
 from claim_check.testing.queue import InMemoryQueues, StoredMessage, size_of
-from claim_check.testing.telemetry import RecordedTelemetry
 from tests.support.effort import effort
+from tests.support.fakes.telemetry import RecordedTelemetry
 
 STANDARD, FIFO = "https://sqs/0/documents", "https://sqs/0/documents.fifo"
 BUCKET = "bucket"

@@ -14,7 +14,7 @@ from claim_check.testing.clock import ManualClock
 from claim_check.testing.faults import Faults
 from claim_check.testing.objects import InMemoryObjects
 from claim_check.testing.queue import InMemoryQueues
-from claim_check.testing.telemetry import RecordedTelemetry
+from tests.support.fakes.telemetry import RecordedTelemetry
 
 QUEUE = "https://sqs/0/documents"
 CONTENT = bytes(range(256)) * (3 * CHUNK_BYTES // 256)

@@ -17,8 +17,8 @@ from claim_check.states.settings import StateSettings
 from claim_check.testing.clock import ManualClock
 from claim_check.testing.objects import InMemoryObjects
 from claim_check.testing.queue import InMemoryQueues
-from claim_check.testing.telemetry import RecordedTelemetry
 from tests.support.fakes.aws_clients import FakeSts
+from tests.support.fakes.telemetry import RecordedTelemetry
 
 LEAST = {
     "CLAIM_CHECK_BUCKET": "b",

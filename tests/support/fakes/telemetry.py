@@ -42,11 +42,13 @@ class RecordedTelemetry:
             self.lines.append(LogLine(level, event, rules.allowed(fields)))
 
     def count(self, metric: str, value: float = 1) -> None:
+        """Combine the value with the earlier ones of the metric."""
         with self._lock:
             self.counts[metric] = rules.combine(metric, self.counts.get(metric), value)
             self._pending[metric] = rules.combine(metric, self._pending.get(metric), value)
 
     def flush(self) -> None:
+        """Remember what was counted since the last flush."""
         with self._lock:
             if self._pending:
                 self.flushed.append(dict(self._pending))
