@@ -437,7 +437,8 @@ class WebhookSettings(Settings):
     Attributes:
         table: The table that lists the endpoints.
         secret: The ARN of the secret that each endpoint's signing secret is derived from.
-        delays: The delay in seconds before each retry. Default: 51 attempts in 38 minutes.
+        delays: The delay in seconds before each retry. Default: 51 attempts over at least 38 minutes, and up to a
+            day while the endpoint is paused.
         allow_private: Whether endpoints can have private IP addresses.
     """
 

@@ -45,6 +45,9 @@ _RECORDING_SECONDS: Final = 2
 _SHORTEST_SCHEDULE_SECONDS: Final = 60
 """Attempts take time themselves, so a schedule of a few seconds could not end by the clock."""
 
+_DEFAULT_SCHEDULE_SECONDS: Final = DAY_SECONDS
+"""The default delays add up to only 38 minutes, but waiting for a paused endpoint uses no attempts."""
+
 _LOG: Final = logging.getLogger(__name__)
 
 
@@ -59,7 +62,8 @@ class Webhooks:
         secrets: Returns what `signing_secrets` takes.
         link_to: Makes a short-lived link to a payload, whose response names its compression in ``Content-Encoding``.
         runtime: Time.
-        delays: Seconds before the second and each later attempt. Their sum is the time after which retries end.
+        delays: Seconds before the second and each later attempt. Their sum is the time after which retries end,
+            except that the default delays leave a day to wait for a paused endpoint.
         allow_private: Whether endpoints can have private addresses.
     """
 
@@ -74,6 +78,8 @@ class Webhooks:
 
     @property
     def _schedule_seconds(self) -> float:
+        if tuple(self.delays) == WEBHOOK_DELAYS:
+            return _DEFAULT_SCHEDULE_SECONDS
         return max(sum(self.delays), _SHORTEST_SCHEDULE_SECONDS)
 
     def handle(self, message: Message) -> None:

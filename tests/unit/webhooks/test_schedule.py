@@ -8,7 +8,7 @@ import pytest
 
 from claim_check.consume import batch
 from claim_check.errors import ErrorCode
-from claim_check.limits import SQS_MAX_RECEIVE_COUNT, WEBHOOK_DELAYS
+from claim_check.limits import DAY_SECONDS, SQS_MAX_RECEIVE_COUNT, WEBHOOK_DELAYS
 from claim_check.webhooks.breaker import MAX_PAUSE_SECONDS
 from claim_check.webhooks.endpoints import OPEN_SECONDS
 from claim_check.webhooks.https import TIMEOUT, Answer
@@ -18,8 +18,12 @@ from tests.support.serial_executor import HereAndNow
 from tests.support.webhook_world import Deliveries
 
 DOWN = Answer("503", 503)
-SCHEDULE = sum(WEBHOOK_DELAYS)
+DELAYS = (*WEBHOOK_DELAYS[:-1], 61)
+"""Almost the default delays, which are the only ones whose sum doesn't end the retries."""
+SCHEDULE = sum(DELAYS)
 LATEST = SCHEDULE + OPEN_SECONDS + MAX_PAUSE_SECONDS + 30
+DEFAULT_OVERRUN = 240
+"""How long after the end of the default schedule, whose pauses are longer, an event is dead-lettered."""
 
 
 @pytest.fixture(autouse=True)
@@ -30,6 +34,7 @@ def _one_thread(monkeypatch: pytest.MonkeyPatch) -> None:
 
 def failing(monkeypatch: pytest.MonkeyPatch, events: int, answer: Answer = DOWN) -> Deliveries:
     deliveries = Deliveries(monkeypatch, InMemoryEndpoints("https://dead"))
+    deliveries.handler = replace(deliveries.handler, delays=DELAYS)
     deliveries.answers = lambda _: answer
     for _ in range(events):
         deliveries.world.send()
@@ -46,6 +51,21 @@ def test_all_events_are_dead_lettered_when_the_schedule_is_over(
     deliveries.settle(rounds=3000)
     assert [code for _, code in world.dead_lettered()] == [ErrorCode.ENDPOINT_FAILED] * events
     assert all(SCHEDULE <= copy.sent_at - began <= LATEST for copy in world.queue.messages(world.dlq_url))
+
+
+def test_the_default_schedule_is_over_after_a_day(monkeypatch: pytest.MonkeyPatch) -> None:
+    deliveries = failing(monkeypatch, 8)
+    deliveries.handler = replace(deliveries.handler, delays=list(WEBHOOK_DELAYS))
+    world = deliveries.world
+    began = world.clock.now()
+    while world.clock.now() < began + 60:
+        world.pass_time()
+        world.deliver(deliveries.consumer())
+    world.clock.advance(DAY_SECONDS - 600)  # so that no event runs out of attempts
+    deliveries.settle(rounds=3000)
+    assert [code for _, code in world.dead_lettered()] == [ErrorCode.ENDPOINT_FAILED] * 8
+    overruns = [copy.sent_at - began - DAY_SECONDS for copy in world.queue.messages(world.dlq_url)]
+    assert all(0 <= overrun <= DEFAULT_OVERRUN for overrun in overruns)
 
 
 def test_a_redriven_event_has_the_whole_time_again(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -72,12 +92,15 @@ def test_an_outage_of_the_pipeline_ends_no_event_whose_endpoint_has_recovered(mo
     assert world.dead_lettered() == []
 
 
-def test_a_long_schedule_does_not_run_out_of_receives(monkeypatch: pytest.MonkeyPatch) -> None:
+@pytest.mark.parametrize("delays, hours", [([60 * 3600], 60), (WEBHOOK_DELAYS, 24)], ids=["longest", "default"])
+def test_a_long_schedule_does_not_run_out_of_receives(
+    monkeypatch: pytest.MonkeyPatch, delays: list[int], hours: int
+) -> None:
     deliveries = failing(monkeypatch, 0)
-    deliveries.handler = replace(deliveries.handler, delays=[60 * 3600])
+    deliveries.handler = replace(deliveries.handler, delays=delays)
     world = deliveries.world
     (endpoint,) = deliveries.endpoints.rows.values()
-    deliveries.endpoints.record_failure(endpoint, TIMEOUT, now=0, open_until=world.clock.now() + 60 * 3600)
+    deliveries.endpoints.record_failure(endpoint, TIMEOUT, now=0, open_until=world.clock.now() + hours * 3600)
     deliveries.endpoints.reserve_turn(endpoint, "0")
     world.send()
     receives = 0
@@ -90,5 +113,5 @@ def test_a_long_schedule_does_not_run_out_of_receives(monkeypatch: pytest.Monkey
 
 def test_the_guide_gives_this_time() -> None:
     guide = (ROOT / "docs" / "guides" / "webhooks.md").read_text(encoding="utf-8")
-    assert f"for {SCHEDULE // 60} minutes" in guide
-    assert f"within {(LATEST - SCHEDULE) // 60:.0f} minutes" in guide
+    assert f"at least {sum(WEBHOOK_DELAYS) // 60} minutes" in guide
+    assert f"within {DEFAULT_OVERRUN // 60} minutes" in guide
