@@ -6,6 +6,7 @@ A shop drops its history into a bucket. That can be too long for one transaction
 from __future__ import annotations
 
 from collections import Counter
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from pathlib import PurePosixPath
 from typing import TYPE_CHECKING, Final
@@ -13,6 +14,7 @@ from typing import TYPE_CHECKING, Final
 import psycopg
 
 from claim_check import InvalidPayload, Message, UnverifiedClaim
+from claim_check_examples import _headerless
 
 if TYPE_CHECKING:
     from claim_check.sql import Transaction
@@ -88,7 +90,13 @@ def handle(message: Message, tx: Transaction) -> None:
 def store_report(message: Message, tx: Transaction) -> None:
     """Store a report with all its lines, or nothing."""
     shop = message.domain_ref["shop"]
-    sales = message.rows(Sale)
+    sales: Iterable[Sale]
+    try:
+        sales = message.rows(Sale)
+    except InvalidPayload:
+        if not _is_headerless(message):
+            raise
+        sales = _headerless_sales(message)
     [(report,)] = tx.connection.execute("INSERT INTO report (shop) VALUES (%s) RETURNING id", [shop]).fetchall()
     with tx.connection.cursor().copy("COPY sale (report, article, cents) FROM STDIN") as copy:
         for sale in sales:
@@ -110,10 +118,30 @@ def load_history(message: Message, tx: Transaction) -> None:
         for article in sorted(sold):  # two loads that lock totals in the same order cannot deadlock
             tx.connection.execute(_ADD_TO_TOTAL, [shop, article, sold[article], cents[article]])
 
-    history = message.rows(PastSale, max_rejects=_MAX_REJECTS)
+    try:
+        history = message.rows(PastSale, max_rejects=_MAX_REJECTS)
+    except InvalidPayload:
+        if not _is_headerless(message):
+            raise
+        tx.load(_headerless_sales(message), save)
+        return
     tx.load(history, save)
     for reject in history.rejects:
         tx.connection.execute("INSERT INTO rejected_line VALUES (%s, %s, %s)", [shop, reject.line, reject.reason])
+
+
+def _is_headerless(message: Message) -> bool:
+    """Version 0.3 took files without a header, and such events can still be queued. It took no dropped files."""
+    return not isinstance(message.payload, UnverifiedClaim) and _headerless.begins_with_a_sale(message)
+
+
+def _headerless_sales(message: Message) -> Iterator[PastSale]:
+    for line, article, cents in _headerless.read_sales(message):
+        try:
+            sale = PastSale(article, cents, line)
+        except InvalidPayload as error:
+            raise InvalidPayload(f"line {line}: {error}") from error
+        yield sale
 
 
 def _shop_of(message: Message) -> str:

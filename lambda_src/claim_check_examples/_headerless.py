@@ -1,0 +1,63 @@
+"""Reads the sales files that version 0.3 took: lines such as ``tea,250``, without a header."""
+
+from __future__ import annotations
+
+import csv
+import re
+from collections.abc import Iterator
+from functools import partial
+from typing import Final, TextIO
+
+from claim_check import InvalidPayload, Message
+
+_CENTS: Final = re.compile(r"0*([0-9]{1,9})")
+_MAX_LINE_CHARACTERS: Final = 1024 * 1024
+_SAMPLE_CHARACTERS: Final = 64 * 1024
+
+
+def begins_with_a_sale(message: Message) -> bool:
+    """Whether the first row of the file is an article and its price."""
+    try:
+        return next(read_sales(message), None) is not None
+    except InvalidPayload:
+        return False
+
+
+def read_sales(message: Message) -> Iterator[tuple[int, str, int]]:
+    """The line number, article, and cents of each row that isn't empty; raises `InvalidPayload` at any other row."""
+    for line, cells in _rows(message.open_text()):
+        match cells:
+            case [article, price] if cents := _CENTS.fullmatch(price):
+                yield line, article, int(cents[1])
+            case _:
+                raise InvalidPayload(f"line {line}: needs an article and a whole number of cents, such as tea,250")
+
+
+def _rows(text: TextIO) -> Iterator[tuple[int, list[str]]]:
+    delimiter = _delimiter_of(text.read(_SAMPLE_CHARACTERS))
+    text.seek(0)
+    lines = iter(partial(text.readline, _MAX_LINE_CHARACTERS + 1), "")
+    reader = csv.reader(map(_complete, lines), delimiter=delimiter, skipinitialspace=True, strict=True)
+    line = 1
+    try:
+        for row in reader:
+            cells = [cell.strip() for cell in row]
+            while cells and not cells[-1]:
+                cells.pop()
+            if cells:
+                yield line, cells
+            line = reader.line_num + 1
+    except csv.Error as error:
+        raise InvalidPayload(f"line {line}: is not valid CSV ({error})") from error
+
+
+def _complete(line: str) -> str:
+    if len(line) > _MAX_LINE_CHARACTERS:
+        raise csv.Error(f"it has more than {_MAX_LINE_CHARACTERS} characters")
+    return line
+
+
+def _delimiter_of(sample: str) -> str:
+    """The one that most lines have outside quotes. The comma is last: in ``tea;2,50`` it is part of the number."""
+    lines = re.sub(r'"[^"]*"', "", sample).splitlines()
+    return max("\t;,", key=lambda delimiter: sum(delimiter in line for line in lines))
