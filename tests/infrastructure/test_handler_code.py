@@ -33,9 +33,13 @@ def synthesize(stack: cdk.Stack) -> dict[str, list[dict]]:
     return json.loads((Path(stack.node.root.synth().directory) / "Stack.metadata.json").read_text())
 
 
-def warnings_of(stack: cdk.Stack) -> str:
+def annotations_of(stack: cdk.Stack, level: str) -> str:
     entries = [entry for some in synthesize(stack).values() for entry in some]
-    return "\n".join(entry["data"] for entry in entries if entry["type"] == "aws:cdk:warning")
+    return "\n".join(entry["data"] for entry in entries if entry["type"] == f"aws:cdk:{level}")
+
+
+def warnings_of(stack: cdk.Stack) -> str:
+    return annotations_of(stack, "warning")
 
 
 # --- Layouts --------------------------------------------------------------------------------------------------------
@@ -238,7 +242,9 @@ def test_synthesis_names_each_module_its_place_and_the_fix(tmp_path, stack) -> N
 
 
 @pytest.mark.usefixtures("runtime")
-@pytest.mark.parametrize("source", ["layers provides it", "environment adds it", "code adds it", None])
+@pytest.mark.parametrize(
+    "source", ["layers provides it", "environment adds it", "code adds it", "replaced the asset", None]
+)
 def test_a_module_that_can_come_from_elsewhere_does_not_fail_the_synthesis(tmp_path, stack, source) -> None:
     code = "import sys\nsys.path.append('vendor')\n" if source == "code adds it" else ""
     write_files(tmp_path, {"main.py": f"{code}import numpy\n{HANDLE}"})
@@ -248,11 +254,13 @@ def test_a_module_that_can_come_from_elsewhere_does_not_fail_the_synthesis(tmp_p
         function.add_layers(lambda_.LayerVersion.from_layer_version_arn(stack, "Layer", arn))
     if source == "environment adds it":
         function.add_environment("PYTHONPATH", "/var/task/vendor")
+    if source == "replaced the asset":
+        function.node.default_child.add_property_override("Code.S3Key", "built-elsewhere.zip")
     if source is None:
         cdk.Annotations.of(function).acknowledge_warning("claim-check:missing-import")
         assert "numpy" not in warnings_of(stack)
     else:
-        assert source in warnings_of(stack)
+        assert source in annotations_of(stack, "info")
 
 
 @pytest.mark.usefixtures("runtime")

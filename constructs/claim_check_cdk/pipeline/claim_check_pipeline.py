@@ -51,6 +51,7 @@ from claim_check_cdk.pipeline.message_queue import FifoOptions, group_settings
 from claim_check_cdk.pipeline.parts import PipelineBucket, PipelineInbox, PipelineQueue
 from claim_check_cdk.pipeline.payload_bucket import PayloadBucket
 from claim_check_cdk.pipeline.queue_consumer import check_lambda_limits, set_environment
+from claim_check_cdk.pipeline.recursive_loop import allow_loop_if_granted
 from claim_check_cdk.pipeline.retained_for_queues import RetentionTerms
 from claim_check_cdk.pipeline.state_grant import grant_read_state
 from claim_check_cdk.pipeline.subscription import (
@@ -539,6 +540,7 @@ class ClaimCheckPipeline(PipelineMetrics):
         self.event_source = self._options.connect(self, self.queue, function, store=store, records=records)
         grant = self.grant_consume(function).combine(self.inbox.grant_consumer(function))
         grant.apply_before(self.event_source)
+        allow_loop_if_granted(unqualified, self.queue.queue)
         self.alarms.add_function(unqualified)
 
     def add_worker(
@@ -751,6 +753,9 @@ class ClaimCheckPipeline(PipelineMetrics):
         topic: Topic | None = None,
     ) -> iam.Grant:
         """Grant permission to publish to this pipeline: to write payloads and to send messages.
+
+        If the grantee is the pipeline's own function and you don't pass ``topic``, Lambda's recursive loop detection is
+        turned off for it, unless you've set its ``recursive_loop``.
 
         Args:
             grantee: The role, function, or other principal that gets the permissions.

@@ -73,7 +73,9 @@ class DroppedFiles:
         route = route or self._add_route(bucket)
         route.select(keys)
         name = f"Files{hashlib.sha256(keys.pattern.encode()).hexdigest()[:8]}"
-        location = SenderBucket(route, name, bucket=bucket, prefix=prefix, suffix=suffix, named_by="bucket")
+        location = SenderBucket(
+            route, name, bucket=bucket, prefix=prefix, suffix=suffix, named_by="bucket", fails_by_default=False
+        )
         location.retain_for(self._pipeline.queue, terms=self._pipeline.retention_terms)
         for reader in self._readers:
             location.grant_read(reader)

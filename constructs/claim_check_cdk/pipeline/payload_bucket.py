@@ -20,7 +20,7 @@ from claim_check.object_keys import PAYLOAD_PREFIX, TAG_STATE, TAG_UNCONFIRMED, 
 from claim_check_cdk.pipeline.retained_for_queues import PlannedQueue, RetainedForQueues
 from claim_check_cdk.pipeline.retention_plan import RetentionPlan
 from claim_check_cdk.rules import buckets as rules
-from claim_check_cdk.rules.findings import Finding, check_final_template
+from claim_check_cdk.rules.findings import Finding, check_final_template, errors_if_declared
 from claim_check_cdk.rules.template import Templates
 from claim_check_cdk.shared.arguments import checks_arguments
 from claim_check_cdk.shared.bucket_removal import empty_if_destroyed
@@ -55,6 +55,8 @@ class PayloadBucket(RetainedForQueues):
         unconfirmed_expiration: How long an unconfirmed direct upload is kept. None for an existing bucket.
         request_metrics_id: The name of the filter for S3 request metrics, or None if they're off.
     """
+
+    _expiration_rule = "expire-payloads"
 
     def __init__(
         self,
@@ -188,7 +190,7 @@ class PayloadBucket(RetainedForQueues):
         kept = self._kept_days(expiration)
         own = [
             s3.LifecycleRule(
-                id="expire-payloads",
+                id=self._expiration_rule,
                 prefix=PAYLOAD_PREFIX,
                 expiration=kept,
                 noncurrent_version_expiration=kept if self.versioned else None,
@@ -215,8 +217,9 @@ class PayloadBucket(RetainedForQueues):
             # Each pipeline adds a rule to the bucket, and the shortest counts: all need the longest plan.
             self._queues = vars(bucket).setdefault("_claim_check_queues", self._queues)
             kept = self._kept_days(expiration)
+            self._expiration_rule = f"expire-payloads-{self.node.addr[-8:]}"
             bucket.add_lifecycle_rule(
-                id=f"expire-payloads-{self.node.addr[-8:]}",
+                id=self._expiration_rule,
                 prefix=PAYLOAD_PREFIX,
                 expiration=kept,
                 noncurrent_version_expiration=kept,
@@ -314,7 +317,10 @@ class PayloadBucket(RetainedForQueues):
     def _check_against(self, plan: RetentionPlan, templates: Templates) -> Iterator[Finding]:
         bucket = templates.resource_of(self.bucket)
         if bucket is not None:
-            yield from rules.check_lifecycle(bucket, plan, prefix=PAYLOAD_PREFIX)
+            declared = rules.check_declared_lifecycle(
+                bucket, self.retention_plan(), prefix=PAYLOAD_PREFIX, own_rule=self._expiration_rule
+            )
+            yield from errors_if_declared(rules.check_lifecycle(bucket, plan, prefix=PAYLOAD_PREFIX), declared)
             yield from rules.check_expiry(bucket, prefix=PAYLOAD_PREFIX)
 
     def _check_protection(self, templates: Templates) -> Iterator[Finding]:

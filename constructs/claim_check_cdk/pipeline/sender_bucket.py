@@ -13,8 +13,8 @@ from constructs import Construct
 from claim_check.settings import TENANT_PLACEHOLDER, is_foreign_prefix
 from claim_check_cdk.pipeline.retained_for_queues import RetainedForQueues
 from claim_check_cdk.pipeline.retention_plan import RetentionPlan
-from claim_check_cdk.rules.buckets import check_lifecycle
-from claim_check_cdk.rules.findings import Finding
+from claim_check_cdk.rules.buckets import check_declared_lifecycle, check_lifecycle
+from claim_check_cdk.rules.findings import Finding, errors_if_declared
 from claim_check_cdk.rules.template import Templates
 from claim_check_cdk.shared.buckets import grant_objects
 from claim_check_cdk.shared.validation import Mistakes, is_imported
@@ -32,13 +32,19 @@ class SenderBucket(RetainedForQueues):
         prefix: str,
         suffix: str = "",
         named_by: str = "foreign.buckets",
+        fails_by_default: bool = True,
     ) -> None:
-        """Read the keys with this prefix and suffix. ``named_by`` is the argument that errors mention."""
+        """Read the keys with this prefix and suffix.
+
+        ``named_by`` is the argument that errors mention. Without ``fails_by_default``, a lifecycle rule that is too
+        short is an error only with the feature flag.
+        """
         super().__init__(scope, construct_id, argument="lifecycle", given=None)
         self.bucket = bucket
         self.prefix = prefix
         self._pattern = f"{key_pattern(prefix)}{suffix}"
         self._named_by = named_by
+        self._fails_by_default = fails_by_default
 
     def grant_read(self, grantee: iam.IGrantable) -> iam.Grant:
         """Allow reading payloads and their versions, and distinguishing a missing payload from a denied one."""
@@ -67,7 +73,11 @@ class SenderBucket(RetainedForQueues):
     def _check_against(self, plan: RetentionPlan, templates: Templates) -> Iterator[Finding]:
         bucket = templates.resource_of(self.bucket)
         if bucket is not None:  # Whether its messages name old versions is not known here.
-            findings = check_lifecycle(bucket, plan, prefix=common_prefix(self.prefix), noncurrent=False)
+            prefix = common_prefix(self.prefix)
+            findings = check_lifecycle(bucket, plan, prefix=prefix, noncurrent=False)
+            if self._fails_by_default:
+                declared = check_declared_lifecycle(bucket, self.retention_plan(), prefix=prefix, noncurrent=False)
+                findings = errors_if_declared(findings, declared)
             for finding in findings:
                 yield replace(finding, value=f"named by {self._named_by}, {finding.value}")
 

@@ -14,6 +14,16 @@ from claim_check_cdk.rules.template import Resource, Templates
 _RULES: Final = "LifecycleConfiguration.Rules"
 _ARCHIVES: Final = ("GLACIER", "DEEP_ARCHIVE")
 _PUBLIC_ACCESS: Final = ("BlockPublicAcls", "BlockPublicPolicy", "IgnorePublicAcls", "RestrictPublicBuckets")
+_BASIC_RULE_PROPERTIES: Final = (
+    "Status",
+    "Prefix",
+    "TagFilters",
+    "ExpirationDate",
+    "ExpirationInDays",
+    "Transitions",
+    "NoncurrentVersionExpiration",
+)
+"""What version 0.3 read of a lifecycle rule."""
 
 
 def check_lifecycle(
@@ -42,6 +52,23 @@ def check_lifecycle(
             yield from check_rule(lifecycle_rule)
 
     return check_rules()
+
+
+@rule
+def check_declared_lifecycle(
+    bucket: Resource, plan: RetentionPlan | None, *, prefix: str, noncurrent: bool = True, own_rule: str | None = None
+) -> Iterator[Finding]:
+    """The part of `check_lifecycle` that is an error by default. It ignores overrides, and the rule ``own_rule``."""
+    if plan is None:
+        return
+    declared = bucket.without_overrides()
+    basic_rules = [
+        {name: value for name, value in lifecycle_rule.items() if name in _BASIC_RULE_PROPERTIES}
+        for lifecycle_rule in declared.objects(_RULES)
+        if own_rule is None or lifecycle_rule.get("Id") != own_rule
+    ]
+    declared.properties = {"LifecycleConfiguration": {"Rules": basic_rules}}
+    yield from check_lifecycle(declared, plan, prefix=prefix, noncurrent=noncurrent)
 
 
 def _untagged_rules(bucket: Resource) -> Iterator[dict[str, Any]]:

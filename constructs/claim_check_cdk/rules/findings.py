@@ -1,10 +1,11 @@
-"""Runs the rules at synthesis, and reports what they find as warnings or errors."""
+"""Runs the rules at synthesis, and reports what they find as infos, warnings, or errors."""
 
 from __future__ import annotations
 
 import functools
 from collections.abc import Callable, Iterable, Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
+from enum import Enum, auto
 from typing import Final, ParamSpec
 
 from aws_cdk import Annotations, Stage
@@ -17,9 +18,21 @@ from claim_check_cdk.shared.validation import validate_at_synth
 _P = ParamSpec("_P")
 
 STRICT_CONTEXT: Final = "claim-check:strict-template"
-"""Feature flag: with true, a finding fails the synthesis unless it is acknowledged."""
+"""Feature flag: true makes findings errors, false makes them warnings. If it isn't set, `Severity` decides."""
 
 _UNVERIFIED: Final = "unverified"
+
+
+class Severity(Enum):
+    """How a finding is reported. An error fails the synthesis unless it is acknowledged."""
+
+    INFO = auto()
+    WARNING = auto()
+    WARNING_BY_DEFAULT = auto()
+    """An error if the feature flag is true."""
+    ERROR_BY_DEFAULT = auto()
+    """A warning if the feature flag is false. For what was rejected before the flag existed."""
+    ERROR = auto()
 
 
 @dataclass(frozen=True, slots=True)
@@ -33,7 +46,7 @@ class Finding:
         limit: What is allowed, and why.
         fix: What to do about it.
         details: Further lines.
-        is_error: Whether it fails the synthesis unless it is acknowledged. By default the feature flag decides.
+        severity: How it is reported.
     """
 
     rule: str
@@ -42,7 +55,7 @@ class Finding:
     limit: str
     fix: str
     details: str = ""
-    is_error: bool | None = None
+    severity: Severity = Severity.WARNING_BY_DEFAULT
 
     def __str__(self) -> str:
         """Resource, value, limit and fix."""
@@ -64,9 +77,21 @@ def rule(find: Callable[_P, Iterable[Finding]]) -> Callable[_P, Iterator[Finding
             limit = "cannot be checked at synthesis, and a guarantee depends on it"
             fix = "use a fixed value, or check the deployed one and acknowledge this warning"
             value = f"{unknown.name} = a deploy-time value"
-            yield Finding(_UNVERIFIED, unknown.resource, value, limit, fix, is_error=False)
+            yield Finding(_UNVERIFIED, unknown.resource, value, limit, fix, severity=Severity.WARNING)
 
     return find_or_warn
+
+
+def errors_if_declared(findings: Iterable[Finding], declared: Iterable[Finding]) -> Iterator[Finding]:
+    """Make findings errors by default if their rule is also broken by what the app declares, without overrides.
+
+    ``declared`` is read only if there is a finding. See
+    docs/internals/decisions.md#some-template-findings-are-errors-without-the-flag.
+    """
+    found = list(findings)
+    broken_rules = {finding.rule for finding in declared} - {_UNVERIFIED} if found else set()
+    for finding in found:
+        yield replace(finding, severity=Severity.ERROR_BY_DEFAULT) if finding.rule in broken_rules else finding
 
 
 def check_final_template(construct: IConstruct, check: Check) -> None:
@@ -89,15 +114,25 @@ def _run(stage: IConstruct, checks: Iterable[Check]) -> list[str]:
 
 
 def _report(finding: Finding) -> str | None:
-    """Add the warning; returns the error, if the finding is one."""
+    """Add the info or the warning; returns the error, if the finding is one."""
     construct = finding.resource.construct
     warning_id = f"claim-check:{finding.rule}"
     text = str(finding)
+    if finding.severity is Severity.INFO:
+        Annotations.of(construct).add_info(text)
+        return None
     Annotations.of(construct).add_warning_v2(warning_id, text)
-    is_strict = str(construct.node.try_get_context(STRICT_CONTEXT)).lower() == "true"
-    is_error = is_strict if finding.is_error is None else finding.is_error
-    if not is_error:
+    if not _is_error(finding.severity, construct):
         return None
     # The CDK does not tell what is acknowledged, but it drops such a warning.
     is_acknowledged = not any(str(entry.data).startswith(text) for entry in construct.node.metadata)
     return None if is_acknowledged else f"{text} [ack: {warning_id}]"
+
+
+def _is_error(severity: Severity, construct: IConstruct) -> bool:
+    flag = str(construct.node.try_get_context(STRICT_CONTEXT)).lower()
+    if severity is Severity.WARNING_BY_DEFAULT:
+        return flag == "true"
+    if severity is Severity.ERROR_BY_DEFAULT:
+        return flag != "false"
+    return severity is Severity.ERROR

@@ -9,7 +9,7 @@ from typing import Final
 
 from claim_check.function_names import module_and_function, names_a_function
 from claim_check.settings import ConsumerSettings, IngestSettings
-from claim_check_cdk.rules.findings import Finding
+from claim_check_cdk.rules.findings import Finding, Severity
 from claim_check_cdk.rules.template import Resource, parse_json
 from claim_check_cdk.shared.bundling import RUNTIME_PACKAGE, Bundle
 from claim_check_cdk.shared.code_folders import child_with, importable_names, source_of
@@ -48,8 +48,10 @@ def modules_loaded(entry_point: str, variables: Mapping[str, object]) -> list[st
     return [module for module in modules if module.partition(".")[0] != RUNTIME_PACKAGE]
 
 
-def check_imports(function: Resource, entry_point: str, asset: Bundle, requirements: Path | None) -> Iterator[Finding]:
-    """The handlers find what they import. It is an error only if nothing else can supply the module."""
+def check_imports(
+    function: Resource, entry_point: str, asset: Bundle, requirements: Path | None, *, has_other_code: bool
+) -> Iterator[Finding]:
+    """The handlers find what they import. It is an error if nothing else can supply the module, and else an info."""
     variables = function.properties.get("Environment", {})
     variables = variables.get("Variables") if isinstance(variables, dict) else None
     minor = str(function.properties.get("Runtime")).removeprefix("python3.")
@@ -64,6 +66,7 @@ def check_imports(function: Resource, entry_point: str, asset: Bundle, requireme
     missing = [absent for module in modules for absent in scan.missing(module)]
 
     other_sources = {
+        "the code that replaced the asset provides it": has_other_code,
         "one of its layers provides it": function.properties.get("Layers"),
         "its file system provides it": function.properties.get("FileSystemConfigs"),
         "its environment adds it": any(name in (variables or {}) for name in _PATH_VARIABLES),
@@ -80,7 +83,7 @@ def check_imports(function: Resource, entry_point: str, asset: Bundle, requireme
         fix = _fix_in_code(absent.module, folders) or _fix_in_requirements(absent.module, folders, requirements)
         if absent.place is None:
             fix = f"check the name of the handler, or {fix}"
-        yield Finding(_RULE, function, value, limit, fix, is_error=doubt is None)
+        yield Finding(_RULE, function, value, limit, fix, severity=Severity.ERROR if doubt is None else Severity.INFO)
     for error in scan.syntax_errors:
         yield _syntax_error(function, error, minor=int(minor), may_be_unused=doubt is not None)
 
@@ -90,9 +93,8 @@ def _syntax_error(function: Resource, error: str, *, minor: int, may_be_unused: 
     may_be_newer_syntax = minor > sys.version_info.minor
     if may_be_newer_syntax:
         limit += f" unless the syntax is valid in Python 3.{minor} but not in 3.{sys.version_info.minor}"
-    return Finding(
-        _RULE, function, error, limit, "correct the syntax error", is_error=not (may_be_newer_syntax or may_be_unused)
-    )
+    severity = Severity.INFO if may_be_newer_syntax or may_be_unused else Severity.ERROR
+    return Finding(_RULE, function, error, limit, "correct the syntax error", severity=severity)
 
 
 def _fix_in_code(module: str, folders: Mapping[Path, str]) -> str | None:  # noqa: PLR0911 - one fix for each mistake

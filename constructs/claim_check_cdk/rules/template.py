@@ -6,6 +6,7 @@ the first stack, and ``${?…}`` for what only a deployment knows. Equal referen
 
 from __future__ import annotations
 
+import copy
 import hashlib
 import json
 import re
@@ -53,6 +54,16 @@ class Resource:
     def properties(self) -> Any:  # noqa: ANN401 - JSON
         """Its properties, with placeholders."""
         return self.template.flatten(self.template.body["Resources"][self.logical_id].get("Properties", {}))
+
+    def without_overrides(self) -> Resource:
+        """The resource with the properties that were passed or assigned to its construct. This is slow."""
+        cfn = self.template.constructs[self.logical_id]
+        # The getters of single properties cannot read lazy values.
+        assigned = cfn.stack.resolve(cfn._cfn_properties)  # noqa: SLF001 - protected
+        rendered = cfn.stack.resolve(cfn._render_properties(assigned))  # noqa: SLF001 - protected
+        declared = copy.copy(self)
+        declared.properties = self.template.flatten(rendered)
+        return declared
 
     def raw(self, path: str) -> Any:  # noqa: ANN401 - JSON
         """The property at a dotted path, which can be a placeholder; None if it is not set."""

@@ -7,7 +7,7 @@ import re
 import sys
 from collections.abc import Iterator, Mapping
 from pathlib import Path
-from typing import Any, Final
+from typing import Any, Final, cast
 
 import aws_cdk as cdk
 import jsii
@@ -226,10 +226,15 @@ class ClaimCheckFunction(Construct):
         return function
 
     def _check_imports_at_synth(self, handler: str, requirements: Path | None) -> None:
+        asset = cast("lambda_.CfnFunction.CodeProperty", self._cfn_function.code)
+
         def check(templates: Templates) -> Iterator[Finding]:
             resource = templates.resource_of(self.function)
             if resource is not None:
-                yield from check_imports(resource, handler, self.bundle, requirements)
+                key = templates.value_of(self, str(asset.s3_key))
+                code = resource.properties.get("Code")
+                has_other_code = not isinstance(code, dict) or code.get("S3Key") != key
+                yield from check_imports(resource, handler, self.bundle, requirements, has_other_code=has_other_code)
 
         check_final_template(self.function, check)
 

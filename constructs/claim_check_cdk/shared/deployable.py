@@ -9,10 +9,10 @@ from aws_cdk import aws_lambda as lambda_
 
 from claim_check import settings
 from claim_check.environment import Settings
-from claim_check_cdk.rules.findings import Finding, check_final_template
+from claim_check_cdk.rules.findings import Finding, check_final_template, errors_if_declared
 from claim_check_cdk.rules.functions import check_settings
 from claim_check_cdk.rules.settings import check_deployments
-from claim_check_cdk.rules.template import Templates
+from claim_check_cdk.rules.template import Resource, Templates
 from claim_check_cdk.shared.policy_size import check_policies_at_synth as check_policies_at_synth  # noqa: PLC0414 - copied constructs import it from here
 
 SETTINGS_OF_ENTRY_POINTS: Final[Mapping[str, type[Settings]]] = {
@@ -38,11 +38,16 @@ def check_settings_at_synth(
     ``kind`` is what its entry point loads; None for an entry point of the user's.
     ``is_configured`` says that the caller set its variables, so they must not be missing.
     """
+    kinds = [] if kind is None else [kind]
+
+    def check_declared(resource: Resource) -> Iterator[Finding]:
+        yield from check_settings(resource.without_overrides(), kinds, is_configured=False)
 
     def check(templates: Templates) -> Iterator[Finding]:
         resource = templates.resource_of(function)
         if resource is not None:
-            yield from check_settings(resource, [] if kind is None else [kind], is_configured=is_configured)
+            findings = check_settings(resource, kinds, is_configured=is_configured)
+            yield from errors_if_declared(findings, check_declared(resource))
 
     check_final_template(function, check)
     check_final_template(function, check_deployments)
