@@ -107,10 +107,10 @@ test-constructs: setup ## Only the template tests of the constructs; about three
 SOURCES = '*.py' ':!tests' $(foreach pattern,$(UNCHECKED),':!$(subst %,*,$(pattern))')
 
 .PHONY: test-fast
-test-fast: style ## In less than a minute: style, types of the changed files, quick unit tests
+test-fast: style ## Style, types of the changed files, and the quick tests that need no server; about three minutes on two cores
 	@changed=$$(git diff --name-only --diff-filter=d HEAD -- $(SOURCES); git ls-files --others --exclude-standard -- $(SOURCES)); \
 	  [ -z "$$changed" ] || $(ONE_AT_A_TIME) $(BIN)/mypy $$changed
-	@$(PYTEST) -m "not slow" tests/unit
+	@$(PYTEST) -m "not slow and not integration" tests/unit tests/contracts tests/faults tests/releases tests/interop
 
 .PHONY: lint
 lint: style types ## Check style, formatting and types

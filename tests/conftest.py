@@ -75,9 +75,16 @@ if not EVERYTHING:
     providers._get_local_constants = providers.Constants
 
 _ADDRESS = " at 0x"
+_SERVER_FIXTURES = frozenset({"embedded_aws", "postgres_server", "store_url"})
 
 OnceForAll = Callable[[str, Callable[[Path], object]], Path]
 """Takes a name and what fills a folder; returns that folder, which is filled once for all test processes."""
+
+
+def pytest_itemcollected(item: pytest.Item) -> None:
+    """Mark a test that needs a server. One that calls ``getfixturevalue`` or starts its own must mark itself."""
+    if not _SERVER_FIXTURES.isdisjoint(getattr(item, "fixturenames", ())):
+        item.add_marker(pytest.mark.integration)
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
