@@ -52,7 +52,7 @@ def test_an_endpoint_that_was_down_for_an_hour_gets_all_its_events(monkeypatch, 
 @pytest.mark.slow
 def test_the_receives_of_the_queue_outlast_a_long_outage(monkeypatch):
     hours = effort(24, sample=3)
-    events = 3 * hours  # they share two requests a minute, so none runs out of attempts
+    events = effort(70, sample=20)  # they share two requests a minute, so none runs out of attempts
     deliveries = outage(monkeypatch, events=events, hours=hours - 0.1, answer=Answer("503", 503))
     assert deliveries.world.dead_lettered() == []
     assert list(accepted(deliveries).values()) == [1] * events
