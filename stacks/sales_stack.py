@@ -54,7 +54,9 @@ class SalesStack(AppStack):
         drops = make_bucket(
             Construct(self, "Drops"), versioned=True, access_logs_bucket=logs, access_logs_prefix="drops/"
         )
-        self.pipeline.load_from(drops, prefix=HISTORY_PREFIX, tenant_id="shops", event_type=HISTORY_EXPORTED)
+        self.pipeline.load_from(
+            drops, prefix=HISTORY_PREFIX, tenant_id="shops", event_type=HISTORY_EXPORTED, once_per="name"
+        )
         self.producer = ProducerFunction(self, "Producer", pipeline=self.pipeline, **self.common)
         self.output(
             ConsumerFunctionName=self.pipeline.function.function_name,

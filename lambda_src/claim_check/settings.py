@@ -258,6 +258,9 @@ class ForeignMessages:
         return any(bucket == name and key.startswith(prefix) for name, prefix in locations)
 
 
+OncePer = Literal["name", "content", "upload"]
+
+
 class DropLocation(NamedTuple):  # a dataclass would add a millisecond to the cold start of every function
     """Where files are dropped that a consumer loads, and what their events are.
 
@@ -267,6 +270,8 @@ class DropLocation(NamedTuple):  # a dataclass would add a millisecond to the co
         prefix: How the keys begin.
         suffix: How they end.
         event_type: Type of the events.
+        once_per: What is loaded once: each ``name``, each ``content`` of a name, or each ``upload``. None is like
+            ``upload``, but says that nobody has decided.
     """
 
     bucket: str
@@ -274,6 +279,7 @@ class DropLocation(NamedTuple):  # a dataclass would add a millisecond to the co
     prefix: str = ""
     suffix: str = ""
     event_type: str = FILE_DROPPED
+    once_per: OncePer | None = None
 
     def contains(self, bucket: str, key: str) -> bool:
         """Whether an object is one of its files."""
@@ -332,8 +338,8 @@ class ConsumerSettings(TelemetrySettings):
         tenants: The tenants to accept. Default: any.
         foreign: Which messages to accept from other producers. Default: none.
         load_from: The S3 locations where new files become events, such as
-            ``[{"bucket": "drops", "prefix": "in/", "tenant_id": "acme"}]``. Each can also have a ``suffix`` and an
-            ``event_type``. Default: none.
+            ``[{"bucket": "drops", "prefix": "in/", "tenant_id": "acme"}]``. Each can also have a ``suffix``, an
+            ``event_type``, and ``once_per``, as in ``ClaimCheckPipeline.load_from``. Default: none.
         payload_role: The ARN of a role to assume for reading payloads, scoped to each message's tenant. Default: the
             consumer's own role is used.
         tracebacks: Whether to log errors with their messages and tracebacks, which can quote payloads.

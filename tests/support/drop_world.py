@@ -9,7 +9,10 @@ from urllib.parse import quote_plus
 
 from claim_check import Table
 from claim_check.foreign.drop_processor import DropProcessor
+from claim_check.foreign.repeated_uploads import RepeatedUploads
 from claim_check.settings import DropLocation
+from claim_check.testing.objects import InMemoryObjects
+from tests.support.fakes.inbox_reader import FakeInboxReader
 from tests.support.harness import Fakes
 
 DROPS = "drops"
@@ -40,14 +43,62 @@ def through_event_bridge(record, key):
     )
 
 
+def locations(once_per):
+    """`LOCATIONS` with a value of ``once_per``."""
+    return tuple(location._replace(once_per=once_per) for location in LOCATIONS)
+
+
+class DropObjects(InMemoryObjects):
+    """Also lists versions: as the library asks for them, and as a client of S3 does, with one key on each page."""
+
+    def versions(self, *, bucket, key, most):
+        """The newest versions of an object."""
+        with self.faults.around("versions"):
+            return [stored.info for stored in reversed(self.objects.get((bucket, key), [])) if stored][:most]
+
+    def get_paginator(self, _):
+        """That of ``list_object_versions``."""
+        return self
+
+    def paginate(self, **request):
+        """Its pages."""
+        for (bucket, key), versions in sorted(self.objects.items()):
+            if bucket == request["Bucket"] and key.startswith(request["Prefix"]):
+                yield {"Versions": [_entry(key, one.info, one is versions[-1]) for one in reversed(versions) if one]}
+
+
+def _entry(key, info, is_latest):
+    return {
+        "Key": key,
+        "VersionId": info.version_id or "null",
+        "IsLatest": is_latest,
+        "ETag": f'"{info.etag}"',
+        "Size": info.content_length,
+        "LastModified": info.last_modified,
+    }
+
+
 @dataclass
 class DropWorld(Fakes):
     """A world whose consumers have `LOCATIONS`."""
 
+    def __post_init__(self):
+        """Make the services."""
+        super().__post_init__()
+        self.objects = DropObjects(self.clock, faults=self.faults)
+
     def consumer(self, handler=keep_file, **options):
         """A consumer, wired as for ``load_from``."""
         consumer = super().consumer(handler, **{"load_from": LOCATIONS, **options})
-        consumer.processor = DropProcessor(consumer.processor, self.telemetry)
+        events = consumer.processor
+        uploads = RepeatedUploads(
+            events._settings,
+            inbox=events._inbox,
+            reader=options.get("table") or FakeInboxReader(self.table.rows, self.faults),
+            objects=lambda _: self.objects,
+            runtime=events._runtime,
+        )
+        consumer.processor = DropProcessor(events, self.telemetry, uploads)
         return consumer
 
     def drop(self, key, content=b"id\n1\n", *, bucket=DROPS, content_type="binary/octet-stream"):

@@ -29,6 +29,7 @@ from claim_check.settings import (
     WORKER_ROLE,
     ConsumerSettings,
     InlineMode,
+    OncePer,
     PayloadAccess,
     ProducerSettings,
     WireFormat,
@@ -334,7 +335,13 @@ class ClaimCheckPipeline(PipelineMetrics):
         if isolate_tenants:
             self.payload_role = iam.Role(self, "PayloadRole", assumed_by=iam.AccountRootPrincipal())
         self.alarms = self._make_alarms() if alarms else NoAlarms(self, "Alarms")
-        self._drops = DroppedFiles(self, event_types=event_types, tenants=tenants, content_types=content_types)
+        self._drops = DroppedFiles(
+            self,
+            event_types=event_types,
+            tenants=tenants,
+            content_types=content_types,
+            reads_payloads=self._size.sizing.access != "none",
+        )
         variables = self.producer_environment() | self.state_environment()
         CfnOutput(self, PRODUCER_OUTPUT, value=Stack.of(self).to_json_string(variables))
         if handler is not None:
@@ -538,7 +545,7 @@ class ClaimCheckPipeline(PipelineMetrics):
         check_settings_at_synth(unqualified, ConsumerSettings, is_configured=True)
         records = self._size.sizing.concurrent_records
         self.event_source = self._options.connect(self, self.queue, function, store=store, records=records)
-        grant = self.grant_consume(function).combine(self.inbox.grant_consumer(function))
+        grant = self._grant_processing(function)
         grant.apply_before(self.event_source)
         allow_loop_if_granted(unqualified, self.queue.queue)
         self.alarms.add_function(unqualified)
@@ -608,7 +615,13 @@ class ClaimCheckPipeline(PipelineMetrics):
                 `consumer_environment`.
         """
         self._handler_role = grantee
-        return self.grant_consume(grantee).combine(self.inbox.grant_consumer(grantee))
+        return self._grant_processing(grantee)
+
+    def _grant_processing(self, grantee: iam.IGrantable) -> iam.Grant:
+        """Allow consuming with the pipeline's own inbox."""
+        grant = self.grant_consume(grantee).combine(self.inbox.grant_consumer(grantee))
+        self._drops.add_inbox_user(grantee)
+        return grant
 
     def consumer_environment(self) -> dict[str, str]:
         """Return the consumer's environment variables, for a function or worker that is defined outside this app."""
@@ -643,7 +656,14 @@ class ClaimCheckPipeline(PipelineMetrics):
         return consumer | self._drops.variables() | for_send_command
 
     def load_from(
-        self, bucket: s3.IBucket, *, tenant_id: str, prefix: str = "", suffix: str = "", event_type: str | None = None
+        self,
+        bucket: s3.IBucket,
+        *,
+        tenant_id: str,
+        prefix: str = "",
+        suffix: str = "",
+        event_type: str | None = None,
+        once_per: OncePer | None = None,
     ) -> None:
         """Turn each file that is dropped into a bucket into one event for your handler, without copying the file.
 
@@ -658,6 +678,10 @@ class ClaimCheckPipeline(PipelineMetrics):
             suffix: Load only keys that end with this suffix, such as ``.csv``. The match is case-sensitive.
             event_type: The type to give the events, always with version 1. Defaults to ``FileDropped``, which you don't
                 need to list in ``event_types``.
+            once_per: What another upload under the same key means. With ``name``, it's the same file: equal content is
+                a duplicate, other content continues an unfinished load, and is dead-lettered after a finished one. With
+                ``content``, other content is a new event, and equal content is a duplicate. With ``upload``, every
+                version is a new event. If you leave it out, synthesis warns, and it works like ``upload``.
 
         Raises:
             InvalidSettingsError: The files couldn't reach the handler, or an earlier call already selects some of them.
@@ -670,7 +694,15 @@ class ClaimCheckPipeline(PipelineMetrics):
             "must be called after load_from(), or its variables won't include these files",
             "move the call after the last load_from()",
         )
-        self._drops.add(mistakes, bucket, tenant_id=tenant_id, prefix=prefix, suffix=suffix, event_type=event_type)
+        self._drops.add(
+            mistakes,
+            bucket,
+            tenant_id=tenant_id,
+            prefix=prefix,
+            suffix=suffix,
+            event_type=event_type,
+            once_per=once_per,
+        )
         if self.node.try_find_child(WORKER_OUTPUT) is not None:
             self._announce_worker(self._worker_places)
 

@@ -11,13 +11,16 @@ from aws_cdk import aws_iam as iam
 from aws_cdk import aws_s3 as s3
 
 from claim_check.media_types import media_type_of
-from claim_check.settings import TENANT_PLACEHOLDER, ConsumerSettings, is_accepted_type
+from claim_check.settings import TENANT_PLACEHOLDER, ConsumerSettings, OncePer, is_accepted_type
+from claim_check.tables import OPEN_INDEX
 from claim_check_cdk.ingest.filters import KeyFilter, check_literal
 from claim_check_cdk.pipeline.bucket_events import BucketEvents
-from claim_check_cdk.pipeline.sender_bucket import SenderBucket
+from claim_check_cdk.pipeline.drop_folder import DropFolder
 from claim_check_cdk.pipeline.subscription_checks import check_rule_target, differ
 from claim_check_cdk.shared.exclusive import is_same_resource
+from claim_check_cdk.shared.postgres_store import PostgresStore
 from claim_check_cdk.shared.service_access import key_of, refuse_managed_key
+from claim_check_cdk.shared.tables import grant_actions
 from claim_check_cdk.shared.tokens import is_token
 from claim_check_cdk.shared.validation import Mistakes
 
@@ -35,14 +38,17 @@ class DroppedFiles:
         event_types: Mapping[str, Collection[int]] | None,
         tenants: Collection[str] | None,
         content_types: Collection[str] | None,
+        reads_payloads: bool = True,
     ) -> None:
         """Remember what the pipeline accepts; nothing is created until a location is added."""
         self._pipeline = pipeline
         self._event_types = event_types
         self._tenants = tenants
         self._content_types = content_types
+        self._reads_payloads = reads_payloads
+        self._inbox_users: list[iam.IGrantable] = []
         self._routes: list[BucketEvents] = []
-        self._locations: list[SenderBucket] = []
+        self._locations: list[DropFolder] = []
         self._settings: list[dict[str, str]] = []
         self._readers: list[iam.IGrantable] = []
         self._variable_setters: list[Callable[[str, str], object]] = []
@@ -56,6 +62,7 @@ class DroppedFiles:
         prefix: str,
         suffix: str,
         event_type: str | None,
+        once_per: OncePer | None = None,
     ) -> None:
         """Add a location, unless there are mistakes.
 
@@ -68,24 +75,31 @@ class DroppedFiles:
         self._check_bucket(mistakes, bucket)
         _check_keys(mistakes, keys, route.filters if route else ())
         self._check_events(mistakes, tenant_id=tenant_id, event_type=event_type, suffix=suffix)
+        mistakes.require(
+            self._reads_payloads or once_per in {None, "upload"},
+            "once_per",
+            repr(once_per),
+            "makes the consumer look at the file in S3, which payload_access='none' forbids",
+            "pass once_per='upload', or leave out payload_access",
+        )
         mistakes.raise_all()
 
         route = route or self._add_route(bucket)
         route.select(keys)
         name = f"Files{hashlib.sha256(keys.pattern.encode()).hexdigest()[:8]}"
-        location = SenderBucket(
-            route, name, bucket=bucket, prefix=prefix, suffix=suffix, named_by="bucket", fails_by_default=False
-        )
+        location = DropFolder(route, name, bucket=bucket, prefix=prefix, suffix=suffix, once_per=once_per)
         location.retain_for(self._pipeline.queue, terms=self._pipeline.retention_terms)
         for reader in self._readers:
             location.grant_read(reader)
         self._locations.append(location)
+        self._grant_unfinished_rows()
         fields = {
             "bucket": route.bucket.bucket_name,
             "prefix": prefix,
             "suffix": suffix,
             "tenant_id": tenant_id,
             "event_type": event_type,
+            "once_per": once_per,
         }
         self._settings.append({field: value for field, value in fields.items() if value})
         for variable, value in self.variables().items():
@@ -100,6 +114,19 @@ class DroppedFiles:
         """Allow reading the files, including those of locations that are added later."""
         self._readers.append(reader)
         return [location.grant_read(reader) for location in self._locations]
+
+    def add_inbox_user(self, consumer: iam.IGrantable) -> None:
+        """Give a consumer what ``once_per`` needs in the inbox, even if that location is added later."""
+        self._inbox_users.append(consumer)
+        self._grant_unfinished_rows()
+
+    def _grant_unfinished_rows(self) -> None:
+        """Only the index of unfinished rows leads from a name to a load of content that has been overwritten."""
+        table = self._pipeline.inbox.table
+        if isinstance(table, PostgresStore) or all(location.once_per != "name" for location in self._locations):
+            return
+        while self._inbox_users:
+            grant_actions(self._inbox_users.pop(), table, "Query", index=OPEN_INDEX)
 
     def variables(self) -> dict[str, str]:
         """The consumer's variables for the locations so far."""

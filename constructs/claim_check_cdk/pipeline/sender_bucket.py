@@ -23,6 +23,8 @@ from claim_check_cdk.shared.validation import Mistakes, is_imported
 class SenderBucket(RetainedForQueues):
     """Checks the lifecycle rules of a bucket against the queues, or states what an imported bucket needs."""
 
+    _lists_versions = False
+
     def __init__(
         self,
         scope: Construct,
@@ -56,6 +58,7 @@ class SenderBucket(RetainedForQueues):
             reason="Another producer chooses the keys, so its payloads are named by prefix: one bucket of its own.",
             key_actions=["kms:Decrypt"],
             listing=True,
+            versions=self._lists_versions,
         )
 
     def _check_retention(self) -> list[str]:

@@ -140,11 +140,12 @@ def grant_objects(
     reason: str,
     key_actions: Sequence[str],
     listing: bool = False,
+    versions: bool = False,
 ) -> iam.Grant:
     """Allow actions on the objects whose keys match patterns, and the use of the bucket's customer managed key.
 
     ``reason`` is why cdk-nag should accept the patterns. With ``listing``, S3 answers 404 for a missing object, instead
-    of 403; it compares the key with the prefix.
+    of 403; it compares the key with the prefix. With ``versions``, their versions can be listed too.
     """
     arns = [bucket.arn_for_objects(pattern) for pattern in patterns]
     grant = _allow(grantee, bucket, actions=list(actions), resources=arns)
@@ -153,7 +154,8 @@ def grant_objects(
         acknowledge_objects(grantee, bucket, pattern, reason)
     if listing:
         prefixes = {"StringLike": {"s3:prefix": list(patterns)}}
-        listed = _allow(grantee, bucket, actions=["s3:ListBucket"], resources=[bucket.bucket_arn], conditions=prefixes)
+        lists = ["s3:ListBucket", "s3:ListBucketVersions"] if versions else ["s3:ListBucket"]
+        listed = _allow(grantee, bucket, actions=lists, resources=[bucket.bucket_arn], conditions=prefixes)
         grant = grant.combine(listed)
     return with_key(grant, grantee, bucket.encryption_key, *key_actions)
 

@@ -19,7 +19,7 @@ pipeline = ClaimCheckPipeline(
     handler_environment={"FILES_TABLE": table.table_name},
 )
 pipeline.grant_handler_table(table, ["put"])
-pipeline.load_from(bucket, prefix="acme/", suffix=".csv", tenant_id="acme")
-pipeline.load_from(bucket, prefix="globex/", suffix=".csv", tenant_id="globex")
+pipeline.load_from(bucket, prefix="acme/", suffix=".csv", tenant_id="acme", once_per="name")
+pipeline.load_from(bucket, prefix="globex/", suffix=".csv", tenant_id="globex", once_per="name")
 cdk.CfnOutput(stack, "DropBucket", value=bucket.bucket_name)
 app.synth()

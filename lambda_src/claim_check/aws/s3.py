@@ -177,6 +177,14 @@ class S3ObjectStore:
                 raise Unavailable("S3: a page of the listing is incomplete")
             position = {"ContinuationToken": answer["NextContinuationToken"]}
 
+    def versions(self, *, bucket: str, key: str, most: int) -> list[StoredObject]:
+        """The newest versions of an object. They come first, because its key is the shortest with that prefix."""
+        try:
+            answer = self._client.list_object_versions(Bucket=bucket, Prefix=key, MaxKeys=most)
+        except (ClientError, BotoCoreError) as error:
+            raise _read_error(error, "s3:ListBucketVersions") from error
+        return [stored_version(entry) for entry in answer.get("Versions", []) if entry["Key"] == key]
+
     def _list(self, **request: Any) -> Mapping[str, Any]:  # noqa: ANN401 - of boto3
         """One page. A paginator of boto3 would not sign with the credentials of a tenant."""
         try:
@@ -378,6 +386,16 @@ def _object_request(
         "ChecksumMode": "ENABLED" if checksum else None,
     }
     return {"Bucket": bucket, "Key": key} | {name: value for name, value in optional.items() if value is not None}
+
+
+def stored_version(entry: Mapping[str, Any]) -> StoredObject:
+    """What an entry of ListObjectVersions says of an object."""
+    return StoredObject(
+        content_length=entry["Size"],
+        version_id=entry.get("VersionId"),
+        etag=entry["ETag"].strip('"'),
+        last_modified=entry["LastModified"],
+    )
 
 
 def _listed(entry: Mapping[str, Any]) -> ListedObject:

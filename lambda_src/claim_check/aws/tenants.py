@@ -91,9 +91,10 @@ def _assume(
     statements: list[dict[str, Any]] = []
     for name, prefix in [(bucket, tenant_prefix(tenant_id)), *senders]:
         arn = f"arn:{partition}:s3:::{name}"
+        listing = "s3:ListBucket" if name == bucket else "s3:ListBucket*"  # with the versions of dropped files
         statements += [
             {"Action": "s3:*", "Resource": f"{arn}/{prefix}*"},
-            {"Action": "s3:ListBucket", "Resource": arn, "Condition": {"StringLike": {"s3:prefix": f"{prefix}*"}}},
+            {"Action": listing, "Resource": arn, "Condition": {"StringLike": {"s3:prefix": f"{prefix}*"}}},
         ]
     statements += [
         {"Action": "s3:GetEncryptionConfiguration", "Resource": f"arn:{partition}:s3:::{bucket}"},

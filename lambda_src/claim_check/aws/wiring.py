@@ -257,7 +257,7 @@ def consumer(
     read_ahead = ReadAhead(read_ahead_bytes(settings))
     queue = SqsQueue(_client(clients, "sqs", direct=settings.direct_calls))
     own = S3ObjectStore(clients.s3, read_ahead=read_ahead)
-    objects_of: Callable[[str], ObjectStore] = own.of_tenant
+    objects_of: Callable[[str], S3ObjectStore] = own.of_tenant
     if settings.payload_role:
         from claim_check.aws.tenants import tenant_objects
 
@@ -270,8 +270,9 @@ def consumer(
             load_from=settings.load_from,
         )
     dead_lettering = DeadLetterSender(queue, settings.dlq_url) if settings.dlq_url else None
+    table = inbox_table(settings.inbox_table, clients, runtime, direct=settings.direct_calls)
     inbox = Inbox(
-        inbox_table(settings.inbox_table, clients, runtime, direct=settings.direct_calls),
+        table,
         consumer=settings.consumer,
         ttl_seconds=settings.inbox_ttl_seconds,
         max_attempts=settings.max_attempts if dead_lettering else UNLIMITED_ATTEMPTS,
@@ -290,8 +291,10 @@ def consumer(
     )
     if settings.load_from:
         from claim_check.foreign.drop_processor import DropProcessor
+        from claim_check.foreign.repeated_uploads import RepeatedUploads
 
-        processor = DropProcessor(processor, runtime.telemetry)
+        uploads = RepeatedUploads(settings, inbox=inbox, reader=table, objects=objects_of, runtime=runtime)
+        processor = DropProcessor(processor, runtime.telemetry, uploads)
     return Consumer(
         processor,
         queue,

@@ -89,11 +89,6 @@ def attribute_choices(
     return [*choices, kept]
 
 
-def dead_letter_copy(delivery: Delivery, *, code: str, attempts: int, now: float, fifo: bool) -> OutgoingMessage:
-    """The copy of a message that goes to the dead-letter queue, if that takes its size."""
-    return _dead_letter_copies(delivery, code=code, attempts=attempts, now=now, fifo=fifo)[0]
-
-
 def _dead_letter_copies(
     delivery: Delivery, *, code: str, attempts: int, now: float, fifo: bool, decoded: Mapping[str, Any] | None = None
 ) -> list[OutgoingMessage]:

@@ -141,6 +141,11 @@ def retried_after_backoff(failures: int, fraction: float, *, infrastructure: boo
     )
 
 
+def seconds_until(moment: float, *, now: float) -> int:
+    """How long to hide a message so that it is delivered just after a time."""
+    return min(max(1, math.ceil(moment - now) + 1), SQS_MAX_VISIBILITY_SECONDS)
+
+
 def code_of_failed_dead_lettering(error: Exception) -> str:
     """The error code for a copy that did not reach the dead-letter queue."""
     if isinstance(error, errors.Unavailable):

@@ -6,7 +6,6 @@ message is rejected, and `failures` whether it is tried again.
 
 from __future__ import annotations
 
-import math
 from collections.abc import Callable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, replace
@@ -31,6 +30,7 @@ from claim_check.consume.failures import (
     is_refunded,
     reason_of,
     retried_after_backoff,
+    seconds_until,
 )
 from claim_check.consume.inbox import HeldLease, Lease, NotTaken, Verdict, last_reason
 from claim_check.consume.message_log import MessageLog
@@ -38,9 +38,11 @@ from claim_check.consume.outcomes import Outcome, Reading
 from claim_check.consume.payload_reader import PayloadReader
 from claim_check.consume.permits import Permit, Permits, read_ahead_bytes
 from claim_check.consume.progress import Paused
+from claim_check.consume.replacement import is_compared_file
 from claim_check.consume.retry_time import RetryTime, ScheduledRetry, failing_since
 from claim_check.errors import ErrorCode, LostLease, PermanentError, PublishError, Unavailable
-from claim_check.limits import SQS_MAX_VISIBILITY_SECONDS, START_SECONDS
+from claim_check.limits import START_SECONDS
+from claim_check.messages.envelope import ComparedClaim
 from claim_check.metrics import Metric
 from claim_check.runtime import Runtime, published_to
 
@@ -153,11 +155,14 @@ class Processor:
 
     def _take_lease(self, task: _Task, envelope: Envelope, permit: Permit, *, alone: bool) -> Outcome:  # noqa: PLR0911 - one arrow of the protocol each
         by_count = not self._settings.retry_for_seconds
+        expires = not is_compared_file(task.delivery, envelope, self._settings.load_from)
         may_have_blocked = self._dead_lettering is None and task.delivery.receive_count > 1
         try:
             if may_have_blocked and self._inbox.rejections.withdraw(task.delivery):
                 return _SKIPPED
-            gate = self._inbox.gate(envelope, task.delivery, lease_seconds=task.lease_seconds, limits_attempts=by_count)
+            gate = self._inbox.gate(
+                envelope, task.delivery, lease_seconds=task.lease_seconds, limits_attempts=by_count, expires=expires
+            )
         except Unavailable as error:
             task.log.failure(Reason(error.code, str(error)))
             return self._retry_later(task, infrastructure=True)
@@ -180,6 +185,8 @@ class Processor:
                 return Outcome(Metric.DUPLICATE, acknowledged=True)
             case Verdict.DEAD_LETTERED:
                 return Outcome(None, acknowledged=True)
+            case Verdict.CONFLICT if isinstance(envelope.payload, ComparedClaim):
+                return Outcome(Metric.DEFERRED, hide_seconds=1)  # the row has changed since `RepeatedUploads` saw it
             case Verdict.CONFLICT:
                 text = "idempotencyKey: already used with different content, event type, or event version"
                 return self._reject(task, envelope, errors.Conflict(text))
@@ -387,5 +394,4 @@ class Processor:
         return retried_after_backoff(task.delivery.receive_count, self._runtime.random(), infrastructure=infrastructure)
 
     def _seconds_until(self, moment: float) -> int:
-        seconds = math.ceil(moment - self._runtime.now()) + 1
-        return min(max(1, seconds), SQS_MAX_VISIBILITY_SECONDS)
+        return seconds_until(moment, now=self._runtime.now())

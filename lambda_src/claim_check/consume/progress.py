@@ -23,9 +23,9 @@ SKIP_FIX: Final = "or complete the event as it is with claim-check inbox skip"
 
 _REPLACEMENT_DIFFERS: Final = (
     "the new file does not begin with the {:,} items that are already committed, so none of it was loaded. "
-    "Fix: run claim-check dlq replace again, with a file that changes only later items. If an earlier replacement "
-    "committed items, start from that file. Earlier rows that were rejected must stay rejected. "
-    "Publishing it under a new ID would load these items twice"
+    "Fix: supply a file that changes only later items, with claim-check dlq replace, or by another upload if "
+    'load_from has once_per="name". If an earlier replacement committed items, start from that file. Earlier rows '
+    "that were rejected must stay rejected. To start over, undo these items first, and then use a new ID or name"
 )
 
 _Loader = TypeVar("_Loader", bound="Loader")
@@ -63,7 +63,7 @@ class Progress:
         transaction: Opens another transaction in the store of the inbox.
         advance: Commits writes together with a position; returns the number of a rejected write.
         is_rerun: Whether the event was completed before, and an operator has reopened it.
-        is_replacement: Whether ``start`` may have been committed from another file, which an operator has replaced.
+        is_replacement: Whether ``start`` may have been committed from another file, which has been replaced.
         has_failed_before: Whether the previous call failed. A load then commits early, to get as far as it can.
         committed: What is committed now.
         place: The items that an error is about, such as ``item 7``.

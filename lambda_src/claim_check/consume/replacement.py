@@ -5,10 +5,10 @@ from __future__ import annotations
 import json
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, cast
 
-from claim_check.errors import UntrustedReference
-from claim_check.messages.envelope import Envelope, PinnedClaim, from_document, header
+from claim_check.errors import PermanentError, UntrustedReference
+from claim_check.messages.envelope import ComparedClaim, Envelope, PinnedClaim, from_document, header
 
 if TYPE_CHECKING:
     from claim_check.messages.delivery import Delivery
@@ -46,6 +46,16 @@ def dropped_file(delivery: Delivery, envelope: Envelope, locations: Sequence[Dro
     claim = from_document(header(envelope) | {"payloadRef": note.get("payloadRef")}, binary=True).payload
     if isinstance(claim, PinnedClaim):
         event = event_of(claim, locations, dropped_at=None, published_at=None)
-        if (event.tenant_id, event.idempotency_key) == (envelope.tenant_id, envelope.idempotency_key):
-            return claim
+        # With once_per, the event can have the ID of an earlier upload.
+        has_id = event.idempotency_key == envelope.idempotency_key or isinstance(event.payload, ComparedClaim)
+        if has_id and event.tenant_id == envelope.tenant_id:
+            return cast("PinnedClaim", event.payload)
     raise UntrustedReference(f"{REPLACEMENT}: names a file that is not the one of this event")
+
+
+def is_compared_file(delivery: Delivery, envelope: Envelope, locations: Sequence[DropLocation]) -> bool:
+    """Whether an event is that of a file which is loaded once per name or content, even if it has been replaced."""
+    try:
+        return isinstance(dropped_file(delivery, envelope, locations) or envelope.payload, ComparedClaim)
+    except PermanentError:  # its attempt fails with this error
+        return False

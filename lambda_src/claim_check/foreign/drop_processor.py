@@ -1,4 +1,4 @@
-"""Handles the notifications of S3 that are not exactly one event: those about no file, and those about several."""
+"""Handles the notifications of S3 that are not exactly one event: about no file, several, or a repeated upload."""
 
 from __future__ import annotations
 
@@ -8,9 +8,11 @@ from typing import TYPE_CHECKING
 
 from claim_check.consume.outcomes import MessageProcessor, Outcome, Reading
 from claim_check.foreign.drops import files_in
+from claim_check.messages.envelope import ComparedClaim
 
 if TYPE_CHECKING:
     from claim_check.consume.inbox import HeldLease
+    from claim_check.foreign.repeated_uploads import RepeatedUploads
     from claim_check.messages.delivery import Delivery
     from claim_check.messages.envelope import Envelope
     from claim_check.runtime import Deadline
@@ -23,7 +25,8 @@ class DropProcessor:
     Each file has its own inbox row and its own dead-lettered copy. The notification is acknowledged when all are.
     """
 
-    def __init__(self, events: MessageProcessor[Envelope], telemetry: Telemetry) -> None:
+    def __init__(self, events: MessageProcessor[Envelope], telemetry: Telemetry, uploads: RepeatedUploads) -> None:
+        self._uploads = uploads
         self._events = events
         self._telemetry = telemetry
 
@@ -43,6 +46,12 @@ class DropProcessor:
         """Handle a message, or its files one after the other."""
 
         def process(file: Reading[Envelope]) -> Outcome:
+            event = file.content
+            if event is not None and file.error is None and isinstance(event.payload, ComparedClaim):
+                judged = self._uploads.judge(file, event)
+                if isinstance(judged, Outcome):
+                    return judged
+                file = judged
             return self._events.process(
                 file, deadline=deadline, lease_seconds=lease_seconds, alone=alone, on_lease=on_lease
             )

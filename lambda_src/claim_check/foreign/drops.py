@@ -9,20 +9,29 @@ from __future__ import annotations
 import hashlib
 import json
 from collections.abc import Sequence
-from dataclasses import replace
+from dataclasses import asdict, replace
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any
 
+from claim_check.consume.inbox.rows import FILE_ID_PREFIX
 from claim_check.errors import InvalidEnvelope, PermanentError, UntrustedReference
 from claim_check.foreign.extended_client import is_marked, unwrapped
 from claim_check.ingest.events import ObjectEvent, OtherEvent
 from claim_check.ingest.notifications import TEST_EVENT, parse
 from claim_check.media_types import media_type_of
-from claim_check.messages.envelope import Envelope, PinnedClaim, from_document, is_pinned_reference
+from claim_check.messages.envelope import (
+    ComparedClaim,
+    Envelope,
+    PinnedClaim,
+    UnverifiedClaim,
+    from_document,
+    is_pinned_reference,
+)
 
 if TYPE_CHECKING:
     from claim_check.messages.delivery import Delivery
-    from claim_check.settings import DropLocation
+    from claim_check.payloads.objects import StoredObject
+    from claim_check.settings import DropLocation, OncePer
 
 
 def files_in(delivery: Delivery) -> list[str] | None:
@@ -79,6 +88,12 @@ def claim_of(*, bucket: str, key: str, version_id: str | None, etag: str, size: 
     )
 
 
+def claim_of_stored(bucket: str, key: str, stored: StoredObject) -> PinnedClaim:
+    """The claim that the notification of an object has. S3 lists a version from before versioning as ``null``."""
+    version_id = None if stored.version_id == "null" else stored.version_id
+    return claim_of(bucket=bucket, key=key, version_id=version_id, etag=stored.etag or "", size=stored.content_length)
+
+
 def event_of(
     claim: PinnedClaim, locations: Sequence[DropLocation], *, dropped_at: datetime | None, published_at: datetime | None
 ) -> Envelope:
@@ -87,10 +102,9 @@ def event_of(
     Raises:
         UntrustedReference: The object is in none of the locations.
     """
-    location = next((location for location in locations if location.contains(claim.bucket, claim.key)), None)
-    if location is None:
-        raise UntrustedReference("bucket, key: not where this consumer loads files from. Fix: check load_from")
-    identity = _identity(claim)
+    location = location_of(claim, locations)
+    identity = identity_of(claim, location.once_per)
+    kind = ComparedClaim if location.once_per in {"name", "content"} else PinnedClaim
     return Envelope(
         message_id=identity,
         idempotency_key=identity,
@@ -99,8 +113,20 @@ def event_of(
         occurred_at=dropped_at,
         published_at=published_at,
         domain_ref={},
-        payload=claim,
+        payload=kind(**asdict(claim)),
     )
+
+
+def location_of(claim: UnverifiedClaim, locations: Sequence[DropLocation]) -> DropLocation:
+    """Where a file was dropped.
+
+    Raises:
+        UntrustedReference: The object is in none of the locations.
+    """
+    for location in locations:
+        if location.contains(claim.bucket, claim.key):
+            return location
+    raise UntrustedReference("bucket, key: not where this consumer loads files from. Fix: check load_from")
 
 
 def is_folder(key: str, size: int | None) -> bool:
@@ -108,11 +134,14 @@ def is_folder(key: str, size: int | None) -> bool:
     return key.endswith("/") and not size
 
 
-def _identity(claim: PinnedClaim) -> str:
+def identity_of(claim: UnverifiedClaim, once_per: OncePer | None) -> str:
     """A hash, because identities are logged. Inbox rows are stored under it, so it must never change."""
-    content = ["etag", claim.etag] if claim.version_id is None else ["version", claim.version_id]
-    digest = hashlib.sha256(json.dumps([claim.bucket, claim.key, *content]).encode())
-    return f"file-{digest.hexdigest()[:32]}"
+    parts = [claim.bucket, claim.key]
+    if once_per == "content" or (once_per != "name" and claim.version_id is None):
+        parts += ["etag", str(claim.etag)]
+    elif once_per != "name":
+        parts += ["version", str(claim.version_id)]
+    return FILE_ID_PREFIX + hashlib.sha256(json.dumps(parts).encode()).hexdigest()[:32]
 
 
 def _read_envelope(document: Any, locations: Sequence[DropLocation]) -> Envelope:  # noqa: ANN401 - decoded JSON

@@ -232,6 +232,16 @@ class PinnedClaim(UnverifiedClaim):
     verified: ClassVar[bool] = True
 
 
+class ComparedClaim(PinnedClaim):
+    """A file that is loaded once per name or content. Uploads are compared by entity tag, and its row never expires."""
+
+    __slots__ = ()
+
+
+PINNED_FINGERPRINT: Final = "pinned"
+"""That of any other dropped file: its identity names its content, and its event type is a setting that can change."""
+
+
 def required_etag(claim: Claim | UnverifiedClaim) -> str | None:
     """The entity tag that a request for the object must name. A version needs none: its content never changes."""
     if isinstance(claim, Claim) or claim.version_id is not None:
@@ -275,8 +285,10 @@ class Envelope:
     def fingerprint(self) -> str:
         """The content, event type, and version, which the inbox compares to tell a duplicate from a conflict."""
         payload = self.payload
+        if isinstance(payload, ComparedClaim):
+            return f"etag-{hashlib.sha256(str(payload.etag).encode()).hexdigest()[:32]}"
         if isinstance(payload, PinnedClaim):
-            return "pinned"  # its identity names the content, and its event type is a setting that can change
+            return PINNED_FINGERPRINT
         if isinstance(payload, UnverifiedClaim):
             content = f"unverified-{payload.content_length}"
         elif isinstance(payload, QuotedClaim):

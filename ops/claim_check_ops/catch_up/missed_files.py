@@ -6,16 +6,21 @@ Nothing is stored: the inbox recognizes a file that is enqueued twice, so a run 
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass, replace
+from contextlib import suppress
+from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any, Final, Literal
 
-from claim_check import tables
-from claim_check.errors import InvalidSetting, Unavailable
-from claim_check.foreign.drops import claim_of, event_of, is_folder
+from claim_check.aws.s3 import stored_version
+from claim_check.consume.inbox import SKIPPED
+from claim_check.consume.inbox.rows import is_abandoned_load
+from claim_check.errors import InvalidSetting, LostLease, Unavailable
+from claim_check.foreign.drops import claim_of_stored, event_of, is_folder
+from claim_check.foreign.file_rows import KnownFile, adopt, needs_adoption, read_files, row_key
+from claim_check.foreign.repeated_uploads import why_not_replaced
 from claim_check.limits import SQS_MAX_BATCH_ENTRIES
 from claim_check.messages.delivery import OutgoingMessage
-from claim_check.messages.envelope import Envelope, PinnedClaim, encode
+from claim_check.messages.envelope import ComparedClaim, Envelope, PinnedClaim, encode
 from claim_check.publish.sending import send_all
 from claim_check.retry import Retry
 from claim_check_ops import terminal
@@ -23,13 +28,18 @@ from claim_check_ops import terminal
 if TYPE_CHECKING:
     from mypy_boto3_s3 import S3Client
 
-    from claim_check.consume.inbox import InboxReader, InboxRow
+    from claim_check.consume.inbox import Inbox, InboxReader, InboxRow
     from claim_check.messages.delivery import MessageSender
     from claim_check.runtime import Runtime
-    from claim_check.settings import ConsumerSettings, DropLocation
+    from claim_check.settings import ConsumerSettings, DropLocation, OncePer
 
-State = Literal["missed", "loaded", "unfinished", "tooOld"]
-"""``unfinished``: in progress, failed or dead-lettered. ``tooOld``: it has no row, but may have had one."""
+State = Literal["missed", "loaded", "unfinished", "tooOld", "overwritten", "skipped", "changed"]
+"""What the inbox knows of a file.
+
+``unfinished``: in progress, failed or dead-lettered. ``tooOld``: it has no row, but may have had one. ``overwritten``:
+a version that was replaced or deleted, and never received. ``skipped``: given up when it was partly loaded.
+``changed``: its name has been loaded or given up with other content.
+"""
 
 _MARGIN_SECONDS: Final = 3600
 """For the differences between the clocks of S3, the consumer and the operator."""
@@ -37,11 +47,35 @@ _MARGIN_SECONDS: Final = 3600
 
 @dataclass(frozen=True, slots=True)
 class File:
-    """A current object of a location, its event, and what the inbox knows about it."""
+    """A version of an object, and what the inbox knows about it.
 
-    claim: PinnedClaim
-    event: Envelope
-    state: State
+    Attributes:
+        notified: Its event as a notification has it. ``known`` can have the ID of an earlier upload.
+        written_at: When it was uploaded, epoch seconds.
+    """
+
+    location: DropLocation
+    notified: Envelope
+    known: KnownFile
+    written_at: float
+    is_current: bool
+    state: State = "missed"
+
+    @property
+    def claim(self) -> PinnedClaim:
+        """The version."""
+        return self.known.claim
+
+    @property
+    def event(self) -> Envelope:
+        """Its event, with the ID that the inbox has."""
+        return self.known.event
+
+    @property
+    def is_expiring(self) -> bool:
+        """Whether it was loaded before its location got ``once_per``, so that its row would expire."""
+        has_once_per = isinstance(self.notified.payload, ComparedClaim)
+        return has_once_per and self.known.has_committed and needs_adoption(self.known)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -62,6 +96,7 @@ class CatchUp:
     prefix: str = ""
     after: float | None = None
     loading_since: float | None = None
+    _first_rows: dict[DropLocation, float | None] = field(default_factory=dict, init=False)
 
     def pages(self) -> Iterator[list[File]]:
         """The selected files, up to a thousand at a time.
@@ -69,12 +104,43 @@ class CatchUp:
         Raises:
             InvalidSetting: The selection matches no location, or ``loading_since`` proves nothing.
         """
-        self._check_loading_since()
-        for location in self._locations():
-            prefix = max(self.prefix, location.prefix, key=len)
-            for page in self.s3.get_paginator("list_object_versions").paginate(Bucket=location.bucket, Prefix=prefix):
-                versions = [version for version in page.get("Versions", []) if self._is_selected(version, location)]
-                yield self._compare(versions, location)
+        locations = self._locations()
+        self._check_loading_since(locations)
+        for location in locations:
+            seen: set[str] = set()
+            last_key = None
+            for page in self._listed(location, prefix=max(self.prefix, location.prefix, key=len), after=self.after):
+                files = []
+                for file in self._with_states(page):  # S3 lists the versions of a key from the newest to the oldest
+                    if file.claim.key != last_key:
+                        seen.clear()
+                        last_key = file.claim.key
+                    if file.is_current or (file.notified.message_id not in seen and self._is_worth_reporting(file)):
+                        files.append(file)
+                    seen.add(file.notified.message_id)
+                yield files
+
+    def first_row_at(self, location: DropLocation) -> float | None:
+        """When the oldest row of a location's objects was written, whatever is selected; None if they have none."""
+        if location not in self._first_rows:
+            rows = (file.known.row for page in self._listed(location, prefix=location.prefix) for file in page)
+            times = (row.first_seen_at for row in rows if row is not None and row.first_seen_at)
+            self._first_rows[location] = min(times, default=None)
+        return self._first_rows[location]
+
+    def may_have_been_loaded(self, file: File) -> bool:
+        """Whether a missed file is from before the inbox's records, and the operator has not said what that means."""
+        if file.state != "missed" or file.known.row is not None or self.loading_since is not None:
+            return False
+        return file.written_at < (self.first_row_at(file.location) or 0)
+
+    def keep_forever(self, files: Sequence[File], inbox: Inbox) -> None:
+        """Do for rows from before ``once_per`` what the next upload of their files would do."""
+        for file in files:
+            row = file.known.row
+            if row is not None and row.lease_until <= self.runtime.now():
+                with suppress(LostLease):  # its consumer has the row, or has made the link
+                    adopt(inbox, self.settings.consumer, file.known, event=file.notified)
 
     def enqueue(self, files: Sequence[File]) -> None:
         """Send the events of files.
@@ -82,7 +148,7 @@ class CatchUp:
         Raises:
             Unavailable: The queue did not accept one.
         """
-        messages = [OutgoingMessage(body=encode(file.event), attributes={}) for file in files]
+        messages = [OutgoingMessage(body=encode(file.notified), attributes={}) for file in files]
         for start in range(0, len(messages), SQS_MAX_BATCH_ENTRIES):
             batch = messages[start : start + SQS_MAX_BATCH_ENTRIES]
             for result in send_all(self.queue, self.settings.queue_url, batch, retry=Retry(), runtime=self.runtime):
@@ -93,7 +159,7 @@ class CatchUp:
         """The inbox still has the row of every file that was received after this time."""
         return self.runtime.now() - self.settings.inbox_ttl_seconds + _MARGIN_SECONDS
 
-    def _check_loading_since(self) -> None:
+    def _check_loading_since(self, locations: Sequence[DropLocation]) -> None:
         if self.loading_since is None:
             return
         if self.loading_since > self.runtime.now():
@@ -105,6 +171,19 @@ class CatchUp:
             raise InvalidSetting(
                 f"--loading-since: the inbox only remembers files since {terminal.iso(self.remembered_since())}, so "
                 "older ones may have been loaded. Fix: leave it out, and upload the old files that you need again"
+            )
+        if len(locations) > 1:
+            prefixes = ", ".join(sorted({repr(location.prefix) for location in locations}))
+            raise InvalidSetting(
+                f"--loading-since: would apply to {len(locations)} locations, and load the old files of those that "
+                f"were deployed earlier again. Fix: select one with --prefix ({prefixes}); if a prefix cannot tell "
+                "them apart, upload the old files that you need again"
+            )
+        first_row_at = self.first_row_at(locations[0])
+        if first_row_at is not None and first_row_at < self.loading_since - _MARGIN_SECONDS:
+            raise InvalidSetting(
+                f"--loading-since: a file of this location was already received at {terminal.iso(first_row_at)}. Fix: "
+                "pass the time when load_from was first deployed for it"
             )
 
     def _locations(self) -> list[DropLocation]:
@@ -121,45 +200,70 @@ class CatchUp:
             raise InvalidSetting(f"--prefix {self.prefix}: {name} loads no files from there. Fix: use one of {known}")
         return locations
 
-    def _is_selected(self, version: Mapping[str, Any], location: DropLocation) -> bool:
-        """Not a replaced or deleted version: loading it now could overwrite the rows of a newer one."""
-        key = version["Key"]
-        if not version["IsLatest"] or is_folder(key, version["Size"]) or not location.contains(location.bucket, key):
-            return False
-        return self.after is None or version["LastModified"].timestamp() >= self.after
+    def _listed(self, location: DropLocation, *, prefix: str, after: float | None = None) -> Iterator[list[File]]:
+        """All versions with their rows, but no states yet."""
+        for page in self.s3.get_paginator("list_object_versions").paginate(Bucket=location.bucket, Prefix=prefix):
+            versions = [version for version in page.get("Versions", []) if _is_selected(version, location, after)]
+            # An event is published before the inbox is read. Any row that is written later outlasts its message.
+            published_at = datetime.fromtimestamp(self.runtime.now(), UTC)
+            events = [_event(version, location, published_at) for version in versions]
+            known = read_files(self.settings.consumer, events, self.inbox.rows)
+            yield [
+                File(location, event, file, version["LastModified"].timestamp(), version["IsLatest"])
+                for version, event, file in zip(versions, events, known, strict=True)
+            ]
 
-    def _compare(self, versions: Sequence[Mapping[str, Any]], location: DropLocation) -> list[File]:
-        # An event is published before the inbox is read. Any row that is written later outlasts its message.
-        published_at = datetime.fromtimestamp(self.runtime.now(), UTC)
-        files = []
-        for version in versions:
-            claim = _claim(location.bucket, version)
-            event = event_of(claim, [location], dropped_at=version["LastModified"], published_at=published_at)
-            files.append(File(claim, event, "missed"))
-        rows = self.inbox.rows([self._row_key(file) for file in files])
-        return [
-            replace(file, state=self._state(rows.get(self._row_key(file)), version["LastModified"].timestamp()))
-            for file, version in zip(files, versions, strict=True)
-        ]
+    def _with_states(self, files: Sequence[File]) -> list[File]:
+        keys = [key for file in files if file.is_current for key in self._further_keys(file)]
+        rows = self.inbox.rows(keys) if keys else {}
+        return [replace(file, state=self._state(file, rows)) for file in files]
 
-    def _row_key(self, file: File) -> str:
-        return tables.inbox_key(
-            consumer=self.settings.consumer, tenant_id=file.event.tenant_id, idempotency_key=file.event.idempotency_key
-        )
+    def _further_keys(self, file: File) -> list[str]:
+        if file.known.row is not None:
+            return file.known.replacement_records()
+        return [row_key(self.settings.consumer, event) for event in _with_other_options(file)]
 
-    def _state(self, row: InboxRow | None, written_at: float) -> State:
-        if row is not None:
-            return "loaded" if row.state == "COMPLETED" else "unfinished"
-        earliest_load = max(written_at, self.loading_since or written_at)
-        return "missed" if earliest_load >= self.remembered_since() else "tooOld"
+    def _state(self, file: File, further_rows: Mapping[str, InboxRow]) -> State:
+        row = file.known.row
+        if row is None and not file.is_current:
+            return "overwritten"
+        found = [further_rows[key] for key in self._further_keys(file) if key in further_rows]
+        if row is None:  # once_per may have had another value
+            fingerprint = _with_other_options(file)[0].fingerprint
+            row = next((other for other in found if other.event_fingerprint == fingerprint), None)
+        elif isinstance(file.claim, ComparedClaim) and file.known.has_other_content and not found:
+            return "changed" if why_not_replaced(row) or is_abandoned_load(row) else "missed"
+        if row is None:
+            return "missed" if self._would_have_row(max(file.written_at, self.loading_since or 0)) else "tooOld"
+        if row.state != "COMPLETED":
+            return "unfinished"
+        return "skipped" if row.last_code == SKIPPED and row.position.items else "loaded"
+
+    def _would_have_row(self, earliest_load: float) -> bool:
+        return earliest_load >= self.remembered_since()
+
+    def _is_worth_reporting(self, file: File) -> bool:
+        """Whether a version that is not current is missing from the tables. An empty one was a placeholder."""
+        if file.state != "overwritten":
+            return file.state == "skipped"
+        is_recent = self._would_have_row(file.written_at) and file.written_at >= (self.loading_since or 0)
+        return is_recent and file.claim.content_length > 0
 
 
-def _claim(bucket: str, version: Mapping[str, Any]) -> PinnedClaim:
-    version_id = version.get("VersionId")
-    return claim_of(
-        bucket=bucket,
-        key=version["Key"],
-        version_id=None if version_id == "null" else version_id,
-        etag=version["ETag"].strip('"'),
-        size=version["Size"],
-    )
+def _is_selected(version: Mapping[str, Any], location: DropLocation, after: float | None) -> bool:
+    key = version["Key"]
+    if is_folder(key, version["Size"]) or not location.contains(location.bucket, key):
+        return False
+    return after is None or version["LastModified"].timestamp() >= after
+
+
+def _event(version: Mapping[str, Any], location: DropLocation, published_at: datetime) -> Envelope:
+    claim = claim_of_stored(location.bucket, version["Key"], stored_version(version))
+    return event_of(claim, [location], dropped_at=version["LastModified"], published_at=published_at)
+
+
+def _with_other_options(file: File) -> list[Envelope]:
+    """The events that a file has with the other values of ``once_per`` whose rows are not those of uploads."""
+    options: list[OncePer] = ["name", "content"]
+    locations = [file.location._replace(once_per=option) for option in options if option != file.location.once_per]
+    return [event_of(file.claim, [location], dropped_at=None, published_at=None) for location in locations]

@@ -306,6 +306,8 @@ def _next_commands(context: typer.Context, step: Planned) -> Iterator[str]:
     message = step.message
     if step.action == "stay":
         yield f"It cannot be redriven: {step.text}."
+    elif step.action == "send" and step.is_about_uploads:
+        yield f"Before you redrive it: {step.text}."
     if not isinstance(message.refusal, Unreadable):
         has_payload = message.refusal is None and step.code not in {
             ErrorCode.MISSING_PAYLOAD,

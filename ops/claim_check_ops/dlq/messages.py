@@ -16,9 +16,10 @@ from claim_check.dead_letters.archive import UnreadableDelivery
 from claim_check.dead_letters.messages import DeadLetterReason, dead_letter_reason
 from claim_check.errors import AccessDenied, ErrorCode, PermanentError, Unavailable, UntrustedReference
 from claim_check.foreign.drops import files_in
+from claim_check.foreign.file_rows import KnownFile, read_files
 from claim_check.foreign.reading import for_decoder
 from claim_check.foreign.records import recorded_translator, without_record
-from claim_check.messages.envelope import Claim, Envelope, Inline, UnverifiedClaim, required_etag
+from claim_check.messages.envelope import Claim, ComparedClaim, Envelope, Inline, UnverifiedClaim, required_etag
 from claim_check.payloads.decompression import holds_compressed, is_senders_gzip, payload_length, payload_sha256
 from claim_check.payloads.objects import StoredObject
 from claim_check.publish.parallel import ParallelCalls
@@ -272,15 +273,29 @@ class MessageInspector:
     def read(self, deliveries: Sequence[Delivery], *, source: str) -> list[DeadLetteredMessage]:
         """Decode messages and look up their inbox rows."""
         messages = [self._decode(delivery, source) for delivery in deliveries]
+        messages = self._with_ids_of_files(messages)
         rows = self._inbox.rows([message.inbox_key for message in messages if message.inbox_key is not None])
         messages = [self._with_row(message, rows.get(message.inbox_key or "")) for message in messages]
-        keys = {
-            message.id: replaced_key(message.row.key, message.envelope.fingerprint)
+        keys = {message.id: _replacement_records(message) for message in messages if message.is_conflict}
+        records = self._inbox.rows([key for some in keys.values() for key in some]) if keys else {}
+        replaced = {identity for identity, some in keys.items() if any(key in records for key in some)}
+        return [replace(message, replaced=True) if message.id in replaced else message for message in messages]
+
+    def _with_ids_of_files(self, messages: Sequence[DeadLetteredMessage]) -> list[DeadLetteredMessage]:
+        """With ``once_per``, a file can belong to the event of an upload from before that option."""
+        events = {
+            message.id: message.envelope
             for message in messages
-            if message.row and message.envelope and message.is_conflict
+            if message.envelope is not None and isinstance(message.envelope.payload, ComparedClaim)
         }
-        records = self._inbox.rows(list(keys.values())) if keys else {}
-        return [replace(message, replaced=True) if keys.get(message.id) in records else message for message in messages]
+        files = read_files(self._settings.consumer, list(events.values()), self._inbox.rows) if events else []
+        known = {identity: file.event for identity, file in zip(events, files, strict=True)}
+        return [
+            replace(message, envelope=event, inbox_key=self._inbox_key(event))
+            if (event := known.get(message.id))
+            else message
+            for message in messages
+        ]
 
     def check_payloads(self, messages: Sequence[DeadLetteredMessage]) -> list[PayloadCheck]:
         """Send a HEAD request for the payload of each message."""
@@ -353,6 +368,14 @@ class MessageInspector:
             last_modified=stored.last_modified.timestamp() if stored.last_modified else None,
             expires_at=stored.expires_at.timestamp() if stored.expires_at else None,
         )
+
+
+def _replacement_records(message: DeadLetteredMessage) -> list[str]:
+    if message.row is None or message.envelope is None:
+        return []
+    if isinstance(message.envelope.payload, ComparedClaim):
+        return KnownFile(message.envelope, message.row).replacement_records()
+    return [replaced_key(message.row.key, message.envelope.fingerprint)]
 
 
 def _length_and_sha256(stored: StoredObject, claim: Claim | UnverifiedClaim) -> tuple[int, str | None]:

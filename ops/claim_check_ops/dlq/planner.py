@@ -10,7 +10,9 @@ from claim_check.consume.inbox.rows import unknown_state_of
 from claim_check.errors import ErrorCode, InvalidSetting, Stale
 from claim_check.limits import DAY_SECONDS
 from claim_check.messages.envelope import PinnedClaim
+from claim_check.publish.parallel import ParallelCalls
 from claim_check_ops.aws import Queue, find_queue, location
+from claim_check_ops.dlq import uploads
 from claim_check_ops.inbox.lookup import is_given_up
 
 if TYPE_CHECKING:
@@ -40,7 +42,7 @@ _FILE_PROBLEMS: Final[dict[PayloadState, tuple[str, str]]] = {
         ErrorCode.MISSING_PAYLOAD,
         (
             f"its file was overwritten or deleted; {_RESTORE}, or delete the message. "
-            "Dropping it again creates a new event, which repeats whatever this one has committed"
+            'Unless load_from has once_per="name", another upload repeats whatever this one has committed'
         ),
     ),
 }
@@ -57,6 +59,8 @@ class Planned:
     destination: Queue | None = None
     code: str = ""
     text: str = ""
+    is_about_uploads: bool = False
+    """Whether another upload of its file explains the plan. The message is then no candidate for a replacement."""
 
     @property
     def inbox_key(self) -> str | None:
@@ -89,10 +93,25 @@ class RedrivePlanner:
     def plan(self, messages: Sequence[DeadLetteredMessage]) -> list[Planned]:
         """Decide about messages by what is known now."""
         checks = self._dlq.inspector.check_payloads(messages)
-        return [
+        steps = [
             self._decide(message, self._as_consumer(message, check))
             for message, check in zip(messages, checks, strict=True)
         ]
+        if not self._dlq.settings.load_from:
+            return steps
+        with ParallelCalls(self._dlq.parallel) as pool:
+            return pool.start(self._with_other_uploads, steps, wait=True)()
+
+    def _with_other_uploads(self, step: Planned) -> Planned:
+        """Correct the plan for a dropped file whose key has been written again."""
+        verdict = (
+            None if step.action == "done" or step.message.replaced else uploads.verdict_on(self._dlq, step.message)
+        )
+        if verdict is None or (verdict.action == "send" and step.action == "stay"):
+            return step
+        return Planned(
+            step.message, verdict.action, step.destination, verdict.code, verdict.text, is_about_uploads=True
+        )
 
     def last_chance(self, message: DeadLetteredMessage, payload: PayloadCheck) -> float | None:
         """When a message becomes ``Stale`` or ``ShortLived``, epoch seconds; None if that is not known."""
@@ -133,7 +152,7 @@ class RedrivePlanner:
         self, message: DeadLetteredMessage, payload: PayloadCheck, destination: Queue | None
     ) -> tuple[str, str] | None:
         """Why a message cannot be sent, as a code and in words."""
-        if message.is_conflict:
+        if message.is_conflict and not uploads.may_take_over(self._dlq.settings, message):
             text = "a different event has the same idempotency key, so the consumer would dead-letter it again"
             if message.row is not None and message.row.state != "COMPLETED":
                 text += ". To correct the file of that event, use `claim-check dlq replace`"

@@ -42,6 +42,7 @@ from claim_check_ops.dlq.queue import selected_messages
 from claim_check_ops.dlq.replacement import Replacement
 from claim_check_ops.dlq.replacement_views import show_plan, show_result, show_warnings
 from claim_check_ops.dlq.tenants import require_certain_tenant
+from claim_check_ops.dlq.uploads import is_by_name
 from claim_check_ops.inbox.loads import what_stays
 from claim_check_ops.options import (
     Consumer,
@@ -141,10 +142,11 @@ def delete(
 
     Each message is first backed up to a new JSON Lines file in the current folder. Payloads stay in S3 until they
     expire. If you have write access to the inbox, each message's row records your note and expires after a day.
-    The row of a partial load keeps its original expiry time.
+    The row of a partial load or of a dropped file keeps its original expiry time.
 
     Items that tx.load has committed stay, and sending the file again as a new event would load them twice. Use
-    `replace` to correct the file instead.
+    `replace` to correct the file instead. To start a dropped file over, undo its items, and upload it under another
+    name.
 
     Exits with 0 on success; 1 if some messages could not be received or deleted, an --id matches nothing, or an AWS
     request fails; 2 on a usage error, before anything is deleted; and 130 if interrupted.
@@ -190,7 +192,9 @@ def delete(
         if where:
             done += f" A backup is in {where}."
         todo = f"Nothing was deleted. To delete {counted(len(selected), 'message')}, add --go."
-        lines = [what_stays(message.row for message in selected), views.summary(sample)]
+        given_up = [message for message in selected if not (message.is_conflict and is_by_name(dlq.settings, message))]
+        by_name = all(is_by_name(dlq.settings, message) for message in given_up)
+        lines = [what_stays((message.row for message in given_up), by_name=by_name), views.summary(sample)]
         parts = [table, *filter(None, lines), todo if dry_run else done] if selected else lines[1:]
         terminal.show({**document, "copies": where}, *parts, as_json=as_json)
         found_all = identity and set(identity) <= {message.id for message in selected}

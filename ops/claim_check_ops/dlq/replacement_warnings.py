@@ -7,10 +7,9 @@ from typing import TYPE_CHECKING, Final
 
 from rich.filesize import decimal
 
-from claim_check import tables
 from claim_check.errors import ConsumeError
-from claim_check.foreign.drops import claim_of, event_of
 from claim_check_ops.dlq.replacement_message import dropped_original, note_for
+from claim_check_ops.dlq.uploads import current_upload, described
 
 if TYPE_CHECKING:
     from claim_check.messages.envelope import Envelope, PinnedClaim
@@ -44,28 +43,9 @@ def warnings_for(dlq: DeadLetterQueue, message: DeadLetteredMessage, old: Envelo
 
 def _newer_upload(dlq: DeadLetterQueue, dropped: PinnedClaim, old: Envelope) -> str | None:
     try:
-        stored = dlq.objects.head(bucket=dropped.bucket, key=dropped.key, version_id=None, etag=None)
+        current = current_upload(dlq, dropped)
     except ConsumeError:
         return f"The drop bucket could not be checked for a newer upload with the same key. {_TWICE}"
-    if stored is None:
+    if current is None or current.event.idempotency_key == old.idempotency_key:
         return None
-    current = claim_of(
-        bucket=dropped.bucket,
-        key=dropped.key,
-        version_id=None if stored.version_id == "null" else stored.version_id,
-        etag=stored.etag or "",
-        size=stored.content_length,
-    )
-    event = event_of(current, dlq.settings.load_from, dropped_at=None, published_at=None)
-    if event.idempotency_key == old.idempotency_key:
-        return None
-    key = tables.inbox_key(
-        consumer=dlq.settings.consumer, tenant_id=event.tenant_id, idempotency_key=event.idempotency_key
-    )
-    row = dlq.inbox.rows([key]).get(key)
-    state = "exists"
-    if row is not None and row.position.loops:
-        state = "is partly loaded"
-    elif row is not None and row.state == "COMPLETED":
-        state = "has been loaded"
-    return f"A newer upload with the same key {state}, as event {event.message_id}. {_TWICE}"
+    return f"A {described(current)}. {_TWICE}"

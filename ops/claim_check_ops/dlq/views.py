@@ -22,8 +22,9 @@ from claim_check.wire_format import COMPRESSED_ENVELOPE_VERSION
 from claim_check_ops import terminal
 from claim_check_ops.dlq.planner import RedrivePlanner
 from claim_check_ops.dlq.replacement import may_need_another_file
+from claim_check_ops.dlq.uploads import SUPERSEDED, is_by_name
 from claim_check_ops.error_texts import common_text
-from claim_check_ops.inbox.loads import LOADED_TWICE, committed_items
+from claim_check_ops.inbox.loads import LOADED_TWICE, UPLOAD_AGAIN, committed_items
 from claim_check_ops.inbox.views import row_document
 from claim_check_ops.terminal import counted, format_duration, iso, wrapped, wrapped_command
 
@@ -120,7 +121,11 @@ class Groups:
             selection = {"reason": first.reason, **location, "cause": first.cause}
             selected = [word for name, value in selection.items() for word in (f"--{name}", value)]
             selected += filters
-            positions = list(group.committed_items.values())
+            superseded = {step.message.id for step in planned if step.code == SUPERSEDED}
+            is_obsolete = len(superseded) == group.types.total()
+            explained = {step.message.id for step in planned if step.is_about_uploads}
+            positions = [] if is_obsolete else list(group.committed_items.values())
+            loads = [message for message in group.loads if message.id not in superseded]
             replaceable = next((step.message for step in planned if suggests_replace(step)), None)
             yield {
                 "reason": first.reason,
@@ -129,7 +134,12 @@ class Groups:
                 "movedBySqs": group.moved_by_sqs,
                 "partlyLoaded": len(positions),
                 "committedItems": positions[0] if len(positions) == 1 else None,
-                "partlyLoadedEvents": [_load_document(message, command) for message in group.loads],
+                "partlyLoadedEvents": [
+                    _load_document(one, command, replaceable=one.id not in explained) for one in loads
+                ],
+                "oncePerName": is_by_name(self._dlq.settings, first),
+                "otherUploads": _about_uploads(planned),
+                "obsolete": is_obsolete,
                 "firstAt": iso(group.first_at),
                 "lastAt": iso(group.last_at),
                 "tenants": len(group.tenants),
@@ -146,22 +156,34 @@ class Groups:
             }
 
 
-def _load_document(message: DeadLetteredMessage, command: Callable[..., str]) -> Document:
+def _load_document(message: DeadLetteredMessage, command: Callable[..., str], *, replaceable: bool) -> Document:
     return {
         "sqsMessageId": message.id,
         "messageId": message.event_id,
         "tenantId": message.tenant_id,
         "committedItems": committed_items(message.row),
         "error": message.error or None,
-        "replace": command("replace", message.id, "FILE") if may_need_another_file(message) else None,
+        "replace": command("replace", message.id, "FILE") if replaceable and may_need_another_file(message) else None,
     }
+
+
+def _about_uploads(planned: Sequence[Planned]) -> list[str]:
+    """A sentence for each way in which other uploads matter to these messages."""
+    by_code: dict[str, list[Planned]] = defaultdict(list)
+    for step in planned:
+        if step.is_about_uploads:
+            by_code[f"{step.action} {step.code}"].append(step)
+    return [
+        f"{', '.join(step.message.event_id or step.message.id for step in steps[:_NAMES])}: {steps[0].text}."
+        for steps in by_code.values()
+    ]
 
 
 def suggests_replace(step: Planned) -> bool:
     """Whether ``dlq replace`` may help: the file is suspect, or has gone missing since the message failed."""
     message = step.message
     is_lost = step.code == ErrorCode.MISSING_PAYLOAD and message.claim is not None and message.origin == "own"
-    return is_lost or may_need_another_file(message)
+    return not step.is_about_uploads and (is_lost or may_need_another_file(message))
 
 
 def _can_be_sent_back(planned: Sequence[Planned]) -> str:
@@ -207,16 +229,26 @@ def _load_lines(document: Document) -> Iterator[str]:
         yield from wrapped(f"{counted(more, 'more is', 'more are')} partly loaded; --messages lists all.", indent=4)
 
 
+def load_advice(*, by_name: bool) -> str:
+    """How to go on with a partial load."""
+    return UPLOAD_AGAIN if by_name else LOADED_TWICE
+
+
 def group_facts(document: Document) -> Iterator[str]:
     """When and for whom the messages of a group failed, and whether they can be redriven."""
     names = ", ".join(document["tenantIds"]) + (", …" if document["tenants"] > _NAMES else "")
     times = " to ".join(dict.fromkeys((document["firstAt"], document["lastAt"])))
     yield times if names == terminal.NOTHING else f"{times}, {counted(document['tenants'], 'tenant')} ({names})"
+    advice = load_advice(by_name=document["oncePerName"])
     if document["committedItems"] and document["messages"] == 1:
-        yield f"Partly loaded: {counted(document['committedItems'], 'item is', 'items are')} committed. {LOADED_TWICE}"
+        yield f"Partly loaded: {counted(document['committedItems'], 'item is', 'items are')} committed. {advice}"
     elif document["partlyLoaded"]:
         events = counted(document["partlyLoaded"], "event is", "events are")
-        yield f"{events} partly loaded, with items committed; see below. {LOADED_TWICE}"
+        yield f"{events} partly loaded, with items committed; see below. {advice}"
+    yield from document["otherUploads"]
+    if document["obsolete"]:
+        yield "A redrive sends nothing, and deletes what is obsolete."
+        return
     verdict = {"yes": "Can be redriven", "some": "Some can be redriven", "no": "Cannot be redriven"}
     why = f" ({', '.join(document['why'])})" if document["why"] else ""
     depends_on_settings = _DEPEND_ON_SETTINGS.intersection(document["why"])

@@ -166,6 +166,10 @@ class RerunPlanner(RedrivePlanner):
         problem = step.text if step.code == ErrorCode.STALE else step.text.partition("; ")[0]
         return replace(step, text=f"{problem}; {how_to_republish(message.row)}")
 
+    def _with_other_uploads(self, step: Planned) -> Planned:
+        """A rerun reads the version that was loaded, whatever has been uploaded since."""
+        return step
+
     def _decide_kept(self, message: DeadLetteredMessage, payload: PayloadCheck) -> Planned:
         if message.id in self._rejected_ids:
             return self._decide_rejected(message, payload)

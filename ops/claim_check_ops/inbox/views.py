@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from rich.filesize import decimal
 
-from claim_check.consume.inbox.rows import is_overdue, is_paused, unknown_state_of
+from claim_check.consume.inbox.rows import NEVER, is_overdue, is_paused, unknown_state_of
 from claim_check.object_keys import key_hash
 from claim_check.retry import DEFAULT_BACKOFF
 from claim_check_ops import terminal
@@ -64,7 +64,7 @@ def row_document(row: InboxRow, *, now: float) -> dict[str, Any]:
         "lastMessage": redacted(row),
         "payloadKeyHash": key_hash(row.payload_key) if row.payload_key else None,
         **terminal.camel_case(times),
-        "expiresAt": iso(row.ttl) if row.ttl else None,
+        "expiresAt": iso(row.ttl) if row.ttl not in {0, NEVER} else None,
     }
 
 

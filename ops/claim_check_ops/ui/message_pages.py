@@ -17,6 +17,7 @@ from claim_check_ops.dlq.deletion import Deletion
 from claim_check_ops.dlq.planner import RedrivePlanner
 from claim_check_ops.dlq.queue import Source, find_dlq
 from claim_check_ops.dlq.replacement import may_need_another_file
+from claim_check_ops.dlq.uploads import is_by_name
 from claim_check_ops.inbox.deadlines import copy_notice, deadlines_of
 from claim_check_ops.inbox.loads import what_stays
 from claim_check_ops.inbox.lookup import find
@@ -64,18 +65,25 @@ class MessagePages:
         rows |= {step.message.row.key: step.message.row for step in dead if step.message.row}
         event_ids = [row.message_id for row in rows.values()] + [step.message.event_id for step in dead]
         retention = settings.inbox_ttl_seconds
+        by_name = {step.message.id for step in dead if is_by_name(settings, step.message)}
         return render_template(
             "message.html",
             settings=settings,
             identity=next(filter(None, event_ids), identity),
             busy=busy,
-            replaceable={step.message.id for step in dead if may_need_another_file(step.message)},
+            replaceable={
+                step.message.id for step in dead if may_need_another_file(step.message) and not step.is_about_uploads
+            },
+            by_name=by_name,
             copy_notices={
                 key: copy_notice(row, settings, deadlines_of(row, settings, now=now))
                 for key, row in rows.items()
                 if can_be_skipped(row, now)
             },
-            what_stays={key: what_stays([row], replaceable=settings.dlq_url is not None) for key, row in rows.items()},
+            what_stays={
+                key: what_stays([row], replaceable=settings.dlq_url is not None, by_name=bool(by_name))
+                for key, row in rows.items()
+            },
             rows=[
                 (
                     row_values(row, settings, now=now),

@@ -11,7 +11,6 @@ from werkzeug.exceptions import NotFound
 
 from claim_check.errors import ClaimCheckError
 from claim_check_ops.dlq import views
-from claim_check_ops.inbox.loads import LOADED_TWICE
 from claim_check_ops.inventory import new_inventory
 from claim_check_ops.ui import formats
 from claim_check_ops.ui.addresses import link
@@ -72,7 +71,6 @@ class Pages:
         app.jinja_env.globals |= {
             "command": suggestions.command,
             "consumer_command": suggestions.for_consumer,
-            "LOADED_TWICE": LOADED_TWICE,
             "link": link,
             "views": views,
         }

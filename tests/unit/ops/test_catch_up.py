@@ -15,33 +15,6 @@ from tests.support.drop_world import DROPS, LOCATIONS, DropWorld, notification
 from tests.support.harness import TTL_SECONDS, settings
 
 
-class _Listing:
-    """``list_object_versions`` over the objects of a world, with one key on each page."""
-
-    def __init__(self, objects):
-        self._objects = objects
-
-    def get_paginator(self, _):
-        return self
-
-    def paginate(self, **request):
-        for (bucket, key), versions in sorted(self._objects.objects.items()):
-            if bucket == request["Bucket"] and key.startswith(request["Prefix"]):
-                yield {"Versions": [self._entry(key, one, one is versions[-1]) for one in versions if one]}
-
-    @staticmethod
-    def _entry(key, stored, is_latest):
-        info = stored.info
-        return {
-            "Key": key,
-            "VersionId": info.version_id or "null",
-            "IsLatest": is_latest,
-            "ETag": f'"{info.etag}"',
-            "Size": info.content_length,
-            "LastModified": info.last_modified,
-        }
-
-
 @pytest.fixture
 def world():
     return DropWorld()
@@ -56,7 +29,7 @@ def catch_up(world, monkeypatch):
         assert result.exit_code == exit_code, result.output
         return json.loads(result.stdout) if "--json" in options else " ".join(result.output.split())
 
-    monkeypatch.setattr(command, "shared", lambda: SimpleNamespace(s3=_Listing(world.objects), sqs=None))
+    monkeypatch.setattr(command, "shared", lambda: SimpleNamespace(s3=world.objects, sqs=None))
     monkeypatch.setattr(command, "SqsQueue", lambda _: world.queue)
     monkeypatch.setattr(command, "Runtime", world.clock.runtime)
     monkeypatch.setattr(command.wiring, "inbox_table", lambda _: SimpleNamespace(rows=rows))
@@ -102,7 +75,8 @@ def test_only_current_files_of_the_selection_are_enqueued(world, catch_up):
     catch_up("--go", "--prefix", "ac", "--after", after)
     world.receive()
     assert world.loaded() == [("acme/replaced", b"newer")]
-    assert catch_up("--json")["missed"] == 2
+    found = catch_up("--json", exit_code=1)
+    assert (found["missed"], found["overwritten"]) == (2, 2)
 
 
 def test_a_file_whose_row_has_expired_is_reported_and_not_loaded_again(world, catch_up):
@@ -120,9 +94,9 @@ def test_files_from_long_before_the_deployment_are_loaded_once(world, catch_up):
     world.clock.advance(400 * DAY_SECONDS)
     deployed = now(world)
     assert catch_up("--go", "--json", exit_code=1)["tooOld"] == 1
-    catch_up("--go", "--loading-since", deployed)
+    catch_up("--go", "--loading-since", deployed, "--prefix", "acme/")
     world.receive()
-    assert catch_up("--go", "--loading-since", deployed, "--json")["loaded"] == 1
+    assert catch_up("--go", "--loading-since", deployed, "--prefix", "acme/", "--json")["loaded"] == 1
     assert (keys(world), world.reasons(), world.queued()) == (["acme/history"], [], [])
     assert "PayloadRetentionLeftDays" not in world.telemetry.counts
 

@@ -205,6 +205,7 @@ def test_a_position_without_a_digest_takes_only_the_same_file(world):
     def loop(message, tx):
         for row in resumable(tx, message.rows(Row)):
             save([row], tx)
+            world.clock.advance(1)  # so that it is committed
 
     world.handler = loop
     world.fail()

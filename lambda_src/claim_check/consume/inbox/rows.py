@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from dataclasses import dataclass
 from typing import Final, NamedTuple
 
@@ -32,6 +33,12 @@ PAUSED: Final = "Paused"
 
 REPLACING: Final = "replacing-"
 """How the owner of a row begins whose payload was replaced, until the new message is received. See `replaced_key`."""
+
+NEVER: Final = 32_503_680_000
+"""Time to live of a row that does not expire: the year 3000. No change of the row shortens it."""
+
+FILE_ID_PREFIX: Final = "file-"
+"""How the ID of a dropped file begins."""
 
 POSITION_MARK: Final = "@"
 DIGEST_MARK: Final = "~"
@@ -152,8 +159,23 @@ def awaits_replacement(row: InboxRow) -> bool:
 
 
 def is_replaced_record(row: InboxRow) -> bool:
-    """Whether a row is that of `replaced_key`, and so no event."""
+    """Whether a row is that of `replaced_key` or `linked_id`, and so no event."""
     return row.state == "COMPLETED" and row.owner == REPLACING
+
+
+def linked_id(row: InboxRow) -> str | None:
+    """For a row that only stands in for the event of a file from before ``once_per``: the ID of that event."""
+    return row.message_id if is_replaced_record(row) else None
+
+
+def is_of_file(row: InboxRow) -> bool:
+    """Whether a row is that of a dropped file."""
+    return re.fullmatch(f"{FILE_ID_PREFIX}[0-9a-f]{{32}}", row.message_id or "") is not None
+
+
+def is_abandoned_load(row: InboxRow) -> bool:
+    """Whether an operator has deleted the message of a partial load, and so may have undone its items."""
+    return row.state == "DEAD_LETTERED" and row.last_code == DELETED and row.position.loops > 0
 
 
 def replaced_key(row_key: str, fingerprint: str) -> str:

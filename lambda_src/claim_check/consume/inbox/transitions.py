@@ -23,12 +23,14 @@ from claim_check.consume.inbox.rejections import Rejections, is_settled
 from claim_check.consume.inbox.rows import (
     DELETED,
     ERASED,
+    NEVER,
     PAUSED,
     REPLACING,
     RERUN,
     SKIPPED,
     InboxRow,
     Position,
+    is_of_file,
     replaced_key,
     unknown_state_of,
 )
@@ -41,7 +43,7 @@ from claim_check.consume.inbox.store import (
 )
 from claim_check.errors import ConsumeError, ErrorCode, LostLease, Unavailable
 from claim_check.limits import DAY_SECONDS, DEFAULT_MAX_ATTEMPTS
-from claim_check.messages.envelope import Inline
+from claim_check.messages.envelope import ComparedClaim, Inline
 from claim_check.retry import Retry
 from claim_check.runtime import Runtime
 
@@ -165,17 +167,24 @@ class Inbox:
         )
 
     def gate(
-        self, envelope: Envelope, delivery: Delivery, *, lease_seconds: float, limits_attempts: bool = True
+        self,
+        envelope: Envelope,
+        delivery: Delivery,
+        *,
+        lease_seconds: float,
+        limits_attempts: bool = True,
+        expires: bool = True,
     ) -> Lease | NotTaken:
         """Take the lease on a message's identity with one conditional write, or return why it was not taken.
 
-        Without ``limits_attempts`` the caller decides when a message has had its last attempt.
+        Without ``limits_attempts`` the caller decides when a message has had its last attempt. Without ``expires``
+        the row is kept forever.
 
         Raises:
             UnsupportedVersion: This version does not know the state of the row, which stays as it is.
         """
         now = self._runtime.now()
-        wanted = self._wanted(envelope, delivery, now=now, lease_until=now + lease_seconds)
+        wanted = self._wanted(envelope, delivery, now=now, lease_until=now + lease_seconds, expires=expires)
         max_attempts = self.max_attempts if limits_attempts else UNLIMITED_ATTEMPTS
         take = partial(self._table.take, wanted, now=now, max_attempts=max_attempts)
         reply = take() if delivery.receive_count < _PATIENT_FROM_RECEIVE else _GATE_RETRY.call(take, self._runtime)
@@ -218,12 +227,15 @@ class Inbox:
         """Whether a message can be dropped, because one with another payload has taken its place.
 
         Until the event is completed, this may be its only message: the other may not have been sent, or may have been
-        deleted. A consumer may not read rows, but a refused write returns the present one.
+        deleted.
         """
-        if row.state != "COMPLETED":
-            return False
-        refused = self._table.replace(self._record_of(row, fingerprint), guard=Guard(owner="nobody", state="FAILED"))
-        return refused is not None and refused.row is not None
+        return row.state == "COMPLETED" and self.look(replaced_key(row.key, fingerprint)) is not None
+
+    def look(self, key: str) -> InboxRow | None:
+        """A row, if there is one. A consumer may not read rows, but a refused write returns the current one."""
+        nothing = InboxRow(key=key, state="COMPLETED", consumer=self._consumer, sqs_message_id="")
+        refused = self._table.replace(nothing, guard=Guard(owner="nobody", state="FAILED"))
+        return None if refused is None else refused.row
 
     def _record_of(self, row: InboxRow, fingerprint: str) -> InboxRow:
         record = InboxRow(
@@ -234,6 +246,7 @@ class Inbox:
             fingerprint=fingerprint,
             owner=REPLACING,
             last_code=ERASED,
+            ttl=row.ttl,
         )
         return self._changed(record)
 
@@ -463,7 +476,8 @@ class Inbox:
 
     def unreceived_row(self, envelope: Envelope, delivery: Delivery) -> InboxRow:
         """The row of a dead-lettered event that has none. It is not written."""
-        row = self._wanted(envelope, delivery, now=self._runtime.now(), lease_until=0.0)
+        expires = not isinstance(envelope.payload, ComparedClaim)
+        row = self._wanted(envelope, delivery, now=self._runtime.now(), lease_until=0.0, expires=expires)
         return dataclasses.replace(row, state="DEAD_LETTERED")
 
     def record_replaced(self, row: InboxRow) -> None:
@@ -472,12 +486,17 @@ class Inbox:
         if self._table.replace(record, guard=None) is not None:
             self._table.replace(record, guard=Guard(owner=REPLACING, state="COMPLETED"))  # renews its time to live
 
-    def replace_payload(self, row: InboxRow, envelope: Envelope, *, exists: bool) -> InboxRow:
-        """Bind a row to another payload of its event. It keeps the position of a load, with its digest."""
+    def replace_payload(
+        self, row: InboxRow, envelope: Envelope, *, exists: bool, state: InboxState = "DEAD_LETTERED"
+    ) -> InboxRow:
+        """Bind a row to another payload of its event. It keeps the position of a load, with its digest.
+
+        A consumer that has the new message already passes the state ``FAILED``.
+        """
         claim = None if isinstance(envelope.payload, Inline) else envelope.payload
         replaced = self._changed(
             row,
-            state="DEAD_LETTERED",
+            state=state,
             owner=REPLACING + self._runtime.new_id(),
             fingerprint=envelope.fingerprint + row.fingerprint.removeprefix(row.event_fingerprint),
             lease_until=0.0,
@@ -492,13 +511,28 @@ class Inbox:
         self._replace(replaced, _guard(row, row.state, with_lease=True) if exists else None)
         return replaced
 
+    def keep_forever(self, row: InboxRow, *, fingerprint: str) -> InboxRow:
+        """End the expiry of an idle row, and give its event the fingerprint by which ``once_per`` knows it."""
+        position = row.fingerprint.removeprefix(row.event_fingerprint)
+        kept = dataclasses.replace(row, ttl=NEVER, fingerprint=fingerprint + position)
+        if self._table.replace(kept, guard=_guard(row, row.state, with_lease=True)) is not None:
+            raise LostLease("the row of an earlier upload has just changed")
+        return kept
+
+    def link(self, key: str, row: InboxRow, *, message_id: str) -> None:
+        """Let a key that has no row stand for another event from now on. See `linked_id`."""
+        link = dataclasses.replace(self._record_of(row, REPLACING), key=key, message_id=message_id)
+        if self._table.replace(link, guard=None) is not None:
+            raise LostLease("another upload of this file has just been received")
+
     def mark_deleted(self, row: InboxRow, *, note: str) -> None:
         """Let the row of a dead-lettered message that was deleted expire in a day, unless it has changed.
 
         It is not completed, so that an event that is published again is processed. The row of a partial load
-        keeps its time to live: without its position, the committed items would be applied again.
+        keeps its time to live: without its position, the committed items would be applied again. So does that of a
+        dropped file, which ``catch-up`` would take for one that was never received.
         """
-        expires = row.ttl if row.position.loops else int(self._runtime.now()) + DAY_SECONDS
+        expires = row.ttl if row.position.loops or is_of_file(row) else int(self._runtime.now()) + DAY_SECONDS
         deleted = dataclasses.replace(row, last_code=DELETED, last_message=note, ttl=expires)
         self._table.replace(deleted, guard=_guard(row, "DEAD_LETTERED"))
 
@@ -520,6 +554,7 @@ class Inbox:
                 fingerprint=present.event_fingerprint,
                 owner=self._runtime.new_id(),
                 last_code=ERASED,
+                ttl=present.ttl,
             )
             refused = self._table.replace(self._changed(erased), guard=_guard(present, present.state))
             present = refused.row if refused else None
@@ -529,7 +564,9 @@ class Inbox:
         if reply is not None and not _is(reply.row, row.owner, row.state):
             raise LostLease("another worker has taken this message over")
 
-    def _wanted(self, envelope: Envelope, delivery: Delivery, *, now: float, lease_until: float) -> InboxRow:
+    def _wanted(
+        self, envelope: Envelope, delivery: Delivery, *, now: float, lease_until: float, expires: bool
+    ) -> InboxRow:
         payload = envelope.payload
         claim = None if isinstance(payload, Inline) else payload
         return InboxRow(
@@ -554,12 +591,13 @@ class Inbox:
             group_id=delivery.group_id,
             first_seen_at=now,
             updated_at=now,
-            ttl=self._expiry(now),
+            ttl=self._expiry(now) if expires else NEVER,
         )
 
     def _changed(self, row: InboxRow, *, at: float | None = None, **changes: object) -> InboxRow:
         now = self._runtime.now() if at is None else at
-        return dataclasses.replace(row, updated_at=now, ttl=self._expiry(now), **changes)  # type: ignore[arg-type]
+        ttl = NEVER if row.ttl == NEVER else self._expiry(now)
+        return dataclasses.replace(row, updated_at=now, ttl=ttl, **changes)  # type: ignore[arg-type]
 
     def _expiry(self, now: float) -> int:
         return int(now) + self.ttl_seconds

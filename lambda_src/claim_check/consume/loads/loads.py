@@ -159,6 +159,7 @@ class Loads:
             return
         committed = _Digest(*start.digest.split("."))
         is_other_file = committed.file != self._file
+        self._progress.is_replacement |= is_other_file
         is_last = self._loads == start.loops
         most = start.items if is_last else start.items + 1  # one more shows that a finished load has grown
         while self._items < most and (batch := self._take(source, most - self._items, bounded=True)):

@@ -1,0 +1,70 @@
+"""One location of ``load_from``, and what its ``once_per`` asks of the bucket."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Final
+
+from aws_cdk import Annotations
+from aws_cdk import aws_s3 as s3
+from constructs import Construct
+
+from claim_check.settings import OncePer
+from claim_check_cdk.pipeline.retention_plan import RetentionPlan
+from claim_check_cdk.pipeline.sender_bucket import SenderBucket
+from claim_check_cdk.rules.findings import Finding
+from claim_check_cdk.rules.template import Templates
+
+_UNSTATED: Final = (
+    "load_from() for {} has no once_per, so every upload is a new event, and a file that is corrected or uploaded "
+    "again is loaded twice. Fix: pass once_per='name' if a name always means the same file (orders-2026-12.csv), "
+    "'content' if new content arrives under one name (daily.csv), or 'upload' to load every version (snapshots)."
+)
+_OTHER_ETAGS: Final = (
+    "load_from() for {} has once_per='content', but its bucket is encrypted with KMS. S3 then gives equal content "
+    "another ETag, so a file that is uploaded again is loaded twice. Fix: encrypt the bucket with S3-managed keys, or "
+    "have each file uploaded under its own name and pass once_per='name'."
+)
+
+
+class DropFolder(SenderBucket):
+    """The keys of a bucket that become events.
+
+    Attributes:
+        once_per: What another upload of a key means; None if the user has not said.
+    """
+
+    def __init__(
+        self,
+        scope: Construct,
+        construct_id: str,
+        *,
+        bucket: s3.IBucket,
+        prefix: str,
+        suffix: str,
+        once_per: OncePer | None,
+    ) -> None:
+        """Warn if nobody has said what another upload means."""
+        super().__init__(
+            scope, construct_id, bucket=bucket, prefix=prefix, suffix=suffix, named_by="bucket", fails_by_default=False
+        )
+        self.once_per = once_per
+        self._lists_versions = once_per in {"name", "content"}  # to find the rows from before once_per
+        if once_per is None:
+            Annotations.of(self).add_warning_v2("claim-check:once-per", _UNSTATED.format(self._pattern))
+        if bucket.encryption_key is not None:
+            self._warn_of_etags()
+
+    def _check_against(self, plan: RetentionPlan, templates: Templates) -> Iterator[Finding]:
+        bucket = templates.resource_of(self.bucket)
+        if (
+            bucket is not None
+            and self.bucket.encryption_key is None
+            and "aws:kms" in str(bucket.raw("BucketEncryption"))
+        ):
+            self._warn_of_etags()
+        return super()._check_against(plan, templates)
+
+    def _warn_of_etags(self) -> None:
+        if self.once_per == "content":
+            Annotations.of(self).add_warning_v2("claim-check:content-etag", _OTHER_ETAGS.format(self._pattern))

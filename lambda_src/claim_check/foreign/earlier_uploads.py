@@ -1,0 +1,89 @@
+"""Finds the event that a file had before its location got ``once_per``."""
+
+from __future__ import annotations
+
+import threading
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import replace
+from typing import TYPE_CHECKING, Final, Protocol
+
+from claim_check.consume.inbox.rows import NEVER, is_of_file
+from claim_check.foreign.drops import claim_of_stored, identity_of
+from claim_check.foreign.file_rows import KnownFile, look_up, with_id
+from claim_check.payloads.objects import ObjectReader, StoredObject
+
+if TYPE_CHECKING:
+    from claim_check.consume.inbox import Inbox, InboxReader, InboxRow
+    from claim_check.runtime import Runtime
+
+MAX_VERSIONS: Final = 100
+"""The newest versions of an object whose rows are looked for."""
+
+_OPEN_ROWS_SECONDS: Final = 60
+"""How long a process reuses the list of unfinished rows. It only gets shorter once ``once_per`` is deployed."""
+
+
+class DropBucket(ObjectReader, Protocol):
+    """Reads the objects of a tenant."""
+
+    def versions(self, *, bucket: str, key: str, most: int) -> Sequence[StoredObject]:
+        """The newest versions of an object.
+
+        Raises:
+            AccessDenied, Unavailable: As for `head`.
+        """
+
+
+class EarlierUploads:
+    """Asks the bucket for the other versions of a file, and the inbox for unfinished loads of overwritten content."""
+
+    def __init__(
+        self, consumer: str, inbox: Inbox, reader: InboxReader, objects: Callable[[str], DropBucket], runtime: Runtime
+    ) -> None:
+        self._consumer = consumer
+        self._inbox = inbox
+        self._reader = reader
+        self._objects = objects
+        self._runtime = runtime
+        self._lock = threading.Lock()
+        self._unfinished: list[InboxRow] = []
+        self._read_at: float | None = None
+
+    def find(self, file: KnownFile, *, by_name: bool) -> KnownFile | None:
+        """Of the events of a name, or of one content of it, the latest that has committed something, or else any."""
+        found = [earlier for earlier in self._candidates(file, by_name=by_name) if earlier.row is not None]
+        return max(found, key=_precedence, default=None)
+
+    def _candidates(self, file: KnownFile, *, by_name: bool) -> Iterator[KnownFile]:
+        claim = file.claim
+        uploads = [claim]
+        if claim.version_id is not None:
+            objects = self._objects(file.event.tenant_id)
+            versions = objects.versions(bucket=claim.bucket, key=claim.key, most=MAX_VERSIONS)
+            uploads += [claim_of_stored(claim.bucket, claim.key, version) for version in versions]
+        by_id = {identity_of(upload, "upload"): upload for upload in uploads if by_name or upload.etag == claim.etag}
+        if by_name:
+            by_id |= {identity_of(upload, "content"): upload for upload in uploads}
+            for identity in self._unfinished_ids(file):
+                by_id.setdefault(identity, claim)
+        by_id.pop(file.event.message_id, None)
+        for identity, upload in by_id.items():
+            yield look_up(self._inbox, self._consumer, replace(with_id(file.event, identity), payload=upload))
+
+    def _unfinished_ids(self, file: KnownFile) -> list[str]:
+        with self._lock:
+            now = self._runtime.monotonic()
+            if self._read_at is None or now - self._read_at > _OPEN_ROWS_SECONDS:
+                rows = self._reader.open_rows(self._consumer)
+                self._unfinished = [row for row in rows if row.ttl != NEVER and is_of_file(row)]
+                self._read_at = now
+        place = (file.event.tenant_id, file.claim.bucket, file.claim.key)
+        return [
+            str(row.message_id)
+            for row in self._unfinished
+            if (row.tenant_id, row.payload_bucket, row.payload_key) == place
+        ]
+
+
+def _precedence(file: KnownFile) -> tuple[bool, float]:
+    return file.has_committed, file.row.first_seen_at if file.row else 0

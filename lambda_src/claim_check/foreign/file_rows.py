@@ -1,0 +1,130 @@
+"""Which inbox row is that of a dropped file.
+
+With ``once_per``, it is normally the row of its name or content. But a file that was received before the option was
+added has the row of its upload. That event goes on, so that its load resumes and its handler keeps seeing one ID: its
+row stops expiring, and a link to it takes the place of the name's row.
+See docs/internals/decisions.md#a-file-from-before-once_per-keeps-its-event.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import asdict, replace
+from typing import TYPE_CHECKING, NamedTuple, cast
+
+from claim_check import tables
+from claim_check.consume.inbox.rows import NEVER, linked_id, replaced_key
+from claim_check.foreign.drops import identity_of
+from claim_check.messages.envelope import PINNED_FINGERPRINT, ComparedClaim, PinnedClaim
+
+if TYPE_CHECKING:
+    from claim_check.consume.inbox import Inbox, InboxRow
+    from claim_check.messages.envelope import Envelope
+
+ReadRows = Callable[[Sequence[str]], Mapping[str, "InboxRow"]]
+
+
+class KnownFile(NamedTuple):
+    """The event of a file, with the ID under which the inbox knows it, and its row if it has one."""
+
+    event: Envelope
+    row: InboxRow | None
+
+    @property
+    def claim(self) -> PinnedClaim:
+        """The upload."""
+        return cast("PinnedClaim", self.event.payload)
+
+    @property
+    def has_other_content(self) -> bool:
+        """Whether the row is that of another upload, or of a file from ``dlq replace``."""
+        return self.row is not None and self.row.event_fingerprint != self.event.fingerprint
+
+    @property
+    def is_own_upload(self) -> bool:
+        """Whether the event has the ID of this very upload."""
+        return self.event.message_id == identity_of(self.claim, "upload")
+
+    @property
+    def has_committed(self) -> bool:
+        """Whether some or all of the file, or of other content under its name, is loaded."""
+        row = self.row
+        return row is not None and (row.position.loops > 0 or (row.state == "COMPLETED" and row.payload_bytes != 0))
+
+    def replacement_records(self) -> list[str]:
+        """Keys of the rows of which one exists if ``dlq replace`` has replaced this content."""
+        if self.row is None or not self.has_other_content:
+            return []
+        fingerprints = {self.event.fingerprint, *([PINNED_FINGERPRINT] if self.is_own_upload else [])}
+        return [replaced_key(self.row.key, fingerprint) for fingerprint in sorted(fingerprints)]
+
+
+def with_id(event: Envelope, identity: str) -> Envelope:
+    """An event under another ID."""
+    return replace(event, message_id=identity, idempotency_key=identity)
+
+
+def as_upload(event: Envelope) -> Envelope:
+    """The event of a file as it is without ``once_per``."""
+    claim = PinnedClaim(**asdict(event.payload))
+    return replace(with_id(event, identity_of(claim, "upload")), payload=claim)
+
+
+def row_key(consumer: str, event: Envelope) -> str:
+    """The key of an event's row."""
+    return tables.inbox_key(consumer=consumer, tenant_id=event.tenant_id, idempotency_key=event.idempotency_key)
+
+
+def read_files(consumer: str, events: Sequence[Envelope], read: ReadRows) -> list[KnownFile]:
+    """What the inbox knows of files, for an operator's command. An upload that has a row of its own gets that one."""
+    uploads = [as_upload(event) for event in events]
+    rows = dict(read(list({row_key(consumer, event) for event in (*events, *uploads)})))
+    linked = [_following_link(event, rows.get(row_key(consumer, event))) for event in events]
+    if targets := [row_key(consumer, one) for one, event in zip(linked, events, strict=True) if one is not event]:
+        rows |= read(targets)
+    files = []
+    for event, upload in zip(linked, uploads, strict=True):
+        row = rows.get(row_key(consumer, event))
+        own_row = rows.get(row_key(consumer, upload))
+        if own_row is not None and own_row.event_fingerprint == PINNED_FINGERPRINT:
+            files.append(KnownFile(upload, own_row))
+        elif own_row is not None and row is None:
+            files.append(KnownFile(with_id(event, upload.message_id), own_row))
+        else:
+            files.append(KnownFile(event, row))
+    return files
+
+
+def _following_link(event: Envelope, row: InboxRow | None) -> Envelope:
+    identity = None if row is None else linked_id(row)
+    return event if identity is None else with_id(event, identity)
+
+
+def look_up(inbox: Inbox, consumer: str, event: Envelope) -> KnownFile:
+    """The row of an event, or the one that it links to, for a consumer."""
+    row = inbox.look(row_key(consumer, event))
+    linked = _following_link(event, row)
+    return KnownFile(linked, row if linked is event else inbox.look(row_key(consumer, linked)))
+
+
+def needs_adoption(file: KnownFile) -> bool:
+    """Whether a row is still as a consumer without ``once_per`` has left it."""
+    row = file.row
+    return row is not None and (
+        row.ttl != NEVER or (row.event_fingerprint == PINNED_FINGERPRINT and file.is_own_upload)
+    )
+
+
+def adopt(inbox: Inbox, consumer: str, earlier: KnownFile, *, event: Envelope) -> None:
+    """Make the idle event of an earlier upload the one of ``event``. Repeating it is safe.
+
+    Raises:
+        LostLease: One of the rows has just changed.
+    """
+    row = cast("InboxRow", earlier.row)
+    fingerprint = row.event_fingerprint
+    if fingerprint == PINNED_FINGERPRINT and earlier.is_own_upload:  # otherwise its entity tag is not known
+        fingerprint = replace(earlier.event, payload=ComparedClaim(**asdict(earlier.claim))).fingerprint
+    row = inbox.keep_forever(row, fingerprint=fingerprint)
+    if row.key != row_key(consumer, event):
+        inbox.link(row_key(consumer, event), row, message_id=earlier.event.message_id)

@@ -1,0 +1,189 @@
+"""What another upload of a file means, where ``load_from`` has ``once_per="name"`` or ``"content"``.
+
+The row is read before the bucket, and changed only if it is still as it was read. So a slow consumer never replaces
+newer content with older.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import replace
+from typing import TYPE_CHECKING, Final
+
+from claim_check.consume.failures import Reason, retried_after_backoff, seconds_until
+from claim_check.consume.inbox.rows import is_abandoned_load, unknown_state_of
+from claim_check.consume.message_log import MessageLog
+from claim_check.consume.outcomes import Outcome, Reading
+from claim_check.consume.rerun import is_rerun
+from claim_check.errors import AccessDenied, Conflict, ErrorCode, LostLease, ReadRefused, Unavailable
+from claim_check.foreign.drops import location_of
+from claim_check.foreign.earlier_uploads import DropBucket, EarlierUploads
+from claim_check.foreign.file_rows import KnownFile, adopt, as_upload, look_up, needs_adoption
+from claim_check.messages.envelope import PINNED_FINGERPRINT
+from claim_check.metrics import Metric
+
+if TYPE_CHECKING:
+    from claim_check.consume.inbox import Inbox, InboxReader, InboxRow
+    from claim_check.messages.envelope import Envelope
+    from claim_check.runtime import Runtime
+    from claim_check.settings import ConsumerSettings
+
+PLACEHOLDER_SECONDS: Final = 120
+"""How long an empty file waits for its content. Mounted file systems create the object when a file is opened."""
+
+_START_OVER: Final = "undo the loaded rows in your tables, and upload the file under another name"
+
+COMPLETED: Final = (
+    "a file of this name has been loaded, and this upload has other content or another ETag. Fix: to keep what is "
+    f"loaded, delete this message; to load the new content, {_START_OVER}"
+)
+_NOT_VERIFIABLE: Final = (
+    "a file of this name is partly loaded with tx.resumable(), which cannot continue with other content. Fix: "
+    f"restore the original file and redrive its message, or {_START_OVER}"
+)
+_NOT_CURRENT: Final = (
+    "a file of this name is unfinished, and this upload was deleted before it could take its place. Fix: upload it "
+    "again"
+)
+_REPLACED: Final = (
+    "an operator has replaced this content, and its replacement is unfinished. Fix: finish that one, and delete this "
+    "message"
+)
+ABANDONED: Final = (
+    "a file of this name is partly loaded, and an operator has deleted its message. Fix: if its committed items are "
+    "still in your tables, redrive this message to continue after them; if they were undone, delete it, and upload "
+    "the file under another name"
+)
+
+_DUPLICATE: Final = Outcome(Metric.DUPLICATE, acknowledged=True)
+
+
+def is_replaceable(row: InboxRow) -> bool:
+    """Whether other content may take the place of that of a row. An empty file may have been a placeholder."""
+    return row.state != "COMPLETED" or row.payload_bytes == 0
+
+
+def why_not_replaced(row: InboxRow) -> str | None:
+    """Why no upload with other content can continue the event of a row; None if the current one can."""
+    if not is_replaceable(row):
+        return COMPLETED
+    return _NOT_VERIFIABLE if row.position.loops and not row.position.digest else None
+
+
+class _Busy(Exception):
+    """The message must wait until a time."""
+
+    def __init__(self, until: float) -> None:
+        super().__init__()
+        self.until = until
+
+
+class RepeatedUploads:
+    """Decides about the message of a file before the gate does, and prepares its row."""
+
+    def __init__(
+        self,
+        settings: ConsumerSettings,
+        *,
+        inbox: Inbox,
+        reader: InboxReader,
+        objects: Callable[[str], DropBucket],
+        runtime: Runtime,
+    ) -> None:
+        self._consumer = settings.consumer
+        self._locations = settings.load_from
+        self._inbox = inbox
+        self._objects = objects
+        self._runtime = runtime
+        self._earlier = EarlierUploads(settings.consumer, inbox, reader, objects, runtime)
+
+    def judge(self, reading: Reading[Envelope], event: Envelope) -> Reading[Envelope] | Outcome:
+        """The message to process or to reject, under the ID of its event; or its outcome, if there is nothing to do."""
+        delivery = reading.delivery
+        log = MessageLog(self._runtime.telemetry, delivery, event)
+        try:
+            return self._judge(reading, event, log)
+        except _Busy as busy:
+            return Outcome(Metric.DEFERRED, hide_seconds=seconds_until(busy.until, now=self._runtime.now()))
+        except LostLease:
+            return Outcome(Metric.DEFERRED, hide_seconds=1)
+        except (AccessDenied, ReadRefused, Unavailable) as error:
+            is_outage = isinstance(error, Unavailable)
+            log.failure(Reason(ErrorCode.UNAVAILABLE if is_outage else ErrorCode.ACCESS_DENIED, str(error)))
+            return retried_after_backoff(delivery.receive_count, self._runtime.random(), infrastructure=is_outage)
+
+    def _judge(self, reading: Reading[Envelope], event: Envelope, log: MessageLog) -> Reading[Envelope] | Outcome:
+        delivery = reading.delivery
+        if is_rerun(delivery):  # of one of several uploads from before once_per, perhaps
+            upload = look_up(self._inbox, self._consumer, as_upload(event))
+            if upload.row is not None and upload.row.event_fingerprint == PINNED_FINGERPRINT:
+                return replace(reading, content=upload.event)
+        file = self._file_of(event)
+        reading = replace(reading, content=file.event)
+        row = file.row
+        if row is not None and (error := unknown_state_of(row)):
+            return replace(reading, error=error)
+        if row is not None and not file.has_other_content and (row.state == "COMPLETED" or is_rerun(delivery)):
+            return reading
+        is_current = self._is_current(file)
+        if is_current is False:
+            log.note("acknowledged: the file has been overwritten")
+            return _DUPLICATE
+        if row is None:
+            return reading
+        return self._continue(reading, file, row, is_current=bool(is_current))
+
+    def _continue(
+        self, reading: Reading[Envelope], file: KnownFile, row: InboxRow, *, is_current: bool
+    ) -> Reading[Envelope] | Outcome:
+        """Let an upload go on with the event of a row, unless that would be a guess."""
+        problem = None
+        if any(self._inbox.look(key) for key in file.replacement_records()):
+            if row.state == "COMPLETED":
+                return _DUPLICATE
+            problem = _REPLACED
+        elif file.has_other_content:
+            problem = why_not_replaced(row) or (None if is_current else _NOT_CURRENT)
+        if problem is None and is_abandoned_load(row) and not reading.delivery.sent_back:
+            problem = ABANDONED
+        if problem is not None:
+            return replace(reading, error=Conflict(problem))
+        if file.has_other_content:
+            self._wait_until(row.lease_until)
+            self._inbox.replace_payload(row, file.event, exists=True, state="FAILED")
+        return reading
+
+    def _file_of(self, event: Envelope) -> KnownFile:
+        file = look_up(self._inbox, self._consumer, event)
+        earlier = file if needs_adoption(file) else None
+        if file.row is None and file.event is event:
+            earlier = self._earlier.find(file, by_name=self._is_by_name(file))
+        if earlier is None or earlier.row is None:
+            return file
+        if unknown_state_of(earlier.row):
+            return earlier
+        self._wait_until(earlier.row.lease_until)
+        adopt(self._inbox, self._consumer, earlier, event=file.event)
+        return look_up(self._inbox, self._consumer, event)
+
+    def _is_current(self, file: KnownFile) -> bool | None:
+        """Whether the object still has this content. None if it was deleted, or if other content is another event."""
+        claim = file.claim
+        is_empty = claim.content_length == 0
+        if not (is_empty or self._is_by_name(file)):
+            return None
+        current = self._objects(file.event.tenant_id).head(bucket=claim.bucket, key=claim.key)
+        if current is None:
+            return False if is_empty else None
+        if current.etag != claim.etag:
+            return False
+        if is_empty and current.last_modified is not None:
+            self._wait_until(current.last_modified.timestamp() + PLACEHOLDER_SECONDS)
+        return True
+
+    def _is_by_name(self, file: KnownFile) -> bool:
+        return location_of(file.claim, self._locations).once_per == "name"
+
+    def _wait_until(self, moment: float) -> None:
+        if moment > self._runtime.now():
+            raise _Busy(moment)

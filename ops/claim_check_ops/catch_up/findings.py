@@ -1,0 +1,102 @@
+"""What a catch-up has found, in numbers and in words."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import TYPE_CHECKING, Final, get_args
+
+from claim_check_ops import terminal
+from claim_check_ops.catch_up.missed_files import CatchUp, File, State
+from claim_check_ops.deployments import for_consumer
+from claim_check_ops.terminal import counted
+
+if TYPE_CHECKING:
+    from claim_check.settings import ConsumerSettings
+
+_BEFORE_RECORDS: Final = (
+    "Warning: some missed files are older than the inbox's first record of their location, {0}. If you have renamed "
+    "the consumer or the tenant, replaced the inbox, or extended its retention, they may have been loaded, and "
+    "enqueuing them loads them twice. Fix: exclude them with --after {0}."
+)
+
+
+class Findings:
+    """Counts files by their state.
+
+    Attributes:
+        needs_attention: Whether something may be missing from the tables that no enqueued event will add.
+    """
+
+    def __init__(self) -> None:
+        """Nothing is counted yet."""
+        self.counts: dict[str, int] = dict.fromkeys(get_args(State), 0)
+        self.needs_attention = False
+        self._expiring = 0
+        self._warnings: list[str] = []
+        self._has_unfinished_upload = False
+        """Whether an unfinished file is in a location where another upload would be a new event."""
+
+    def add(self, file: File, run: CatchUp) -> None:
+        """Count a file. A warning is printed at once, before the file is enqueued."""
+        self.counts[file.state] += 1
+        self._expiring += file.is_expiring
+        self._has_unfinished_upload |= file.state == "unfinished" and file.location.once_per != "name"
+        if file.state == "overwritten":  # those of a new pipeline are from before its time
+            self.needs_attention |= run.first_row_at(file.location) is not None
+        self.needs_attention |= file.state in {"tooOld", "skipped", "changed"}
+        if run.may_have_been_loaded(file):
+            warning = _BEFORE_RECORDS.format(terminal.iso(run.first_row_at(file.location) or 0))
+            if warning not in self._warnings:
+                self._warnings.append(warning)
+                terminal.echo(warning, err=True)
+
+    def document(self) -> dict[str, object]:
+        """The fields for ``--json``."""
+        return {**self.counts, "expiring": self._expiring, "warnings": self._warnings}
+
+    def sentences(self, settings: ConsumerSettings, remembered_since: str, *, dry_run: bool) -> Iterator[str]:
+        """A paragraph for each kind of finding."""
+        counts = self.counts
+        summary = f"{counted(sum(counts.values()), 'file')}: {counts['loaded']:,} loaded, {counts['missed']:,} missed."
+        if counts["missed"]:
+            summary += " To enqueue the missed files, add --go." if dry_run else " The missed files were enqueued."
+        yield summary
+        if counts["unfinished"]:
+            unfinished = counted(counts["unfinished"], "is in progress or has failed", "are in progress or have failed")
+            yield f"{unfinished}; see `{for_consumer('inbox list', settings)}`."
+        if self._has_unfinished_upload:
+            yield (
+                "To correct a dead-lettered file, use `claim-check dlq replace`: "
+                "uploading it again creates a new event, which repeats what a partial load has committed."
+            )
+        yield from self._problems(remembered_since)
+        if self._expiring:
+            outcome = "To remember them forever, add --go." if dry_run else "They are now remembered forever."
+            yield f"{counted(self._expiring, 'file was', 'files were')} loaded before once_per was set. {outcome}"
+
+    def _problems(self, remembered_since: str) -> Iterator[str]:
+        counts = self.counts
+        if counts["overwritten"]:
+            yield (
+                f"{counted(counts['overwritten'], 'version was', 'versions were')} overwritten or deleted, and never "
+                "received. Fix: if you need that content, upload it again; otherwise exclude it with --after."
+            )
+        if counts["skipped"]:
+            yield (
+                f"{counted(counts['skipped'], 'was', 'were')} skipped when only partly loaded. Fix: continue with "
+                f"`claim-check inbox rerun --id ID`, or exclude such files with --after."
+            )
+        if counts["changed"]:
+            yield (
+                f"{counted(counts['changed'], 'has', 'have')} other content than was loaded under that name. Fix: to "
+                "load it, undo the loaded rows, and move the file to another name; otherwise restore or delete it."
+            )
+        if counts["tooOld"]:
+            yield (
+                f"{counted(counts['tooOld'], 'was', 'were')} written before {remembered_since} and left out, because "
+                "the inbox does not remember files that old. Fix: if load_from was first deployed for their location "
+                "after that, select it with --prefix, and pass the time as --loading-since; otherwise exclude older "
+                "files with --after."
+            )
+        if counts["overwritten"] or counts["skipped"] or counts["changed"]:
+            yield "--show-keys lists the files and their IDs."

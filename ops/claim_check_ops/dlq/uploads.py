@@ -1,0 +1,147 @@
+"""What other uploads of a dropped file mean for its dead-lettered message."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final, Literal, NamedTuple
+
+from claim_check.consume.inbox.rows import is_abandoned_load
+from claim_check.errors import AccessDenied, ErrorCode, Unavailable, UntrustedReference
+from claim_check.foreign.drops import claim_of_stored, event_of, location_of
+from claim_check.foreign.file_rows import KnownFile, read_files
+from claim_check.foreign.repeated_uploads import why_not_replaced
+from claim_check.messages.envelope import PinnedClaim
+from claim_check_ops.dlq.replacement_message import dropped_original
+
+if TYPE_CHECKING:
+    from claim_check.settings import ConsumerSettings, OncePer
+    from claim_check_ops.dlq.messages import DeadLetteredMessage
+    from claim_check_ops.dlq.queue import DeadLetterQueue
+
+SUPERSEDED: Final = "Superseded"
+NEWER_UPLOAD: Final = "NewerUpload"
+CONTINUES: Final = "ContinuesLoad"
+
+
+class Verdict(NamedTuple):
+    """What a redrive does with the message of a file. With ``send``, its other checks still apply."""
+
+    action: Literal["send", "stay", "done"]
+    code: str
+    text: str
+
+
+_SUPERSEDED: Final = Verdict("done", SUPERSEDED, "a newer upload has taken its place, so it is safe to delete")
+_TAKES_OVER: Final = Verdict("send", CONTINUES, "it takes the place of the unfinished file of its name")
+_NOT_RECEIVED: Final = Verdict(
+    "stay",
+    NEWER_UPLOAD,
+    "its file has been overwritten, and the newer upload has not taken its place yet; if that lasts, run "
+    "`claim-check catch-up`",
+)
+
+
+def dropped_in(settings: ConsumerSettings, message: DeadLetteredMessage) -> PinnedClaim | None:
+    """The dropped file of a message; None if it has none that the consumer loads."""
+    if message.envelope is None or isinstance(message.refusal, UntrustedReference):
+        return None
+    return dropped_original(message.delivery, message.envelope, settings)
+
+
+def once_per_of(settings: ConsumerSettings, message: DeadLetteredMessage) -> OncePer | None:
+    """What the user has said about other uploads of a message's file."""
+    dropped = dropped_in(settings, message)
+    return None if dropped is None else location_of(dropped, settings.load_from).once_per
+
+
+def is_by_name(settings: ConsumerSettings, message: DeadLetteredMessage) -> bool:
+    """Whether a message is about a file that is loaded once per name."""
+    return once_per_of(settings, message) == "name"
+
+
+def may_take_over(settings: ConsumerSettings, message: DeadLetteredMessage) -> bool:
+    """Whether the consumer can let the upload of a message continue a row that has other content."""
+    if message.row is None or not isinstance(message.claim, PinnedClaim):
+        return False
+    return is_by_name(settings, message) and why_not_replaced(message.row) is None
+
+
+def current_upload(dlq: DeadLetterQueue, dropped: PinnedClaim) -> KnownFile | None:
+    """What has the key of a file now; None if nothing does.
+
+    Raises:
+        AccessDenied, Unavailable: S3 did not say.
+    """
+    stored = dlq.objects.head(bucket=dropped.bucket, key=dropped.key, version_id=None, etag=None)
+    if stored is None:
+        return None
+    claim = claim_of_stored(dropped.bucket, dropped.key, stored)
+    event = event_of(claim, dlq.settings.load_from, dropped_at=None, published_at=None)
+    return read_files(dlq.settings.consumer, [event], dlq.inbox.rows)[0]
+
+
+def described(newer: KnownFile) -> str:
+    """A sentence about a newer upload, without its end."""
+    state = "exists"
+    if newer.row is not None and newer.row.position.loops:
+        state = "is partly loaded"
+    elif newer.row is not None and newer.row.state == "COMPLETED":
+        state = "has been loaded"
+    return f"newer upload with the same key {state}, as event {newer.event.message_id}"
+
+
+def verdict_on(dlq: DeadLetterQueue, message: DeadLetteredMessage) -> Verdict | None:
+    """None if the message is not about a file, or if other uploads make no difference to it."""
+    dropped = dropped_in(dlq.settings, message)
+    if dropped is None or message.origin != "own":
+        return None
+    once_per = once_per_of(dlq.settings, message)
+    try:
+        current = None if once_per == "upload" else current_upload(dlq, dropped)
+    except AccessDenied:  # the check of its payload reports that
+        return None
+    except Unavailable:
+        return Verdict("stay", ErrorCode.UNAVAILABLE, "S3 did not respond; try again")
+    if once_per is None:
+        return _if_unstated(message, current)
+    is_overwritten = current is not None and current.claim.etag != dropped.etag
+    if once_per == "name":
+        return _by_name(message, current, is_overwritten=is_overwritten)
+    return _SUPERSEDED if is_overwritten and not dropped.content_length else _if_abandoned(message)
+
+
+def _if_unstated(message: DeadLetteredMessage, current: KnownFile | None) -> Verdict | None:
+    """The newer upload may be a correction, or the next day's file."""
+    if current is None or current.event.message_id == message.event_id:
+        return None
+    text = f"a {described(current)}. If that is a correction of this file, a redrive applies its rows twice"
+    if not current.has_committed:
+        return Verdict("send", NEWER_UPLOAD, text)
+    fix = 'In that case, delete this message. If each upload is new data, pass once_per="upload" to load_from'
+    return Verdict("stay", NEWER_UPLOAD, f"{text}. {fix}")
+
+
+def _by_name(message: DeadLetteredMessage, current: KnownFile | None, *, is_overwritten: bool) -> Verdict | None:
+    row = message.row
+    if is_overwritten and current is not None and current.row is not None and not current.has_other_content:
+        return _SUPERSEDED
+    if not isinstance(message.claim, PinnedClaim):  # it has the file of `dlq replace`
+        return None
+    if is_overwritten:
+        return _SUPERSEDED if row is not None and row.state == "COMPLETED" else _NOT_RECEIVED
+    if row is None or not message.is_conflict:
+        return _if_abandoned(message)
+    if current is None and message.reason != ErrorCode.CONFLICT:  # it was the row's content once
+        return _SUPERSEDED
+    problem = why_not_replaced(row)
+    return Verdict("stay", ErrorCode.CONFLICT, problem) if problem else _if_abandoned(message) or _TAKES_OVER
+
+
+def _if_abandoned(message: DeadLetteredMessage) -> Verdict | None:
+    if message.row is None or not is_abandoned_load(message.row):
+        return None
+    return Verdict(
+        "send",
+        CONTINUES,
+        f"it continues after the {message.row.position.items:,} committed items of a load whose message was deleted. "
+        "If those were undone, delete this message too, and upload the file under another name",
+    )
