@@ -14,6 +14,7 @@ from claim_check.runtime import Runtime
 from claim_check_examples.sales import TABLES
 from claim_check_ops.local.postgres import SECRET
 from demo.deployment import Deployment
+from demo.sales_correction import Correction
 from demo.sales_history import History
 from demo.scenario import TENANT, Row, Scenario, Step
 
@@ -34,7 +35,8 @@ class Sales(Scenario):
     about: ClassVar[str] = (
         "Sales reports in PostgreSQL. Each is stored once with all its lines, or not at all. "
         "A gzipped history with bad rows is dropped into a bucket and loaded in batches. The load loses its "
-        "connection, resumes, and ends with the exact totals and rejected rows."
+        "connection, resumes, and ends with the exact totals and rejected rows. Another history fails at line 2,500, "
+        "and the shop finishes its load by uploading a correction under the same name."
     )
     columns: ClassVar[tuple[str, ...]] = (
         "report",
@@ -55,14 +57,16 @@ class Sales(Scenario):
         self._sent: dict[str, int] = {}
         self._database_url = _database_url(deployment)
         self._history = History(self._shop("history"), deployment, database_url=self._database_url)
+        self._correction = Correction(self._shop("corrected"), deployment, database_url=self._database_url)
 
     def phases(self) -> Iterator[Sequence[Step]]:
-        """A report, the same again, one that the handler refuses after its first statement, and a history."""
+        """A report, the same again, one that the handler refuses after its first statement, and two histories."""
         with self._connect() as connection:
             connection.execute(TABLES)
         for name in (_TWICE, _TWICE, _REFUSED):
             yield [(name, partial(self._send, name))]
         yield [("history", self._history.drop_and_interrupt)]
+        yield [("correction", self._correction.upload_twice)]
 
     def _send(self, name: str) -> None:
         lines = ["article,cents"] + ["tea,250"] * 999 + ["milk,-100" if name == _REFUSED else "milk,100"]
@@ -80,7 +84,8 @@ class Sales(Scenario):
     def look(self) -> list[Row]:
         """The job of each report, and its rows in the tables."""
         idle = self._deployment.is_idle()
-        return [self._outcome(name, settled=idle) for name in self._sent] + self._history.look(settled=idle)
+        reports = [self._outcome(name, settled=idle) for name in self._sent]
+        return [*reports, *self._history.look(settled=idle), *self._correction.look(settled=idle)]
 
     def _outcome(self, name: str, *, settled: bool) -> Row:
         with self._connect() as connection:

@@ -161,3 +161,22 @@ def test_a_dead_lettered_file_can_be_shown_exported_and_redriven(deployed, tmp_p
     deployed.command("dlq", "redrive", "--go")
     deployed.wait_for(key, ("initech", 1))
     assert deployed.messages("DLQ") == 0
+
+
+def test_another_upload_of_a_name_is_a_correction_a_duplicate_or_a_conflict(deployed, tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)  # for the copies of deleted messages
+    key = "acme/again.csv"
+    deployed.drop(key, NOT_UTF_8)
+    wait_until(lambda: deployed.messages("DLQ") == 1, what="the dead-lettered file")
+    deployed.drop(key, orders(2))
+    deployed.wait_for(key, ("acme", 2))
+    deployed.forget(key)
+    source = {"Bucket": deployed.bucket, "Key": key}
+    deployed.aws.s3.copy_object(**source, CopySource=source, Metadata={"seen": "yes"}, MetadataDirective="REPLACE")
+    deployed.drop(key, orders(3))
+    wait_until(lambda: deployed.messages("DLQ") == 2, what="the other content")
+    deployed.settle()
+    plan = deployed.command("dlq", "redrive", exit_code=1)["plan"]
+    assert (sorted(step["why"] for step in plan), deployed.row(key)) == (["Conflict", "Superseded"], None)
+    deployed.command("dlq", "delete", "--tenant", "acme", "--go")
+    deployed.aws.s3.delete_object(**source)

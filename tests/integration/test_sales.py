@@ -30,7 +30,12 @@ def test_rows_and_the_record_of_the_message_are_committed_together(embedded_aws:
         sales = Sales(find_deployment(embedded_aws, outputs, table=SALES_TABLE))
         sales.execute()
     assert sales.problems == []
-    assert [row.name for row in sales.rows] == ["sent twice", "last line refused", "history, interrupted"]
+    assert [row.name for row in sales.rows] == [
+        "sent twice",
+        "last line refused",
+        "history, interrupted",
+        "history, corrected",
+    ]
 
 
 @pytest.fixture

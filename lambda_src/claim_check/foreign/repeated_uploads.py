@@ -15,7 +15,15 @@ from claim_check.consume.inbox.rows import is_abandoned_load, unknown_state_of
 from claim_check.consume.message_log import MessageLog
 from claim_check.consume.outcomes import Outcome, Reading
 from claim_check.consume.rerun import is_rerun
-from claim_check.errors import AccessDenied, Conflict, ErrorCode, LostLease, ReadRefused, Unavailable
+from claim_check.errors import (
+    AccessDenied,
+    Conflict,
+    ErrorCode,
+    LostLease,
+    ReadRefused,
+    Unavailable,
+    UnsupportedVersion,
+)
 from claim_check.foreign.drops import location_of
 from claim_check.foreign.earlier_uploads import DropBucket, EarlierUploads
 from claim_check.foreign.file_rows import KnownFile, adopt, as_upload, look_up, needs_adoption
@@ -24,6 +32,7 @@ from claim_check.metrics import Metric
 
 if TYPE_CHECKING:
     from claim_check.consume.inbox import Inbox, InboxReader, InboxRow
+    from claim_check.messages.delivery import Delivery
     from claim_check.messages.envelope import Envelope
     from claim_check.runtime import Runtime
     from claim_check.settings import ConsumerSettings
@@ -70,6 +79,15 @@ def why_not_replaced(row: InboxRow) -> str | None:
     return _NOT_VERIFIABLE if row.position.loops and not row.position.digest else None
 
 
+def _is_for_the_gate(file: KnownFile, delivery: Delivery) -> bool:
+    """Whether the bucket has no say: a duplicate, a rerun, or a row of a later version, which the gate reports."""
+    row = file.row
+    if row is None or unknown_state_of(row):
+        return row is not None
+    is_settled = row.state == "COMPLETED" and not needs_adoption(file)
+    return not file.has_other_content and (is_settled or is_rerun(delivery))
+
+
 class _Busy(Exception):
     """The message must wait until a time."""
 
@@ -105,6 +123,8 @@ class RepeatedUploads:
             return self._judge(reading, event, log)
         except _Busy as busy:
             return Outcome(Metric.DEFERRED, hide_seconds=seconds_until(busy.until, now=self._runtime.now()))
+        except UnsupportedVersion as error:
+            return replace(reading, error=error)
         except LostLease:
             return Outcome(Metric.DEFERRED, hide_seconds=1)
         except (AccessDenied, ReadRefused, Unavailable) as error:
@@ -118,20 +138,19 @@ class RepeatedUploads:
             upload = look_up(self._inbox, self._consumer, as_upload(event))
             if upload.row is not None and upload.row.event_fingerprint == PINNED_FINGERPRINT:
                 return replace(reading, content=upload.event)
-        file = self._file_of(event)
-        reading = replace(reading, content=file.event)
-        row = file.row
-        if row is not None and (error := unknown_state_of(row)):
-            return replace(reading, error=error)
-        if row is not None and not file.has_other_content and (row.state == "COMPLETED" or is_rerun(delivery)):
-            return reading
+        file = look_up(self._inbox, self._consumer, event)
+        known = replace(reading, content=file.event)
+        if _is_for_the_gate(file, delivery):
+            return known
         is_current = self._is_current(file)
         if is_current is False:
             log.note("acknowledged: the file has been overwritten")
             return _DUPLICATE
-        if row is None:
-            return reading
-        return self._continue(reading, file, row, is_current=bool(is_current))
+        if self._adopts_earlier_event(file, event):
+            return self._judge(reading, event, log)
+        if file.row is None:
+            return known
+        return self._continue(known, file, file.row, is_current=bool(is_current))
 
     def _continue(
         self, reading: Reading[Envelope], file: KnownFile, row: InboxRow, *, is_current: bool
@@ -153,18 +172,18 @@ class RepeatedUploads:
             self._inbox.replace_payload(row, file.event, exists=True, state="FAILED")
         return reading
 
-    def _file_of(self, event: Envelope) -> KnownFile:
-        file = look_up(self._inbox, self._consumer, event)
+    def _adopts_earlier_event(self, file: KnownFile, notified: Envelope) -> bool:
+        """Go on with the event that the file had before ``once_per``; False if there is none, or that is done."""
         earlier = file if needs_adoption(file) else None
-        if file.row is None and file.event is event:
+        if file.row is None and file.event is notified:
             earlier = self._earlier.find(file, by_name=self._is_by_name(file))
         if earlier is None or earlier.row is None:
-            return file
-        if unknown_state_of(earlier.row):
-            return earlier
+            return False
+        if error := unknown_state_of(earlier.row):
+            raise error
         self._wait_until(earlier.row.lease_until)
         adopt(self._inbox, self._consumer, earlier, event=file.event)
-        return look_up(self._inbox, self._consumer, event)
+        return True
 
     def _is_current(self, file: KnownFile) -> bool | None:
         """Whether the object still has this content. None if it was deleted, or if other content is another event."""

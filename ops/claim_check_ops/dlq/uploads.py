@@ -116,6 +116,9 @@ def _if_unstated(message: DeadLetteredMessage, current: KnownFile | None) -> Ver
     text = f"a {described(current)}. If that is a correction of this file, a redrive applies its rows twice"
     if not current.has_committed:
         return Verdict("send", NEWER_UPLOAD, text)
+    if isinstance(message.claim, PinnedClaim) and message.claim.version_id is None:
+        gone = f"its file was overwritten or deleted, and a {described(current)}"
+        return Verdict("stay", ErrorCode.MISSING_PAYLOAD, f"{gone}. If that is a correction, delete this message")
     fix = 'In that case, delete this message. If each upload is new data, pass once_per="upload" to load_from'
     return Verdict("stay", NEWER_UPLOAD, f"{text}. {fix}")
 

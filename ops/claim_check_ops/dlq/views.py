@@ -137,7 +137,7 @@ class Groups:
                 "partlyLoadedEvents": [
                     _load_document(one, command, replaceable=one.id not in explained) for one in loads
                 ],
-                "oncePerName": is_by_name(self._dlq.settings, first),
+                "loadAdvice": load_advice(planned[0], by_name=is_by_name(self._dlq.settings, first)),
                 "otherUploads": _about_uploads(planned),
                 "obsolete": is_obsolete,
                 "firstAt": iso(group.first_at),
@@ -229,8 +229,10 @@ def _load_lines(document: Document) -> Iterator[str]:
         yield from wrapped(f"{counted(more, 'more is', 'more are')} partly loaded; --messages lists all.", indent=4)
 
 
-def load_advice(*, by_name: bool) -> str:
-    """How to go on with a partial load."""
+def load_advice(step: Planned, *, by_name: bool) -> str:
+    """How to go on with a partial load, unless the plan says that already."""
+    if step.is_about_uploads:
+        return ""
     return UPLOAD_AGAIN if by_name else LOADED_TWICE
 
 
@@ -239,12 +241,13 @@ def group_facts(document: Document) -> Iterator[str]:
     names = ", ".join(document["tenantIds"]) + (", …" if document["tenants"] > _NAMES else "")
     times = " to ".join(dict.fromkeys((document["firstAt"], document["lastAt"])))
     yield times if names == terminal.NOTHING else f"{times}, {counted(document['tenants'], 'tenant')} ({names})"
-    advice = load_advice(by_name=document["oncePerName"])
+    advice = document["loadAdvice"]
     if document["committedItems"] and document["messages"] == 1:
-        yield f"Partly loaded: {counted(document['committedItems'], 'item is', 'items are')} committed. {advice}"
+        items = counted(document["committedItems"], "item is", "items are")
+        yield f"Partly loaded: {items} committed. {advice}".strip()
     elif document["partlyLoaded"]:
         events = counted(document["partlyLoaded"], "event is", "events are")
-        yield f"{events} partly loaded, with items committed; see below. {advice}"
+        yield f"{events} partly loaded, with items committed; see below. {advice}".strip()
     yield from document["otherUploads"]
     if document["obsolete"]:
         yield "A redrive sends nothing, and deletes what is obsolete."

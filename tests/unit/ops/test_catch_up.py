@@ -11,8 +11,10 @@ from claim_check.limits import DAY_SECONDS
 from claim_check.messages.delivery import SendResult
 from claim_check_ops.catch_up import command
 from claim_check_ops.cli import app
-from tests.support.drop_world import DROPS, LOCATIONS, DropWorld, notification
+from tests.support.drop_world import DROPS, LOCATIONS, DropWorld, locations, notification
+from tests.support.fakes.inbox_reader import FakeInboxReader
 from tests.support.harness import TTL_SECONDS, settings
+from tests.support.replacements import BROKEN, load
 
 
 @pytest.fixture
@@ -127,3 +129,59 @@ def test_a_queue_that_rejects_the_events_fails_the_run(world, catch_up, monkeypa
 )
 def test_wrong_use(catch_up, options, load_from, error):
     assert error in catch_up(*options, load_from=load_from, exit_code=2)
+
+
+def test_the_time_of_a_new_partner_does_not_reload_the_history_of_another(world, catch_up):
+    world.receive(notification(world.drop("acme/old")))
+    world.clock.advance(TTL_SECONDS + 1)
+    world.table.rows.clear()
+    world.receive(notification(world.drop("acme/recent")))
+    world.clock.advance(DAY_SECONDS)
+    assert "would apply to 2 locations" in catch_up("--go", "--loading-since", now(world), exit_code=2)
+    for prefix in ("acme/", "acme/old"):
+        assert "already received" in catch_up("--go", "--loading-since", now(world), "--prefix", prefix, exit_code=2)
+    assert world.queued() == []
+
+
+def test_a_file_whose_dead_letter_was_deleted_is_not_enqueued_a_day_later(world, catch_up):
+    world.receive(notification(world.drop("acme/bad")), handler=lambda *_: 1 / 0)
+    (row,) = world.table.rows.values()
+    world.inbox().mark_deleted(row, note="sent again")
+    assert [deleted.ttl for deleted in world.table.rows.values()] == [row.ttl]
+    assert catch_up("--go", "--json")["missed"] == 0
+
+
+def test_missed_files_from_before_the_oldest_row_get_a_warning(world, catch_up):
+    world.drop("acme/before-the-rename")
+    world.clock.advance(DAY_SECONDS)
+    assert catch_up("--json")["warnings"] == []
+    first_row = now(world)
+    world.receive(notification(world.drop("acme/after")))
+    assert "may have been loaded" in catch_up("--prefix", "acme/before")
+    world.drop("acme/lost")
+    assert catch_up("--json", "--after", first_row)["warnings"] == []
+
+
+def test_an_overwritten_version_that_was_never_received_is_reported(world, catch_up):
+    world.objects.versioned = True
+    world.drop("acme/daily", b"")
+    world.drop("acme/daily", b"monday")
+    tuesday = world.drop("acme/daily", b"tuesday")
+    assert catch_up("--json")["overwritten"] == 1  # a new pipeline
+    world.receive(notification(tuesday))
+    found = catch_up("--go", "--json", exit_code=1)
+    assert (found["missed"], found["overwritten"], world.queued()) == (0, 1, [])
+
+
+def test_a_skipped_partial_load_is_reported(world, catch_up):
+    world.receive(notification(world.drop("acme/half", BROKEN)), handler=load)
+    (row,) = world.table.rows.values()
+    world.inbox().skip(row, note="given up")
+    assert "1 was skipped when only partly loaded" in catch_up(exit_code=1)
+
+
+def test_files_from_before_once_per_are_remembered_only_with_go(world, catch_up, monkeypatch):
+    monkeypatch.setattr(command.wiring, "inbox_table", lambda _: FakeInboxReader(world.table.rows))
+    world.receive(notification(world.drop("acme/loaded")))
+    options = [(), ("--go",), ()]
+    assert [catch_up("--json", *go, load_from=locations("name"))["expiring"] for go in options] == [1, 1, 0]

@@ -1,0 +1,73 @@
+"""``once_per`` at synthesis: the setting, what it grants, and the warnings."""
+
+import json
+
+import pytest
+from aws_cdk import aws_kms as kms
+from aws_cdk import aws_s3 as s3
+from aws_cdk.assertions import Annotations, Match, Template
+
+from claim_check_cdk import ClaimCheckPipeline, InvalidSettingsError
+from tests.support.pages import EXAMPLES
+from tests.support.templates import make_stack, resources, statements
+
+HANDLER = {"handler": "partners.handler:handle", "handler_package": EXAMPLES / "dropped_files" / "partners"}
+
+
+def loading(once_per, bucket=lambda stack: s3.Bucket(stack, "Drops"), **options):
+    stack = make_stack()
+    pipeline = ClaimCheckPipeline(stack, "Pipeline", alarms=False, **HANDLER, **options)
+    pipeline.load_from(bucket(stack), prefix="acme/", tenant_id="acme", once_per=once_per)
+    return stack
+
+
+def has_warning(stack, name):
+    return bool(Annotations.from_stack(stack).find_warning("*", Match.string_like_regexp(f"claim-check:{name}")))
+
+
+@pytest.mark.parametrize(
+    "once_per, actions",
+    [
+        (None, set()),
+        ("upload", set()),
+        ("content", {"s3:ListBucketVersions"}),
+        ("name", {"s3:ListBucketVersions", "dynamodb:Query"}),
+    ],
+)
+def test_each_value_gets_only_what_it_needs_and_leaving_it_out_gets_a_warning(once_per, actions):
+    stack = loading(once_per)
+    policies = resources(Template.from_stack(stack), "AWS::IAM::Policy")
+    granted = json.dumps([statements(policy) for name, policy in policies.items() if "Consumer" in name])
+    assert {action for action in ("s3:ListBucketVersions", "dynamodb:Query") if action in granted} == actions
+    assert has_warning(stack, "once-per") == (once_per is None)
+
+
+def with_own_key(stack):
+    return s3.Bucket(stack, "Drops", encryption_key=kms.Key(stack, "Key"))
+
+
+def with_managed_key(stack):
+    return s3.Bucket(stack, "Drops", encryption=s3.BucketEncryption.KMS_MANAGED)
+
+
+def with_s3_keys(stack):
+    return s3.Bucket(stack, "Drops", encryption=s3.BucketEncryption.S3_MANAGED)
+
+
+@pytest.mark.parametrize(
+    "once_per, bucket, warns",
+    [
+        ("content", with_own_key, True),
+        ("content", with_managed_key, True),
+        ("content", with_s3_keys, False),
+        ("name", with_own_key, False),
+    ],
+)
+def test_comparing_content_in_a_bucket_with_kms_gets_a_warning(once_per, bucket, warns):
+    assert has_warning(loading(once_per, bucket), "content-etag") == warns
+
+
+@pytest.mark.parametrize("once_per, options", [("file", {}), ("name", {"payload_access": "none"})])
+def test_a_value_that_cannot_work_is_rejected(once_per, options):
+    with pytest.raises(InvalidSettingsError, match="once_per"):
+        loading(once_per, **options)

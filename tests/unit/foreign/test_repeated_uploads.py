@@ -1,0 +1,304 @@
+"""What another upload of a file means, for each value of ``once_per``."""
+
+import pytest
+
+from claim_check import AccessDenied, RetryLater
+from claim_check._compat.resumable import resumable
+from claim_check.consume.inbox import message_of
+from claim_check.consume.inbox.rows import is_replaced_record
+from claim_check.foreign.repeated_uploads import PLACEHOLDER_SECONDS
+from claim_check.limits import DAY_SECONDS
+from tests.support.drop_world import DROPS, keep_file
+from tests.support.replacements import BAD, BROKEN, CORRECTED, Row, csv_file, load, save
+from tests.support.upload_world import KEY, UploadWorld
+
+COMMITTED = dict.fromkeys(range(1, BAD), 1)
+
+
+@pytest.fixture(params=[False, True], ids=["unversioned", "versioned"])
+def world(request, tmp_path):
+    return UploadWorld(tmp_path, versioned=request.param)
+
+
+def event_row(world):
+    (row,) = [row for row in world.table.rows.values() if row.tenant_id and not is_replaced_record(row)]
+    return row
+
+
+def ignoring_amounts(message, tx):
+    """The handler after a fix."""
+    count = tx.load(message.rows(Row), lambda rows, batch: save([Row(row.id, 1) for row in rows], batch), 4)
+    save([Row(0, count)], tx)
+
+
+def contents(world):
+    return [content for _, content in world.loaded()]
+
+
+# --- Once per name --------------------------------------------------------------------------------------------------
+
+
+def test_a_correction_finishes_the_load_under_the_same_id(world):
+    seen = set()
+    world.handler = lambda message, tx: (seen.add((message.message_id, message.effect_token)), load(message, tx))
+    first = world.upload(BROKEN)
+    assert (world.written(), world.reasons()) == (COMMITTED, ["Negative"])
+    world.upload(CORRECTED)
+    world.notify(first)
+    world.assert_loaded()
+    assert (len(seen), world.reasons()) == (1, ["Negative"])
+
+
+def test_identities_stay_as_stored_rows_have_them(world):
+    world.upload(CORRECTED)
+    assert (event_row(world).message_id, event_row(world).fingerprint) == (
+        "file-6cc722d17631ccb2ae4fd78ee7dce2de",
+        "etag-2564b68dc79afc45481872415dbb54f4",
+    )
+
+
+@pytest.mark.parametrize("once_per", ["name", "content"])
+def test_a_folder_that_is_synced_again_after_two_months_loads_nothing(world, once_per):
+    world.deploy(once_per)
+    world.upload(CORRECTED)
+    world.upload(CORRECTED)
+    world.clock.advance(60 * DAY_SECONDS)
+    world.expire_rows()
+    assert world.catch_up() == ["loaded"]
+    world.upload(CORRECTED)
+    world.assert_loaded()
+    assert world.reasons() == []
+
+
+def test_other_content_after_a_completed_load_is_dead_lettered_with_the_choices(world):
+    world.upload(CORRECTED)
+    world.upload(csv_file(12))
+    world.assert_loaded()
+    assert (world.reasons(), world.catch_up()) == (["Conflict"], ["changed"])
+    assert "under another name" in world.telemetry.events("error")[-1]
+
+
+def test_a_correction_that_changes_committed_rows_is_dead_lettered_and_the_next_one_continues(world):
+    world.upload(BROKEN)
+    world.upload(csv_file(row2=7))
+    assert (world.written(), world.reasons()) == (COMMITTED, ["Negative", "InvalidPayload"])
+    assert event_row(world).attempts_spent == 1
+    world.upload(CORRECTED)
+    world.assert_loaded()
+
+
+def test_overwritten_content_is_never_loaded_whatever_the_order_of_notifications(world):
+    older = world.put(csv_file(3))
+    newer = world.put(CORRECTED)
+    world.notify(older, newer, older)
+    world.assert_loaded()
+    assert world.reasons() == []
+
+
+def test_a_correction_waits_for_the_attempt_that_has_the_lease(world):
+    def correct_meanwhile(message, tx):
+        world.send_body(world.put(CORRECTED))
+        world.deliver(world.consumer(load, **world.options))
+        assert world.written() == {}
+        load(message, tx)
+
+    world.send_body(world.put(BROKEN))
+    world.deliver(world.consumer(correct_meanwhile, **world.options))
+    assert world.written() == COMMITTED
+    world.work()
+    world.assert_loaded()
+
+
+def test_a_slow_consumer_does_not_replace_newer_content_with_older(world):
+    def postponed(*_):
+        raise RetryLater("later", seconds=600)
+
+    def newest_arrives():
+        world.send_body(world.put(CORRECTED))
+        world.deliver(world.consumer(postponed, **world.options))
+
+    world.upload(BROKEN)
+    world.faults.on("head", newest_arrives, when="after")
+    world.upload(csv_file(7))
+    world.assert_loaded()
+
+
+def test_a_row_that_appears_between_the_look_and_the_gate_causes_no_conflict(world):
+    older = world.put(BROKEN)
+    world.notify(older)
+    row = event_row(world)
+    del world.table.rows[row.key]
+    world.faults.on("take", lambda: world.table.rows.update({row.key: row}))
+    world.upload(CORRECTED)
+    world.assert_loaded()
+    assert world.reasons() == ["Negative"]
+
+
+def test_a_deleted_upload_does_not_take_the_place_of_another(world):
+    world.upload(BROKEN)
+    body = world.put(CORRECTED)
+    world.objects.delete(DROPS, KEY)
+    world.notify(body)
+    assert (world.written(), world.reasons()) == (COMMITTED, ["Negative", "Conflict"])
+
+
+def test_a_loop_that_cannot_verify_its_items_takes_no_other_content(world):
+    def loop(message, tx):
+        for row in resumable(tx, message.rows(Row)):
+            save([row], tx)
+            world.clock.advance(1)
+
+    world.handler = loop
+    world.upload(BROKEN)
+    world.upload(CORRECTED)
+    assert (world.written(), world.reasons()) == (COMMITTED, ["Negative", "Conflict"])
+
+
+def test_the_broken_file_does_not_undo_an_operators_replacement(world):
+    world.upload(BROKEN)
+    world.replace(csv_file(row8=-1))
+    world.upload(BROKEN)
+    assert world.reasons() == ["Negative", "Conflict"]
+    world.replace(CORRECTED)
+    world.clock.advance(60 * DAY_SECONDS)
+    world.expire_rows()
+    world.upload(BROKEN)
+    world.assert_loaded()
+    assert (world.reasons(), world.catch_up()) == ([], ["loaded"])
+
+
+def test_an_erased_file_has_no_name_in_the_inbox_and_is_not_loaded_again(world):
+    world.upload(CORRECTED)
+    world.inbox().erase(event_row(world))
+    world.clock.advance(400 * DAY_SECONDS)
+    world.expire_rows()
+    world.upload(CORRECTED)
+    world.assert_loaded()
+    assert KEY not in str(world.table.rows)
+
+
+def test_a_denied_request_is_logged_and_retried(world):
+    world.faults.fail("head", AccessDenied("S3 denied access"))
+    world.upload(CORRECTED)
+    world.assert_loaded()
+    assert world.telemetry.counts["AccessDenied"] == 1
+
+
+# --- The other values -----------------------------------------------------------------------------------------------
+
+
+@pytest.mark.parametrize(
+    "once_per, loaded",
+    [("content", [b"a", b"b"]), ("upload", [b"a", b"a", b"b", b"a"]), (None, [b"a", b"a", b"b", b"a"])],
+)
+def test_what_is_a_new_event(tmp_path, once_per, loaded):
+    world = UploadWorld(tmp_path, once_per, versioned=True, handler=keep_file)
+    for content in (b"a", b"a", b"b", b"a"):
+        world.upload(content)
+    assert (contents(world), world.reasons()) == (loaded, [])
+
+
+@pytest.mark.parametrize("once_per", ["name", "content"])
+@pytest.mark.parametrize("is_received_first", [False, True])
+def test_an_overwritten_placeholder_is_no_event(world, once_per, is_received_first):
+    world.deploy(once_per)
+    world.send_body(world.put(b""))
+    if is_received_first:
+        world.deliver(world.consumer(load, **world.options))
+        world.clock.advance(PLACEHOLDER_SECONDS - 5)
+    world.upload(CORRECTED)
+    world.assert_loaded()
+    assert (world.reasons(), world.catch_up()) == ([], ["loaded"])
+
+
+def test_an_empty_file_reaches_the_handler_and_leaves_its_name_to_later_content(world):
+    world.handler = keep_file
+    world.upload(b"")
+    world.upload(b"a")
+    assert (contents(world), world.reasons()) == ([b"", b"a"], [])
+
+
+# --- Adding the option ----------------------------------------------------------------------------------------------
+
+
+@pytest.mark.parametrize("once_per", ["name", "content"])
+@pytest.mark.parametrize("first", ["notification", "upload", "catch-up"])
+def test_adding_the_option_loads_nothing_again(world, once_per, first):
+    world.deploy(None)
+    body = world.upload(CORRECTED)
+    world.deploy(once_per)
+    steps = {"notification": lambda: world.notify(body), "upload": lambda: world.upload(CORRECTED)}
+    steps.get(first, world.catch_up)()
+    world.work()
+    world.clock.advance(60 * DAY_SECONDS)
+    world.expire_rows()
+    world.upload(CORRECTED)
+    world.assert_loaded()
+    assert (world.reasons(), world.catch_up()) == ([], ["loaded"])
+
+
+@pytest.mark.parametrize("once_per, by", [("name", "correction"), ("name", "redrive"), ("content", "redrive")])
+def test_a_partial_load_from_before_the_option_continues_under_its_id(world, once_per, by):
+    world.deploy(None)
+    first = world.upload(BROKEN)
+    identity = event_row(world).message_id
+    world.deploy(once_per)
+    if by == "correction":
+        world.upload(CORRECTED)
+    else:
+        world.handler = ignoring_amounts
+        world.redriver().run()
+    world.notify(first)
+    world.assert_loaded()
+    assert (event_row(world).message_id, world.catch_up()) == (identity, ["loaded"])
+    world.redriver().run()
+    assert world.dead_ids() == []
+
+
+def test_a_file_that_was_corrected_before_the_option_is_not_continued_after_it(world):
+    world.deploy(None)
+    world.upload(BROKEN)
+    world.upload(CORRECTED)
+    before = world.written()
+    world.deploy("name")
+    world.handler = ignoring_amounts
+    world.redrive()
+    world.work()
+    world.upload(CORRECTED)
+    assert (world.written(), world.reasons()) == (before, [])
+
+
+def test_a_replacement_from_before_the_option_still_counts(world):
+    world.deploy(None)
+    body = world.upload(BROKEN)
+    world.replace(CORRECTED)
+    world.deploy("name")
+    world.notify(body)
+    world.assert_loaded()
+    assert (world.reasons(), world.catch_up()) == ([], ["loaded"])
+
+
+def test_a_file_from_before_the_option_can_be_replaced_after_a_failed_correction(world):
+    world.deploy(None)
+    world.upload(BROKEN)
+    world.deploy("name")
+    world.upload(csv_file(row8=-1))
+    assert world.replace(CORRECTED).outcome == "completed"
+    world.assert_loaded()
+
+
+@pytest.mark.parametrize("before, after", [("content", "name"), ("name", "content"), ("name", "upload")])
+def test_a_catch_up_after_another_change_of_the_option_loads_nothing_again(world, before, after):
+    world.deploy(before)
+    world.upload(CORRECTED)
+    world.deploy(after)
+    assert world.catch_up() == ["loaded"]
+
+
+def test_a_rerun_loads_a_name_again(world):
+    world.handler = keep_file
+    world.upload(b"a")
+    row = event_row(world)
+    world.inbox().rerun(row)
+    world.notify(message_of(row))
+    assert contents(world) == [b"a", b"a"]

@@ -1,0 +1,122 @@
+"""What ``dlq list``, ``show``, ``redrive`` and ``delete`` do about a file whose key has been written again."""
+
+import pytest
+
+from claim_check import Unavailable
+from tests.support.dlq_command import Command
+from tests.support.drop_world import DROPS
+from tests.support.replacements import BAD, BROKEN, CORRECTED, Row, csv_file, save
+from tests.support.upload_world import KEY, UploadWorld
+
+COMMITTED = dict.fromkeys(range(1, BAD), 1)
+
+
+@pytest.fixture(params=[False, True], ids=["unversioned", "versioned"])
+def world(request, tmp_path):
+    return UploadWorld(tmp_path, versioned=request.param)
+
+
+@pytest.fixture
+def run(world, tmp_path, monkeypatch):
+    command = Command(world, tmp_path, monkeypatch)
+
+    def run_command(*arguments, code=0):
+        output = command.run(*arguments, code=code)
+        return " ".join(output.split()) if isinstance(output, str) else output
+
+    return run_command
+
+
+def plan(run, *, code=0):
+    return [(step["action"], step["why"]) for step in run("redrive", "--json", code=code)["plan"]]
+
+
+def fix_handler(world):
+    def save_any(rows, tx):
+        save([Row(row.id, 1) for row in rows], tx)
+
+    world.handler = lambda message, tx: tx.load(message.rows(Row), save_any)
+
+
+def test_a_partial_load_asks_for_an_upload_under_the_same_name(world, run):
+    world.upload(BROKEN)
+    assert "uploaded under the same name" in run("list")
+
+
+@pytest.mark.parametrize("is_deleted", [False, True])
+def test_the_dead_letter_of_a_corrected_file_is_safe_to_delete(world, run, is_deleted):
+    world.upload(BROKEN)
+    world.upload(CORRECTED)
+    if is_deleted:
+        world.objects.delete(DROPS, KEY)
+    for output in (run("list"), run("show", *world.dead_ids())):
+        assert ("safe to delete" in output, "dlq replace" in output) == (True, False)
+    assert plan(run) == [("done", "Superseded")]
+    run("redrive", "--go")
+    world.assert_loaded()
+    assert world.dead_ids() == []
+
+
+def test_a_dead_letter_stays_until_the_correction_is_received(world, run):
+    world.upload(BROKEN)
+    world.put(CORRECTED)
+    assert (plan(run, code=1), world.catch_up()) == ([("stay", "NewerUpload")], ["missed"])
+    world.work()
+    world.assert_loaded()
+
+
+def test_other_content_for_a_loaded_name_shows_the_choices(world, run):
+    world.upload(CORRECTED)
+    world.upload(csv_file(12))
+    assert plan(run, code=1) == [("stay", "Conflict")]
+    assert "upload the file under another name" in run("list")
+
+
+def test_without_the_option_a_file_whose_newer_upload_is_loaded_is_not_redriven(world, run):
+    world.deploy(None)
+    world.upload(BROKEN)
+    world.upload(CORRECTED)
+    before = world.written()
+    fix_handler(world)
+    listed = run("list")
+    assert ("has been loaded" in listed, "dlq redrive" in listed, "dlq replace" in listed) == (True, False, False)
+    run("redrive", "--go", code=1)
+    assert (world.written(), len(world.dead_ids())) == (before, 1)
+
+
+@pytest.mark.parametrize("once_per", ["upload", "content"])
+def test_a_newer_upload_that_is_stated_to_be_new_data_holds_nothing_back(tmp_path, monkeypatch, once_per):
+    world = UploadWorld(tmp_path, once_per, versioned=True)
+    world.upload(BROKEN)
+    world.upload(CORRECTED)
+    assert plan(Command(world, tmp_path, monkeypatch).run) == [("send", None)]
+
+
+def test_a_file_is_not_redriven_while_s3_cannot_say_what_its_key_has(world, run):
+    world.deploy(None)
+    world.upload(BROKEN)
+    world.faults.fail("head", Unavailable("no response"), skip=1)
+    assert plan(run, code=1) == [("stay", "Unavailable")]
+
+
+@pytest.mark.parametrize("once_per", [None, "name", "content"])
+def test_the_way_to_start_over_that_delete_prints_loads_every_row(world, run, once_per):
+    world.deploy(once_per)
+    world.upload(BROKEN)
+    world.table.applied.clear()
+    assert "upload the file under another name" in run("delete", "--id", *world.dead_ids(), "--go")
+    world.upload(CORRECTED, "acme/again.csv")
+    world.assert_loaded()
+
+
+@pytest.mark.parametrize("once_per, content", [("name", BROKEN), ("name", CORRECTED), ("content", BROKEN)])
+def test_an_upload_after_a_deleted_partial_load_continues_only_when_it_is_redriven(world, run, once_per, content):
+    world.deploy(once_per)
+    world.upload(BROKEN)
+    run("delete", "--id", *world.dead_ids(), "--go")
+    fix_handler(world)
+    world.upload(content)
+    assert (world.written(), world.reasons()) == (COMMITTED, ["Conflict"])
+    assert plan(run) == [("send", "ContinuesLoad")]
+    run("redrive", "--go")
+    assert world.written() == dict.fromkeys(range(1, 10), 1)
