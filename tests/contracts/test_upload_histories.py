@@ -18,9 +18,9 @@ from claim_check.sql import PostgresInbox
 from claim_check.testing.faults import Crash
 from tests.support.effort import effort
 from tests.support.fakes.inbox_reader import FakeInboxReader
+from tests.support.partner_world import PartnerWorld
 from tests.support.replacements import BROKEN, CORRECTED, Negative, Row, csv_file
 from tests.support.tables import create_table
-from tests.support.upload_world import UploadWorld
 
 GOOD = [CORRECTED, csv_file(11), csv_file(row2=7)]
 """The last one differs from the others in a row that each bad file commits."""
@@ -100,7 +100,7 @@ class Crashing:
         return call if name in {"take", "replace", "complete"} else method
 
 
-class History(UploadWorld):
+class History(PartnerWorld):
     """One file, and what may happen to it."""
 
     def __init__(self, folder, seed, *, versioned, make_store):

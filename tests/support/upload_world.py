@@ -1,55 +1,96 @@
-"""A partner who uploads one file again and again, a consumer that loads it, and an operator."""
+"""A pipeline with direct uploads, made of the fakes."""
 
-from dataclasses import replace
+from __future__ import annotations
 
-from claim_check_ops.catch_up.missed_files import CatchUp
-from tests.support.drop_world import locations, notification
-from tests.support.replacements import ReplacementWorld
+import hashlib
+import json
+from collections.abc import Callable
+from dataclasses import dataclass, field
+from typing import Any
 
-KEY = "acme/orders-2026-12.csv"
+from claim_check.limits import GIB
+from claim_check.payloads.writer import PayloadWriter
+from claim_check.publish.producer import Producer
+from claim_check.settings import UploadSettings
+from claim_check.uploads.api import CONFIRM_ROUTE, GRANT_ROUTE, UploadApi
+from claim_check.uploads.grants import Grant, Uploads
+from tests.support.fakes.upload_store import FakeUploadStore
+from tests.support.harness import BUCKET, EVENT_TYPE, TENANT, Fakes
+
+CONTENT = b"%PDF-1.7 of some length"
+MAX_PAYLOAD = 6 * GIB
 
 
-class UploadWorld(ReplacementWorld):
-    """Its files are those of `tests.support.replacements`."""
+@dataclass
+class UploadWorld:
+    """One pipeline, its bucket and its queue; processes come and go.
 
-    def __init__(self, folder, once_per="name", *, versioned=False, **options):
-        """The operator's files are written to ``folder``."""
-        super().__init__(folder, **options)
-        self.objects.versioned = versioned
-        self.deploy(once_per)
+    Attributes:
+        fifo: Whether the queue is FIFO.
+        quota: Whether a request of a tenant may be answered.
+        world: What is outside the processes.
+    """
 
-    def deploy(self, once_per):
-        """Change the option for the consumer and the operator."""
-        self.options["load_from"] = locations(once_per)
+    fifo: bool = False
+    quota: Callable[[str], bool] | None = None
+    world: Fakes = field(init=False)
 
-    def put(self, content, key=KEY):
-        """Upload a file; returns its notification, which is not sent."""
-        self.clock.advance(1)
-        return notification(self.drop(key, content))
+    def __post_init__(self) -> None:
+        """Make the services."""
+        self.world = Fakes(fifo=self.fifo)
+        self.world.objects = self.store = FakeUploadStore(self.world.clock, faults=self.world.faults)
 
-    def notify(self, *bodies):
-        """Send notifications, and let the consumer work."""
-        for body in bodies:
-            self.send_body(body)
-        self.work()
+    def producer(self, **options: Any) -> Producer:
+        """A producer in a new process."""
+        world = self.world
+        store = PayloadWriter(world.objects, bucket=BUCKET, before_send_seconds=86_400, runtime=world.clock.runtime())
+        return Producer(
+            store,
+            world.queue,
+            queue_url=world.queue_url,
+            runtime=world.clock.runtime(telemetry=world.telemetry),
+            **options,
+        )
 
-    def upload(self, content, key=KEY):
-        """Upload a file, and let the consumer work; returns its notification."""
-        body = self.put(content, key)
-        self.notify(body)
-        return body
+    def uploads(self, **options: Any) -> Uploads:
+        """The function's inside, in a new process."""
+        runtime, url = self.world.clock.runtime(telemetry=self.world.telemetry), self.world.queue_url
+        given: dict[str, Any] = {"max_payload_bytes": MAX_PAYLOAD, "before_send_seconds": 86_400, **options}
+        settings = UploadSettings(bucket=BUCKET, queue_url=url, **given)
+        return Uploads(self.store, self.producer(), settings, runtime=runtime, quota=self.quota)
 
-    def expire_rows(self):
-        """What DynamoDB does in its own time."""
-        for key in [key for key, row in self.table.rows.items() if row.ttl < self.clock.now()]:
-            del self.table.rows[key]
+    def call(self, route: str, document: object, *, tenant_claim: str | None = None, **request: Any) -> Any:
+        """Answer one request of the HTTP API: its status, and its document."""
+        api = UploadApi(
+            self.uploads(), runtime=self.world.clock.runtime(telemetry=self.world.telemetry), tenant_claim=tenant_claim
+        )
+        answer = api.handle({"routeKey": route, "body": json.dumps(document), "isBase64Encoded": False, **request})
+        return answer["statusCode"], json.loads(answer["body"])
 
-    def catch_up(self):
-        """As with ``--go``; returns the states of the files."""
-        dlq = self.dlq()
-        settings = replace(dlq.settings, queue_url=self.queue_url)
-        run = CatchUp(settings=settings, s3=self.objects, inbox=dlq.inbox, queue=self.queue, runtime=dlq.runtime)
-        files = [file for page in run.pages() for file in page]
-        run.enqueue([file for file in files if file.state == "missed"])
-        run.keep_forever([file for file in files if file.is_expiring], dlq.inbox_changes)
-        return [file.state for file in files]
+    def grant(self, document: object) -> Any:
+        """``POST /uploads``."""
+        return self.call(GRANT_ROUTE, document)
+
+    def confirm(self, document: object) -> Any:
+        """``POST /events``."""
+        return self.call(CONFIRM_ROUTE, document)
+
+    def uploaded(self, document: dict[str, Any], content: bytes = CONTENT) -> Grant:
+        """Grant and upload, without a confirm."""
+        grant = self.uploads().grant(document)
+        assert self.store.upload(grant.put, content) in {200, 412}
+        return grant
+
+
+def declaration(content: bytes = CONTENT, **changed: object) -> dict[str, Any]:
+    """A declaration; fields that are changed to None are left out."""
+    fields: dict[str, Any] = {
+        "tenantId": TENANT,
+        "eventType": EVENT_TYPE,
+        "messageId": "doc-789-v3",
+        "sha256": hashlib.sha256(content).hexdigest(),
+        "contentLength": len(content),
+        "contentType": "application/pdf",
+        **changed,
+    }
+    return {name: value for name, value in fields.items() if value is not None}

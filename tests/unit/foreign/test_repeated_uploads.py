@@ -9,15 +9,15 @@ from claim_check.consume.inbox.rows import is_replaced_record
 from claim_check.foreign.repeated_uploads import PLACEHOLDER_SECONDS
 from claim_check.limits import DAY_SECONDS
 from tests.support.drop_world import DROPS, keep_file
+from tests.support.partner_world import KEY, PartnerWorld
 from tests.support.replacements import BAD, BROKEN, CORRECTED, Row, csv_file, load, save
-from tests.support.upload_world import KEY, UploadWorld
 
 COMMITTED = dict.fromkeys(range(1, BAD), 1)
 
 
 @pytest.fixture(params=[False, True], ids=["unversioned", "versioned"])
 def world(request, tmp_path):
-    return UploadWorld(tmp_path, versioned=request.param)
+    return PartnerWorld(tmp_path, versioned=request.param)
 
 
 def event_row(world):
@@ -192,7 +192,7 @@ def test_a_denied_request_is_logged_and_retried(world):
     [("content", [b"a", b"b"]), ("upload", [b"a", b"a", b"b", b"a"]), (None, [b"a", b"a", b"b", b"a"])],
 )
 def test_what_is_a_new_event(tmp_path, once_per, loaded):
-    world = UploadWorld(tmp_path, once_per, versioned=True, handler=keep_file)
+    world = PartnerWorld(tmp_path, once_per, versioned=True, handler=keep_file)
     for content in (b"a", b"a", b"b", b"a"):
         world.upload(content)
     assert (contents(world), world.reasons()) == (loaded, [])

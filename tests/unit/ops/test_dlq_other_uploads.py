@@ -5,15 +5,15 @@ import pytest
 from claim_check import Unavailable
 from tests.support.dlq_command import Command
 from tests.support.drop_world import DROPS
+from tests.support.partner_world import KEY, PartnerWorld
 from tests.support.replacements import BAD, BROKEN, CORRECTED, Row, csv_file, save
-from tests.support.upload_world import KEY, UploadWorld
 
 COMMITTED = dict.fromkeys(range(1, BAD), 1)
 
 
 @pytest.fixture(params=[False, True], ids=["unversioned", "versioned"])
 def world(request, tmp_path):
-    return UploadWorld(tmp_path, versioned=request.param)
+    return PartnerWorld(tmp_path, versioned=request.param)
 
 
 @pytest.fixture
@@ -86,7 +86,7 @@ def test_without_the_option_a_file_whose_newer_upload_is_loaded_is_not_redriven(
 
 @pytest.mark.parametrize("once_per", ["upload", "content"])
 def test_a_newer_upload_that_is_stated_to_be_new_data_holds_nothing_back(tmp_path, monkeypatch, once_per):
-    world = UploadWorld(tmp_path, once_per, versioned=True)
+    world = PartnerWorld(tmp_path, once_per, versioned=True)
     world.upload(BROKEN)
     world.upload(CORRECTED)
     assert plan(Command(world, tmp_path, monkeypatch).run) == [("send", None)]
