@@ -52,4 +52,4 @@ class PartnerWorld(ReplacementWorld):
         files = [file for page in run.pages() for file in page]
         run.enqueue([file for file in files if file.state == "missed"])
         run.keep_forever([file for file in files if file.is_expiring], dlq.inbox_changes)
-        return [file.state for file in files]
+        return [file.state for file in files if file.is_counted]

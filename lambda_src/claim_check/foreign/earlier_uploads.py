@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
 from typing import TYPE_CHECKING, Final, Protocol
 
-from claim_check.consume.inbox.rows import NEVER, is_of_file
+from claim_check.consume.inbox.rows import is_of_file
 from claim_check.foreign.drops import claim_of_stored, identity_of
 from claim_check.foreign.file_rows import KnownFile, look_up, with_id
 from claim_check.payloads.objects import ObjectReader, StoredObject
@@ -20,7 +20,7 @@ MAX_VERSIONS: Final = 100
 """The newest versions of an object whose rows are looked for."""
 
 _OPEN_ROWS_SECONDS: Final = 60
-"""How long a process reuses the list of unfinished rows. It only gets shorter once ``once_per`` is deployed."""
+"""How long a process reuses the list of unfinished rows. Those that matter are from before its deployment."""
 
 
 class DropBucket(ObjectReader, Protocol):
@@ -52,6 +52,8 @@ class EarlierUploads:
     def find(self, file: KnownFile, *, by_name: bool) -> KnownFile | None:
         """Of the events of a name, or of one content of it, the latest that has committed something, or else any."""
         found = [earlier for earlier in self._candidates(file, by_name=by_name) if earlier.row is not None]
+        if file.claim.content_length:  # a placeholder that has been loaded is no event of this content
+            found = [earlier for earlier in found if not _is_loaded_placeholder(earlier)]
         return max(found, key=_precedence, default=None)
 
     def _candidates(self, file: KnownFile, *, by_name: bool) -> Iterator[KnownFile]:
@@ -75,7 +77,7 @@ class EarlierUploads:
             now = self._runtime.monotonic()
             if self._read_at is None or now - self._read_at > _OPEN_ROWS_SECONDS:
                 rows = self._reader.open_rows(self._consumer)
-                self._unfinished = [row for row in rows if row.ttl != NEVER and is_of_file(row)]
+                self._unfinished = [row for row in rows if is_of_file(row)]
                 self._read_at = now
         place = (file.event.tenant_id, file.claim.bucket, file.claim.key)
         return [
@@ -83,6 +85,10 @@ class EarlierUploads:
             for row in self._unfinished
             if (row.tenant_id, row.payload_bucket, row.payload_key) == place
         ]
+
+
+def _is_loaded_placeholder(file: KnownFile) -> bool:
+    return file.row is not None and file.row.state == "COMPLETED" and file.row.payload_bytes == 0
 
 
 def _precedence(file: KnownFile) -> tuple[bool, float]:

@@ -125,6 +125,6 @@ def adopt(inbox: Inbox, consumer: str, earlier: KnownFile, *, event: Envelope) -
     fingerprint = row.event_fingerprint
     if fingerprint == PINNED_FINGERPRINT and earlier.is_own_upload:  # otherwise its entity tag is not known
         fingerprint = replace(earlier.event, payload=ComparedClaim(**asdict(earlier.claim))).fingerprint
-    row = inbox.keep_forever(row, fingerprint=fingerprint)
-    if row.key != row_key(consumer, event):
+    if row.key != row_key(consumer, event):  # first: until the row is kept, `needs_adoption` shows what is left to do
         inbox.link(row_key(consumer, event), row, message_id=earlier.event.message_id)
+    inbox.keep_forever(row, fingerprint=fingerprint)

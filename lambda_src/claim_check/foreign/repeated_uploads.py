@@ -37,7 +37,7 @@ if TYPE_CHECKING:
     from claim_check.runtime import Runtime
     from claim_check.settings import ConsumerSettings
 
-PLACEHOLDER_SECONDS: Final = 120
+PLACEHOLDER_SECONDS: Final = 300
 """How long an empty file waits for its content. Mounted file systems create the object when a file is opened."""
 
 _START_OVER: Final = "undo the loaded rows in your tables, and upload the file under another name"
@@ -50,7 +50,7 @@ _NOT_VERIFIABLE: Final = (
     "a file of this name is partly loaded with tx.resumable(), which cannot continue with other content. Fix: "
     f"restore the original file and redrive its message, or {_START_OVER}"
 )
-_NOT_CURRENT: Final = (
+NOT_CURRENT: Final = (
     "a file of this name is unfinished, and this upload was deleted before it could take its place. Fix: upload it "
     "again"
 )
@@ -60,21 +60,16 @@ _REPLACED: Final = (
 )
 ABANDONED: Final = (
     "a file of this name is partly loaded, and an operator has deleted its message. Fix: if its committed items are "
-    "still in your tables, redrive this message to continue after them; if they were undone, delete it, and upload "
-    "the file under another name"
+    "still in your tables, redrive this message with --id to continue after them. If they were undone, delete it: "
+    "the file can then be loaded only under another name"
 )
 
 _DUPLICATE: Final = Outcome(Metric.DUPLICATE, acknowledged=True)
 
 
-def is_replaceable(row: InboxRow) -> bool:
-    """Whether other content may take the place of that of a row. An empty file may have been a placeholder."""
-    return row.state != "COMPLETED" or row.payload_bytes == 0
-
-
 def why_not_replaced(row: InboxRow) -> str | None:
     """Why no upload with other content can continue the event of a row; None if the current one can."""
-    if not is_replaceable(row):
+    if row.state == "COMPLETED":
         return COMPLETED
     return _NOT_VERIFIABLE if row.position.loops and not row.position.digest else None
 
@@ -162,8 +157,8 @@ class RepeatedUploads:
                 return _DUPLICATE
             problem = _REPLACED
         elif file.has_other_content:
-            problem = why_not_replaced(row) or (None if is_current else _NOT_CURRENT)
-        if problem is None and is_abandoned_load(row) and not reading.delivery.sent_back:
+            problem = why_not_replaced(row) or (None if is_current else NOT_CURRENT)
+        if problem is None and is_abandoned_load(row) and not reading.delivery.redriven:
             problem = ABANDONED
         if problem is not None:
             return replace(reading, error=Conflict(problem))
@@ -175,8 +170,11 @@ class RepeatedUploads:
     def _adopts_earlier_event(self, file: KnownFile, notified: Envelope) -> bool:
         """Go on with the event that the file had before ``once_per``; False if there is none, or that is done."""
         earlier = file if needs_adoption(file) else None
-        if file.row is None and file.event is notified:
-            earlier = self._earlier.find(file, by_name=self._is_by_name(file))
+        is_linked = file.event is not notified
+        if (file.row is None and not is_linked) or (earlier is not None and is_linked):
+            found = self._earlier.find(KnownFile(notified, None), by_name=self._is_by_name(file))
+            if found is not None and (not is_linked or found.event.message_id == file.event.message_id):
+                earlier = found  # its upload shows which content the row has
         if earlier is None or earlier.row is None:
             return False
         if error := unknown_state_of(earlier.row):

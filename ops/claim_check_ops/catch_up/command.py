@@ -51,7 +51,7 @@ def catch_up(
     already have been loaded, so it's reported but not enqueued. You can safely interrupt the command and run it again.
 
     It also reports, but doesn't enqueue: a version that was overwritten or deleted and never received, a partly loaded
-    file that was skipped, and other content under a name that has been loaded. With --go, the rows of files that were
+    file that was given up, and other content under a name that has been loaded. With --go, the rows of files that were
     loaded before you added `once_per` stop expiring, which needs write access to the inbox.
 
     Exits with 0 on success; 1 if it reports such files, if some are too old to check, or on an AWS error; 2 on a usage
@@ -81,7 +81,7 @@ def catch_up(
         for files in run.pages():
             for file in files:
                 findings.add(file, run)
-                if show_keys:
+                if show_keys and file.is_counted:
                     _print_key(file)
             if not dry_run:
                 run.enqueue([file for file in files if file.state == "missed"])
@@ -95,4 +95,7 @@ def catch_up(
 
 
 def _print_key(file: File) -> None:
-    terminal.echo(f"{file.state:<11} {file.event.message_id}  s3://{file.claim.bucket}/{file.claim.key}", err=True)
+    line = f"{file.state:<11} {file.event.message_id}  s3://{file.claim.bucket}/{file.claim.key}"
+    if not file.is_current:
+        line += f"  (version {file.claim.version_id}, {terminal.iso(file.written_at)})"
+    terminal.echo(line, err=True)

@@ -38,8 +38,10 @@ class Findings:
 
     def add(self, file: File, run: CatchUp) -> None:
         """Count a file. A warning is printed at once, before the file is enqueued."""
-        self.counts[file.state] += 1
         self._expiring += file.is_expiring
+        if not file.is_counted:
+            return
+        self.counts[file.state] += 1
         self._has_unfinished_upload |= file.state == "unfinished" and file.location.once_per != "name"
         if file.state == "overwritten":  # those of a new pipeline are from before its time
             self.needs_attention |= run.first_row_at(file.location) is not None
@@ -57,7 +59,10 @@ class Findings:
     def sentences(self, settings: ConsumerSettings, remembered_since: str, *, dry_run: bool) -> Iterator[str]:
         """A paragraph for each kind of finding."""
         counts = self.counts
-        summary = f"{counted(sum(counts.values()), 'file')}: {counts['loaded']:,} loaded, {counts['missed']:,} missed."
+        total = sum(counts.values())
+        others = total - counts["loaded"] - counts["missed"]
+        summary = f"{counted(total, 'file')}: {counts['loaded']:,} loaded, {counts['missed']:,} missed"
+        summary += f", {others:,} as follows." if others else "."
         if counts["missed"]:
             summary += " To enqueue the missed files, add --go." if dry_run else " The missed files were enqueued."
         yield summary
@@ -72,24 +77,27 @@ class Findings:
         yield from self._problems(remembered_since)
         if self._expiring:
             outcome = "To remember them forever, add --go." if dry_run else "They are now remembered forever."
-            yield f"{counted(self._expiring, 'file was', 'files were')} loaded before once_per was set. {outcome}"
+            files = counted(self._expiring, "file was", "files were")
+            yield f"{files} loaded, wholly or partly, before once_per was set. {outcome}"
 
     def _problems(self, remembered_since: str) -> Iterator[str]:
         counts = self.counts
         if counts["overwritten"]:
             yield (
                 f"{counted(counts['overwritten'], 'version was', 'versions were')} overwritten or deleted, and never "
-                "received. Fix: if you need that content, upload it again; otherwise exclude it with --after."
+                "received. Fix: --show-keys has its version ID. If you need that content, upload it again; "
+                "otherwise exclude it with --after."
             )
         if counts["skipped"]:
             yield (
-                f"{counted(counts['skipped'], 'was', 'were')} skipped when only partly loaded. Fix: continue with "
-                f"`claim-check inbox rerun --id ID`, or exclude such files with --after."
+                f"{counted(counts['skipped'], 'was', 'were')} given up when only partly loaded. Fix: continue a "
+                "skipped file with `claim-check inbox rerun --id ID`. If you have started over, delete the old object."
             )
         if counts["changed"]:
             yield (
-                f"{counted(counts['changed'], 'has', 'have')} other content than was loaded under that name. Fix: to "
-                "load it, undo the loaded rows, and move the file to another name; otherwise restore or delete it."
+                f"{counted(counts['changed'], 'has', 'have')} other content than was loaded or given up under that "
+                "name. Fix: unless you have done so, undo the loaded rows and upload it under another name; then "
+                "delete the object."
             )
         if counts["tooOld"]:
             yield (
@@ -98,5 +106,3 @@ class Findings:
                 "after that, select it with --prefix, and pass the time as --loading-since; otherwise exclude older "
                 "files with --after."
             )
-        if counts["overwritten"] or counts["skipped"] or counts["changed"]:
-            yield "--show-keys lists the files and their IDs."

@@ -37,7 +37,7 @@ State = Literal["missed", "loaded", "unfinished", "tooOld", "overwritten", "skip
 """What the inbox knows of a file.
 
 ``unfinished``: in progress, failed or dead-lettered. ``tooOld``: it has no row, but may have had one. ``overwritten``:
-a version that was replaced or deleted, and never received. ``skipped``: given up when it was partly loaded.
+a version that was replaced or deleted, and never received. ``skipped``: skipped or deleted when it was partly loaded.
 ``changed``: its name has been loaded or given up with other content.
 """
 
@@ -52,6 +52,8 @@ class File:
     Attributes:
         notified: Its event as a notification has it. ``known`` can have the ID of an earlier upload.
         written_at: When it was uploaded, epoch seconds.
+        is_counted: False for an older version that is listed only because it is expiring.
+        is_expiring: Whether it was loaded before its location got ``once_per``, so that its row would expire.
     """
 
     location: DropLocation
@@ -60,6 +62,8 @@ class File:
     written_at: float
     is_current: bool
     state: State = "missed"
+    is_counted: bool = True
+    is_expiring: bool = False
 
     @property
     def claim(self) -> PinnedClaim:
@@ -71,11 +75,22 @@ class File:
         """Its event, with the ID that the inbox has."""
         return self.known.event
 
-    @property
-    def is_expiring(self) -> bool:
-        """Whether it was loaded before its location got ``once_per``, so that its row would expire."""
-        has_once_per = isinstance(self.notified.payload, ComparedClaim)
-        return has_once_per and self.known.has_committed and needs_adoption(self.known)
+
+class _VersionsOfKey:
+    """Follows a listing, which has the versions of each key from the newest to the oldest."""
+
+    def __init__(self) -> None:
+        self._key: str | None = None
+        self._has_committed: dict[str, bool] = {}
+
+    def add(self, file: File) -> tuple[bool, bool]:
+        """Whether a version is the newest one of its event, and whether it is the newest that has committed."""
+        if file.claim.key != self._key:
+            self._key = file.claim.key
+            self._has_committed.clear()
+        newer = self._has_committed.get(file.notified.message_id)
+        self._has_committed[file.notified.message_id] = newer or file.known.has_committed
+        return newer is None, file.known.has_committed and not newer
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -107,17 +122,16 @@ class CatchUp:
         locations = self._locations()
         self._check_loading_since(locations)
         for location in locations:
-            seen: set[str] = set()
-            last_key = None
+            versions = _VersionsOfKey()
             for page in self._listed(location, prefix=max(self.prefix, location.prefix, key=len), after=self.after):
                 files = []
-                for file in self._with_states(page):  # S3 lists the versions of a key from the newest to the oldest
-                    if file.claim.key != last_key:
-                        seen.clear()
-                        last_key = file.claim.key
-                    if file.is_current or (file.notified.message_id not in seen and self._is_worth_reporting(file)):
-                        files.append(file)
-                    seen.add(file.notified.message_id)
+                for file in self._with_states(page):
+                    is_newest, is_newest_loaded = versions.add(file)
+                    is_counted = file.is_current or (is_newest and self._is_worth_reporting(file))
+                    has_once_per = isinstance(file.notified.payload, ComparedClaim)
+                    is_expiring = has_once_per and is_newest_loaded and needs_adoption(file.known)
+                    if is_counted or is_expiring:
+                        files.append(replace(file, is_counted=is_counted, is_expiring=is_expiring))
                 yield files
 
     def first_row_at(self, location: DropLocation) -> float | None:
@@ -236,7 +250,7 @@ class CatchUp:
         if row is None:
             return "missed" if self._would_have_row(max(file.written_at, self.loading_since or 0)) else "tooOld"
         if row.state != "COMPLETED":
-            return "unfinished"
+            return "skipped" if is_abandoned_load(row) else "unfinished"
         return "skipped" if row.last_code == SKIPPED and row.position.items else "loaded"
 
     def _would_have_row(self, earliest_load: float) -> bool:

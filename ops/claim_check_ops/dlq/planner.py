@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Final, Literal
 
@@ -76,13 +76,16 @@ class Planned:
 class RedrivePlanner:
     """Plans the redrive of one dead-letter queue."""
 
-    def __init__(self, dlq: DeadLetterQueue, *, to: str | None = None) -> None:
+    def __init__(self, dlq: DeadLetterQueue, *, to: str | None = None, named_ids: Collection[str] = ()) -> None:
         """Plan to send messages to the queue that each came from, or all to the queue with the name ``to``.
+
+        ``named_ids`` are those that the operator has asked for one by one.
 
         Raises:
             InvalidSetting: There is no such queue, or it is the dead-letter queue itself.
         """
         self._dlq = dlq
+        self._named_ids = set(named_ids)
         self.queue = dlq.describe()
         self._named = None if to is None else find_queue(dlq.sqs, to)
         if to is not None and (self._named is None or self._named.arn == self.queue.arn):
@@ -107,6 +110,8 @@ class RedrivePlanner:
         verdict = (
             None if step.action == "done" or step.message.replaced else uploads.verdict_on(self._dlq, step.message)
         )
+        if verdict is not None and verdict.code == uploads.LOAD_GIVEN_UP and step.message.ids & self._named_ids:
+            verdict = verdict._replace(action="send")
         if verdict is None or (verdict.action == "send" and step.action == "stay"):
             return step
         return Planned(

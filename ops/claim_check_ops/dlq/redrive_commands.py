@@ -185,7 +185,7 @@ class _RecordingPlanner(RedrivePlanner):
     """Records which ids of a selection a redrive has come across."""
 
     def __init__(self, dlq: DeadLetterQueue, selection: Selection, *, to: str | None) -> None:
-        super().__init__(dlq, to=to)
+        super().__init__(dlq, to=to, named_ids=selection.ids)
         self._wanted = selection.ids
         self.seen_ids: set[str] = set()
 

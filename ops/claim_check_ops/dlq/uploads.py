@@ -8,7 +8,7 @@ from claim_check.consume.inbox.rows import is_abandoned_load
 from claim_check.errors import AccessDenied, ErrorCode, Unavailable, UntrustedReference
 from claim_check.foreign.drops import claim_of_stored, event_of, location_of
 from claim_check.foreign.file_rows import KnownFile, read_files
-from claim_check.foreign.repeated_uploads import why_not_replaced
+from claim_check.foreign.repeated_uploads import ABANDONED, NOT_CURRENT, why_not_replaced
 from claim_check.messages.envelope import PinnedClaim
 from claim_check_ops.dlq.replacement_message import dropped_original
 
@@ -20,6 +20,8 @@ if TYPE_CHECKING:
 SUPERSEDED: Final = "Superseded"
 NEWER_UPLOAD: Final = "NewerUpload"
 CONTINUES: Final = "ContinuesLoad"
+LOAD_GIVEN_UP: Final = "LoadGivenUp"
+"""The message would continue a load whose items may have been undone. A redrive sends it only if it is named."""
 
 
 class Verdict(NamedTuple):
@@ -114,37 +116,50 @@ def _if_unstated(message: DeadLetteredMessage, current: KnownFile | None) -> Ver
     if current is None or current.event.message_id == message.event_id:
         return None
     text = f"a {described(current)}. If that is a correction of this file, a redrive applies its rows twice"
+    doubled = _already_doubled(message, current)
     if not current.has_committed:
         return Verdict("send", NEWER_UPLOAD, text)
     if isinstance(message.claim, PinnedClaim) and message.claim.version_id is None:
         gone = f"its file was overwritten or deleted, and a {described(current)}"
-        return Verdict("stay", ErrorCode.MISSING_PAYLOAD, f"{gone}. If that is a correction, delete this message")
-    fix = 'In that case, delete this message. If each upload is new data, pass once_per="upload" to load_from'
+        return Verdict(
+            "stay", ErrorCode.MISSING_PAYLOAD, f"{gone}. If that is a correction, {doubled}delete this message"
+        )
+    fix = f'In that case, {doubled}delete this message. If each upload is new data, pass once_per="upload" to load_from'
     return Verdict("stay", NEWER_UPLOAD, f"{text}. {fix}")
+
+
+def _already_doubled(message: DeadLetteredMessage, newer: KnownFile) -> str:
+    """The start of an instruction if two events have each committed rows of a file; otherwise empty."""
+    row = message.row
+    if row is None or not row.position.items or not newer.has_committed or newer.event.message_id == message.event_id:
+        return ""
+    return f"the first {row.position.items:,} items may already be applied twice: undo them once, and "
+
+
+def _after_takeover(message: DeadLetteredMessage, newer: KnownFile) -> Verdict:
+    if doubled := _already_doubled(message, newer):  # both were received before once_per was set
+        return Verdict("stay", NEWER_UPLOAD, f"a {described(newer)}; {doubled}delete this message")
+    return _SUPERSEDED
 
 
 def _by_name(message: DeadLetteredMessage, current: KnownFile | None, *, is_overwritten: bool) -> Verdict | None:
     row = message.row
     if is_overwritten and current is not None and current.row is not None and not current.has_other_content:
-        return _SUPERSEDED
+        return _after_takeover(message, current)
     if not isinstance(message.claim, PinnedClaim):  # it has the file of `dlq replace`
         return None
     if is_overwritten:
         return _SUPERSEDED if row is not None and row.state == "COMPLETED" else _NOT_RECEIVED
     if row is None or not message.is_conflict:
         return _if_abandoned(message)
-    if current is None and message.reason != ErrorCode.CONFLICT:  # it was the row's content once
+    was_attempted = message.dead_lettered is not None and message.dead_lettered.attempts > 0
+    if current is None and was_attempted:  # so the row had its content once, and has moved on
         return _SUPERSEDED
-    problem = why_not_replaced(row)
+    problem = why_not_replaced(row) or (NOT_CURRENT if current is None else None)
     return Verdict("stay", ErrorCode.CONFLICT, problem) if problem else _if_abandoned(message) or _TAKES_OVER
 
 
 def _if_abandoned(message: DeadLetteredMessage) -> Verdict | None:
     if message.row is None or not is_abandoned_load(message.row):
         return None
-    return Verdict(
-        "send",
-        CONTINUES,
-        f"it continues after the {message.row.position.items:,} committed items of a load whose message was deleted. "
-        "If those were undone, delete this message too, and upload the file under another name",
-    )
+    return Verdict("stay", LOAD_GIVEN_UP, ABANDONED)

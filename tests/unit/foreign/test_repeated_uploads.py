@@ -1,10 +1,12 @@
 """What another upload of a file means, for each value of ``once_per``."""
 
+from contextlib import suppress
+
 import pytest
 
-from claim_check import AccessDenied, RetryLater
+from claim_check import AccessDenied, InfrastructureUnavailable, RetryLater, Unavailable
 from claim_check._compat.resumable import resumable
-from claim_check.consume.inbox import message_of
+from claim_check.consume.inbox import Inbox, message_of
 from claim_check.consume.inbox.rows import is_replaced_record
 from claim_check.foreign.repeated_uploads import PLACEHOLDER_SECONDS
 from claim_check.limits import DAY_SECONDS
@@ -211,11 +213,11 @@ def test_an_overwritten_placeholder_is_no_event(world, once_per, is_received_fir
     assert (world.reasons(), world.catch_up()) == ([], ["loaded"])
 
 
-def test_an_empty_file_reaches_the_handler_and_leaves_its_name_to_later_content(world):
+def test_a_file_that_stays_empty_is_loaded_like_any_other(world):
     world.handler = keep_file
     world.upload(b"")
     world.upload(b"a")
-    assert (contents(world), world.reasons()) == ([b"", b"a"], [])
+    assert (contents(world), world.reasons()) == ([b""], ["Conflict"])
 
 
 # --- Adding the option ----------------------------------------------------------------------------------------------
@@ -266,6 +268,46 @@ def test_a_file_that_was_corrected_before_the_option_is_not_continued_after_it(w
     world.work()
     world.upload(CORRECTED)
     assert (world.written(), world.reasons()) == (before, [])
+
+
+@pytest.mark.parametrize("call", ["link", "keep_forever"])
+@pytest.mark.parametrize("first, second", [(BROKEN, CORRECTED), (CORRECTED, CORRECTED)], ids=["partial", "completed"])
+def test_an_outage_while_an_earlier_event_is_adopted_loads_nothing_again(world, monkeypatch, call, first, second):
+    def fail_once(*_, **__):
+        monkeypatch.undo()
+        raise Unavailable("no response")
+
+    world.deploy(None)
+    world.upload(first)
+    world.deploy("name")
+    monkeypatch.setattr(Inbox, call, fail_once)
+    with suppress(InfrastructureUnavailable):
+        world.upload(second)
+    world.work()
+    world.assert_loaded()
+    assert "Conflict" not in world.reasons()
+
+
+@pytest.mark.parametrize("once_per", ["name", "content"])
+def test_a_catch_up_also_remembers_versions_that_are_no_longer_current(tmp_path, once_per):
+    world = PartnerWorld(tmp_path, None, versioned=True)
+    world.upload(CORRECTED)
+    world.objects.delete(DROPS, KEY)
+    world.deploy(once_per)
+    world.catch_up()
+    world.clock.advance(60 * DAY_SECONDS)
+    world.expire_rows()
+    world.upload(CORRECTED)
+    world.assert_loaded()
+
+
+def test_a_placeholder_from_before_the_option_does_not_take_the_name(world):
+    world.handler = keep_file
+    world.deploy(None)
+    world.upload(b"")
+    world.deploy("name")
+    world.upload(b"a")
+    assert (contents(world), world.reasons()) == ([b"", b"a"], [])
 
 
 def test_a_replacement_from_before_the_option_still_counts(world):

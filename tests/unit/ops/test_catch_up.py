@@ -177,7 +177,7 @@ def test_a_skipped_partial_load_is_reported(world, catch_up):
     world.receive(notification(world.drop("acme/half", BROKEN)), handler=load)
     (row,) = world.table.rows.values()
     world.inbox().skip(row, note="given up")
-    assert "1 was skipped when only partly loaded" in catch_up(exit_code=1)
+    assert "1 was given up when only partly loaded" in catch_up(exit_code=1)
 
 
 def test_files_from_before_once_per_are_remembered_only_with_go(world, catch_up, monkeypatch):

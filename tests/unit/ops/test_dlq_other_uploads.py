@@ -1,8 +1,10 @@
 """What ``dlq list``, ``show``, ``redrive`` and ``delete`` do about a file whose key has been written again."""
 
+from itertools import islice
+
 import pytest
 
-from claim_check import Unavailable
+from claim_check import RetryLater, Unavailable
 from tests.support.dlq_command import Command
 from tests.support.drop_world import DROPS
 from tests.support.partner_world import KEY, PartnerWorld
@@ -18,6 +20,7 @@ def world(request, tmp_path):
 
 @pytest.fixture
 def run(world, tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)  # for the copies of deleted messages
     command = Command(world, tmp_path, monkeypatch)
 
     def run_command(*arguments, code=0):
@@ -79,6 +82,7 @@ def test_without_the_option_a_file_whose_newer_upload_is_loaded_is_not_redriven(
     before = world.written()
     fix_handler(world)
     listed = run("list")
+    assert "first 5 items may already be applied twice" in listed
     assert ("has been loaded" in listed, "dlq redrive" in listed, "dlq replace" in listed) == (True, False, False)
     run("redrive", "--go", code=1)
     assert (world.written(), len(world.dead_ids())) == (before, 1)
@@ -110,13 +114,52 @@ def test_the_way_to_start_over_that_delete_prints_loads_every_row(world, run, on
 
 
 @pytest.mark.parametrize("once_per, content", [("name", BROKEN), ("name", CORRECTED), ("content", BROKEN)])
-def test_an_upload_after_a_deleted_partial_load_continues_only_when_it_is_redriven(world, run, once_per, content):
+def test_an_upload_after_a_deleted_partial_load_continues_only_when_it_is_named(world, run, once_per, content):
     world.deploy(once_per)
     world.upload(BROKEN)
     run("delete", "--id", *world.dead_ids(), "--go")
     fix_handler(world)
     world.upload(content)
     assert (world.written(), world.reasons()) == (COMMITTED, ["Conflict"])
-    assert plan(run) == [("send", "ContinuesLoad")]
-    run("redrive", "--go")
+    run("redrive", "--go", code=1)
+    world.redrive()  # as SQS does it
+    world.work()
+    assert (world.written(), plan(run, code=1)) == (COMMITTED, [("stay", "LoadGivenUp")])
+    run("redrive", "--id", *world.dead_ids(), "--go")
     assert world.written() == dict.fromkeys(range(1, 10), 1)
+
+
+def move_by_sqs(world):
+    (message,) = world.queued()
+    world.moved_by_sqs(message)
+
+
+def test_rows_that_were_doubled_before_the_option_are_not_called_safe(world, run):
+    world.deploy(None)
+    world.upload(BROKEN)
+    world.upload(CORRECTED)
+    world.deploy("name")
+    listed = run("list")
+    assert ("applied twice" in listed, "safe to delete" in listed) == (True, False)
+
+
+def test_a_correction_that_no_consumer_has_seen_is_never_deleted_as_superseded(world, run):
+    world.upload(BROKEN)
+    world.send_body(world.put(CORRECTED))
+    move_by_sqs(world)
+    world.objects.delete(DROPS, KEY)
+    assert ("stay", "Conflict") in plan(run, code=1)
+
+
+def test_deleting_a_message_that_sqs_has_moved_also_gives_up_its_load(world, run):
+    def paused_for_ever(message, tx):
+        tx.load(islice(message.rows(Row), 5), save)
+        raise RetryLater("later", seconds=1)
+
+    world.send_body(world.put(CORRECTED))
+    world.deliver(world.consumer(paused_for_ever, **world.options))
+    move_by_sqs(world)
+    run("delete", "--id", *world.dead_ids(), "--go")
+    assert world.catch_up() == ["skipped"]
+    world.upload(CORRECTED)
+    assert (world.written(), world.reasons()) == (COMMITTED, ["Conflict"])

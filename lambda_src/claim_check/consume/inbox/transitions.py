@@ -31,6 +31,7 @@ from claim_check.consume.inbox.rows import (
     InboxRow,
     Position,
     is_of_file,
+    linked_id,
     replaced_key,
     unknown_state_of,
 )
@@ -511,18 +512,18 @@ class Inbox:
         self._replace(replaced, _guard(row, row.state, with_lease=True) if exists else None)
         return replaced
 
-    def keep_forever(self, row: InboxRow, *, fingerprint: str) -> InboxRow:
+    def keep_forever(self, row: InboxRow, *, fingerprint: str) -> None:
         """End the expiry of an idle row, and give its event the fingerprint by which ``once_per`` knows it."""
         position = row.fingerprint.removeprefix(row.event_fingerprint)
         kept = dataclasses.replace(row, ttl=NEVER, fingerprint=fingerprint + position)
         if self._table.replace(kept, guard=_guard(row, row.state, with_lease=True)) is not None:
             raise LostLease("the row of an earlier upload has just changed")
-        return kept
 
     def link(self, key: str, row: InboxRow, *, message_id: str) -> None:
         """Let a key that has no row stand for another event from now on. See `linked_id`."""
-        link = dataclasses.replace(self._record_of(row, REPLACING), key=key, message_id=message_id)
-        if self._table.replace(link, guard=None) is not None:
+        link = dataclasses.replace(self._record_of(row, REPLACING), key=key, message_id=message_id, ttl=NEVER)
+        refused = self._table.replace(link, guard=None)
+        if refused is not None and (refused.row is None or linked_id(refused.row) != message_id):
             raise LostLease("another upload of this file has just been received")
 
     def mark_deleted(self, row: InboxRow, *, note: str) -> None:
@@ -532,9 +533,15 @@ class Inbox:
         keeps its time to live: without its position, the committed items would be applied again. So does that of a
         dropped file, which ``catch-up`` would take for one that was never received.
         """
-        expires = row.ttl if row.position.loops or is_of_file(row) else int(self._runtime.now()) + DAY_SECONDS
+        now = self._runtime.now()
+        expires = row.ttl if row.position.loops or is_of_file(row) else int(now) + DAY_SECONDS
         deleted = dataclasses.replace(row, last_code=DELETED, last_message=note, ttl=expires)
-        self._table.replace(deleted, guard=_guard(row, "DEAD_LETTERED"))
+        if row.state == "DEAD_LETTERED":
+            self._table.replace(deleted, guard=_guard(row, row.state))
+        elif row.state != "COMPLETED" and row.position.loops and is_of_file(row) and row.lease_until <= now:
+            # SQS has moved the message. The row must still show that the load was given up.
+            moved = dataclasses.replace(deleted, state="DEAD_LETTERED", lease_until=0.0, attempts=0)
+            self._table.replace(moved, guard=_guard(row, row.state, with_lease=True))
 
     def erase(self, row: InboxRow) -> None:
         """Complete a row, whatever becomes of it meanwhile, and keep only what recognizes its event.
