@@ -36,7 +36,7 @@ ONE_AT_A_TIME := $(if $(shell command -v flock),flock .mypy_cache.lock,)
 CHECKED := $(wildcard app.py stacks constructs/claim_check_cdk lambda_src/claim_check lambda_src/claim_check_examples ops/claim_check_ops demo benchmarks \
   docs/generate_*.py docs/examples/*/*.py docs/examples/*/*/*.py ops/claim_check_ops/project/*.py)
 # These import modules that only their own project can find.
-UNCHECKED := docs/examples/forked_construct/% docs/examples/handlers/test_withdraw.py \
+UNCHECKED := docs/examples/forked_construct/% docs/examples/handlers/test_withdraw.py docs/examples/chained/test_extract.py \
   ops/claim_check_ops/project/app.py ops/claim_check_ops/project/test_%
 CHECKED := $(filter-out $(UNCHECKED),$(CHECKED))
 PACKAGES := $(wildcard constructs/*/__init__.py lambda_src/*/__init__.py ops/*/__init__.py)

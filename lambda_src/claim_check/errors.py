@@ -15,7 +15,7 @@
     ├── ReadRefused                 a table or bucket is missing or can't be read
     ├── ArchiveRefused              the dead-letter archive can't be read or written
     ├── InvalidArchivedMessage      an archived message can't be parsed
-    ├── InfrastructureUnavailable   an outage failed the whole batch; Lambda backs off
+    ├── InfrastructureUnavailable   an outage failed the whole batch; so does the invocation
     ├── TransactionLimit            a write is invalid or doesn't fit in the transaction
     └── ConsumeError                one message failed; `code` is its error code
         ├── PermanentError          dead-lettered immediately; raise it in your handler
@@ -193,7 +193,7 @@ class InvalidArchivedMessage(ClaimCheckError, ValueError):
 
 
 class InfrastructureUnavailable(ClaimCheckError):
-    """An outage failed every record in the batch. Raising this makes Lambda's poller back off."""
+    """An outage failed every record in the batch. The invocation fails, which shows in Lambda's error metric."""
 
 
 class TransactionLimit(ClaimCheckError, ValueError):

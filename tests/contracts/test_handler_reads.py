@@ -421,6 +421,59 @@ def test_a_read_after_the_former_loop_sees_its_writes(bank):
     assert bank.run(deposit_then_withdraw, interruptions=0) == [{**A, "balance": 1290}]
 
 
+@pytest.mark.parametrize("in_load", [False, True])
+def test_an_item_can_be_read_and_put_again(bank, in_load):
+    def withdraw_each(amounts, tx):
+        for amount in amounts:
+            account = tx.get(bank.table, A)
+            assert isinstance(account["balance"], Decimal)
+            tx.put(bank.table, {**account, "balance": float(account["balance"] - amount)})
+
+    def handle(_, tx):
+        return tx.load([1, 2, 3], withdraw_each, 3) if in_load else withdraw_each([1, 2, 3], tx)
+
+    assert bank.run(handle, interruptions=0) == [{**A, "balance": 994}]
+    assert len(bank.result.writes) == 1
+
+
+def test_an_item_that_is_put_twice_is_still_compared_with_what_was_read(bank):
+    def withdraw_twice(message, tx):
+        bank.withdraw(message, tx)
+        bank.withdraw(message, tx)
+
+    assert bank.run(withdraw_twice, lambda: bank.put(A, balance=500)) == [{**A, "balance": 480}]
+
+
+def test_a_read_sees_a_delete(bank):
+    def recreate(_, tx):
+        tx.delete(bank.table, tx.get(bank.table, A))
+        tx.put(bank.table, {**A, "was_there": tx.get(bank.table, A) is not None})
+
+    assert bank.run(recreate) == [{**A, "was_there": False}]
+
+
+def test_a_second_put_from_the_first_read_is_rejected_and_splits_a_load(bank):
+    def withdraw_each(amounts, tx):
+        account = tx.get(bank.table, A)
+        for amount in amounts:
+            tx.put(bank.table, {**account, "balance": account["balance"] - amount})
+
+    assert bank.run(lambda _, tx: withdraw_each([1, 2], tx)) == [{**A, "balance": 1000}]
+    assert "tx.get() again" in str(bank.result.error)
+    assert bank.run(lambda _, tx: tx.load([1, 2], withdraw_each, 2), interruptions=0) == [{**A, "balance": 997}]
+
+
+@pytest.mark.parametrize("conditional", [0, 1])
+def test_a_condition_of_one_of_two_puts_is_never_dropped(bank, conditional):
+    def put_twice(_, tx):
+        for number in range(2):
+            condition = "attribute_not_exists(pk)" if number == conditional else None
+            tx.put(bank.table, {**tx.get(bank.table, A), "balance": number}, condition=condition)
+
+    assert bank.run(put_twice) == [{**A, "balance": 1000}]
+    assert bank.result.dead_lettered == ["CommitFailed", "HandlerFailed"][conditional]
+
+
 def test_an_ingest_reads_and_repeats(bank):
     deposits = list(range(2000, 2010))
 

@@ -76,7 +76,6 @@ ITEMS = {
     "32 levels with an empty map": ({"v": wrapped(31, {})}, True),
     "33 levels": ({"v": wrapped(32)}, False),
     "an empty name": ({"": 1}, False),
-    "an empty nested name": ({"v": {"": 1}}, True),
     "an empty key": ({"pk": ""}, False),
     "the longest keys": ({"pk": "ü" * 1024, "sk": "ü" * 512}, True),
     "a long partition key": ({"pk": "ü" * 1024 + "x"}, False),
@@ -153,6 +152,25 @@ def test_conditions(dynamodb, expression, valid):
     assert (
         accepted_by_run(lambda tx: tx.check(ROWS, key, condition=Condition(expression=expression, values=ONE))) == valid
     )
+
+
+@pytest.mark.parametrize(
+    "write, valid",
+    [
+        (lambda tx: tx.put(ROWS, new_key() | {"v": [{"": 1}]}), False),
+        (lambda tx: tx.update(ROWS, new_key(), "SET a = :v", values={":v": {"": 1}}), False),
+        (lambda tx: tx.update(ROWS, new_key(), "SET a = ((b + :v))", values=ONE), False),
+        (lambda tx: tx.check(ROWS, new_key(), condition="a = b AND ((a = c OR a = d))"), False),
+        (lambda tx: tx.check(ROWS, new_key(), condition="((a = b) AND (a = c)) OR (size(a) > b)"), True),
+        (lambda tx: tx.check(ROWS, new_key(), condition="NOT " + " OR ".join(["a = b"] * 150)), True),
+        (lambda tx: tx.check(ROWS, new_key(), condition=" OR ".join(["a = b"] * 151)), False),
+        (lambda tx: tx.check(ROWS, new_key(), condition=" OR ".join(["a BETWEEN b AND c"] * 150)), True),
+        (lambda tx: tx.update(ROWS, new_key(), "SET " + ",".join(f"a{n}=b+c" for n in range(300))), True),
+        (lambda tx: tx.update(ROWS, new_key(), "SET " + ",".join(f"a{n}=b+c" for n in range(301))), False),
+    ],
+)
+def test_rules_of_dynamodb_that_the_emulator_does_not_have(write, valid):
+    assert accepted_by_run(write) == valid
 
 
 def test_each_reserved_word_is_refused_by_dynamodb(dynamodb):

@@ -215,7 +215,8 @@ PAGES_TESTS -= {"handlers/test_withdraw.py"}  # in a new project, in tests/docs/
 
 
 @pytest.mark.parametrize("path", sorted(PAGES_TESTS))
-def test_the_tests_of_the_pages_pass(path: str, request: pytest.FixtureRequest) -> None:
+def test_the_tests_of_the_pages_pass(path: str, request: pytest.FixtureRequest, monkeypatch) -> None:
+    monkeypatch.syspath_prepend((EXAMPLES / path).parent)  # as pytest does for a test beside its package
     tests = [function for name, function in vars(load(path)).items() if name.startswith("test_")]
     assert tests
     for test in tests:

@@ -139,7 +139,7 @@ def promises(release):
     found = set()
     for path, described in release["names"].items():
         found.add((path,))
-        found.update((path, argument) for argument in described.get("arguments", ()))
+        found.update((path, argument) for argument in described.get("arguments", ()) if argument[0] != "_")
         for member, arguments in described.get("members", {}).items():
             found.add((path, member))
             found.update((path, member, argument) for argument in arguments or ())

@@ -668,7 +668,7 @@ class ClaimCheckPipeline(PipelineMetrics):
         """Turn each file that is dropped into a bucket into one event for your handler, without copying the file.
 
         This turns on EventBridge notifications for the bucket and routes them to the queue. Call it once for each
-        prefix. Your handler finds the object key in ``message.payload.key``.
+        prefix. Your handler finds the object key in ``message.payload_key``.
 
         Args:
             bucket: The bucket to watch. It can be imported, but must be in the pipeline's Region. Turn on versioning if

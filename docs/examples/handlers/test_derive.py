@@ -12,6 +12,7 @@ def handle(message: Message, tx: Transaction) -> None:
     tx.put(SCANS, {"id": message.message_id, "text": text.to_json()})
 
 
-def test_the_text_has_a_claim_of_its_own() -> None:
-    (row,) = run(handle, b"scan", message_id="scan-1").rows("scans")
-    assert Claim.from_json(row["text"]).content_type == "text/plain"
+def test_the_row_points_to_the_text() -> None:
+    result = run(handle, b"scan")
+    (row,) = result.rows("scans")
+    assert result.read(Claim.from_json(row["text"])) == b"SCAN"

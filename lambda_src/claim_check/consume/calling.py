@@ -8,8 +8,9 @@ from concurrent.futures import ThreadPoolExecutor
 from contextvars import copy_context
 from functools import partial, wraps
 from types import AsyncGeneratorType, GeneratorType
-from typing import Any, Final, TypeAlias, TypeVar
+from typing import TYPE_CHECKING, Any, Final, TypeAlias, TypeVar
 
+from claim_check.caller_warning import warn_caller
 from claim_check.errors import (
     ClaimMismatch,
     HandlerFailed,
@@ -17,6 +18,9 @@ from claim_check.errors import (
     UnsupportedVersion,
 )
 from claim_check.messages.envelope import Claim, Envelope
+
+if TYPE_CHECKING:
+    from asyncio import Task
 
 _ATTRIBUTE: Final = "__claim_check_expects__"
 
@@ -30,6 +34,11 @@ _NOT_AN_ENTRY_POINT: Final = (
     "{}: reads {} from the Lambda context, but a handler receives a message and a transaction. Fix: remove "
     "decorators such as @logger.inject_lambda_context and log with message.logger, or apply them to the entry point "
     "that claim_check.lambda_handler(handle) returns"
+)
+
+_PENDING_TASK: Final = (
+    "an async handler returned while its task {} was pending. The task is canceled, and what it had yet to write is "
+    "lost. Fix: await it, for example with asyncio.TaskGroup, or cancel it yourself"
 )
 
 ExpectedClaim: TypeAlias = "Callable[[Envelope], Claim | Awaitable[Claim | None] | None]"
@@ -172,11 +181,21 @@ def _check_runs_when_called(function: object, name: str) -> None:
             )
 
 
+def _name_of(task: Task[Any]) -> str:
+    """Without the number in a default name, so that Python shows the warning only once."""
+    function = getattr(task.get_coro(), "__qualname__", "?")
+    return function if task.get_name().startswith("Task-") else f"{task.get_name()!r} ({function})"
+
+
 def _run(awaitable: Awaitable[object]) -> object:
     import asyncio  # noqa: PLC0415 - takes 70 ms, which other handlers need not wait for
 
     async def main() -> object:
-        return await awaitable
+        result = await awaitable
+        for task in asyncio.all_tasks() - {asyncio.current_task()}:
+            if not task.cancelling():
+                warn_caller(_PENDING_TASK.format(_name_of(task)), RuntimeWarning, through={"asyncio"})
+        return result
 
     try:
         asyncio.get_running_loop()

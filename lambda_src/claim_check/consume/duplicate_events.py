@@ -13,7 +13,7 @@ import traceback
 from collections.abc import Hashable, Iterator, Mapping
 from contextlib import contextmanager
 from contextvars import ContextVar
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 from claim_check.errors import AlreadyStaged
 
@@ -21,11 +21,6 @@ if TYPE_CHECKING:
     from claim_check.telemetry import Telemetry
 
 _WARNING: Final = "an event of type {} is in the outbox already, so it is not sent again"
-_WITH_OTHER_WRITES: Final = (
-    "an event of type {} was staged before, and the handler also makes other writes, which could be applied twice. "
-    "Fix: catch AlreadyStaged around outbox.stage(). Put the writes that belong to the event after stage() in the try "
-    "block, and those that must be committed in any case outside of it"
-)
 
 
 class StagedAgain(AlreadyStaged):
@@ -83,13 +78,6 @@ class DuplicateEvents:
             self._telemetry.count(duplicate.code)
             self._telemetry.log("warning", text, errorCode=duplicate.code, **self._log_fields)
         return bool(new)
-
-
-def check_duplicates(transaction: Any, *, has_loaded: bool = False) -> None:  # noqa: ANN401 - of any store
-    """Raise `AlreadyStaged` if a duplicate that the handler has not caught would be committed with other writes."""
-    event_type = getattr(transaction, "_uncaught_duplicate", None)
-    if event_type is not None and (has_loaded or transaction._has_writes()):  # noqa: SLF001 - not for handlers
-        raise AlreadyStaged(_WITH_OTHER_WRITES.format(event_type))
 
 
 def _duplicates_in(error: BaseException) -> list[StagedAgain]:

@@ -40,6 +40,10 @@ class Reason:
         return self if place is None else replace(self, text=f"{place}: {self.text}")
 
 
+class DeriveDenied(errors.PublishError):
+    """The consumer may not store what its handler has derived."""
+
+
 _CONSUME_ERRORS: Final = {
     value for value in vars(errors).values() if isinstance(value, type) and issubclass(value, ConsumeError)
 }
@@ -48,7 +52,10 @@ _RAISED_BY_COMMITS: Final = {CommitUnavailable, Deadlock, NoTimeAfterRace, Trans
 _RAISED_BY_WEBHOOKS: Final = {ScheduledFailure, ScheduledPause, ScheduleOver}
 
 _LIBRARY_ERRORS: Final = (
-    (_CONSUME_ERRORS - _RAISED_BY_HANDLERS) | _RAISED_BY_COMMITS | _RAISED_BY_WEBHOOKS | {errors.InvalidSetting}
+    (_CONSUME_ERRORS - _RAISED_BY_HANDLERS)
+    | _RAISED_BY_COMMITS
+    | _RAISED_BY_WEBHOOKS
+    | {errors.InvalidSetting, DeriveDenied}
 )
 """Errors whose texts are logged and stored. The text of a handler's own error may contain confidential data."""
 
@@ -76,7 +83,7 @@ def is_refunded(error: Exception) -> bool:
 
 
 def is_outage(error: Exception) -> bool:
-    """Whether the infrastructure failed. If it does for a whole batch, Lambda's poller is made to back off."""
+    """Whether the infrastructure failed. If it does for a whole batch, the invocation fails, and a worker backs off."""
     return is_refunded(error) and not isinstance(error, RetryLater | errors.NoTurn | NoTimeAfterRace)
 
 

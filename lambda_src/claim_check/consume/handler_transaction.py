@@ -7,7 +7,8 @@ from collections.abc import Callable, Iterable
 from typing import TYPE_CHECKING, Final, Self, TypeVar
 
 from claim_check._former import former
-from claim_check.consume.duplicate_events import DuplicateEvents, check_duplicates, current_duplicates
+from claim_check.consume.commit_checks import check_commit
+from claim_check.consume.duplicate_events import DuplicateEvents, current_duplicates
 from claim_check.errors import AlreadyStaged, InvalidSetting
 
 if TYPE_CHECKING:
@@ -112,7 +113,7 @@ class BaseTransaction(ABC):
             raise batch._overflow
         if batch._has_done_work and count > 1:  # likewise, and it may have left out the other items
             raise AlreadyStaged
-        check_duplicates(batch)
+        check_commit(batch)
         batch._check_flushed()
         self._check_flushed()
         if progress.failure is not None:  # in another thread, or `apply` has caught it

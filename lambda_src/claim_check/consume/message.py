@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any, Final, TypeVar, overload
 from claim_check._former import forward
 from claim_check.consume.attributes import attributes_of
 from claim_check.errors import InvalidSetting, PayloadTooLarge
-from claim_check.messages.envelope import Claim, Envelope, UnverifiedClaim
+from claim_check.messages.envelope import Claim, Envelope, Inline, UnverifiedClaim
 from claim_check.payloads import parsing
 from claim_check.payloads.verified_stream import VerifiedStream, open_stream, payload_of
 from claim_check.runtime import Deadline
@@ -110,6 +110,20 @@ class Message:
         self._delivery = delivery
         self._attributes: Mapping[str, Any] | None = None
         self._log: MessageLog | None = None
+
+    @property
+    def payload_key(self) -> str:
+        """The payload's object key in S3, such as the name of a dropped file.
+
+        Raises:
+            InvalidSetting: The payload travels in the message, so it has no key.
+        """
+        if isinstance(self.payload, Inline):
+            raise InvalidSetting(
+                "message.payload_key: this payload is in the message, not in S3. Fix: use it only for events of "
+                "load_from, or publish with inline='never'"
+            )
+        return self.payload.key
 
     @property
     def logger(self) -> LoggerAdapter[Logger]:

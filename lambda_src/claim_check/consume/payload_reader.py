@@ -8,11 +8,13 @@ from functools import partial
 from io import BytesIO
 from typing import TYPE_CHECKING, Final
 
+from claim_check.consume.failures import DeriveDenied
 from claim_check.errors import (
     ChecksumMismatch,
     MissingPayload,
     PayloadTooLarge,
     PermanentError,
+    PublishError,
     UnsupportedContentType,
 )
 from claim_check.limits import DAY_SECONDS, S3_MAX_OBJECT_BYTES
@@ -104,6 +106,19 @@ def _explaining_missing_file(claim: Claim | UnverifiedClaim) -> Iterator[None]:
         ) from error
 
 
+@contextmanager
+def _naming_grant(settings: ConsumerSettings) -> Iterator[None]:
+    try:
+        yield
+    except PublishError as error:
+        if "AccessDenied" not in str(error):
+            raise
+        grantee = "pipeline.payload_role" if settings.payload_role else "pipeline.function"
+        raise DeriveDenied(
+            f"message.derive() may not write to the bucket. Fix: call pipeline.bucket.grant_put({grantee}), and deploy"
+        ) from error
+
+
 class PayloadReader:
     """Opens payloads for one consumer: size and type are checked first, then there is one request."""
 
@@ -156,7 +171,10 @@ class PayloadReader:
             runtime=self._runtime,
             compression=self._settings.compression,
         )
-        with opened(content, max_bytes=S3_MAX_OBJECT_BYTES, part_size=writer.part_size) as source:
+        with (
+            _naming_grant(self._settings),
+            opened(content, max_bytes=S3_MAX_OBJECT_BYTES, part_size=writer.part_size) as source,
+        ):
             return writer.put(
                 source,
                 tenant_id=envelope.tenant_id,

@@ -7,7 +7,8 @@ from contextlib import AbstractContextManager
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, Final, Protocol, TypeVar
 
-from claim_check.consume.duplicate_events import DuplicateEvents, check_duplicates, current_duplicates
+from claim_check.consume.commit_checks import check_commit
+from claim_check.consume.duplicate_events import DuplicateEvents, current_duplicates
 from claim_check.consume.inbox.rows import PAUSED, Position
 from claim_check.consume.races import is_interruption
 from claim_check.errors import ConsumeError, InvalidPayload, InvalidSetting, WorkerStopped
@@ -119,7 +120,7 @@ class Progress:
             self._finish(error)
             raise
         self._finish(None)
-        check_duplicates(transaction, has_loaded=self.committed.loops > 0)
+        check_commit(transaction, has_loaded=self.committed.loops > 0)
 
     def attach(self, transaction: Any) -> None:  # noqa: ANN401 - of any store
         """Make a transaction the one in which the handler writes."""
@@ -168,7 +169,7 @@ class Progress:
 
     def commit(self, writes: object, position: Position) -> int | None:
         """Commit writes together with a position. Returns the number of a rejected write."""
-        check_duplicates(self._handlers_transaction, has_loaded=True)
+        check_commit(self._handlers_transaction, has_loaded=True)
         self.verify()
         refused = self.advance(writes, position)
         if refused is None:

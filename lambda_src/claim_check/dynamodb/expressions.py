@@ -1,6 +1,6 @@
 """Checks the update and condition expressions of a write as DynamoDB does before it looks at the item.
 
-Where DynamoDB's documentation leaves the grammar open, as for parentheses, the expression is accepted. Errors name a
+Where DynamoDB's documentation leaves the grammar open, the expression is accepted. Errors name a
 position and not the text there, since an expression may have been formatted with values.
 """
 
@@ -12,12 +12,14 @@ from dataclasses import dataclass, field
 from decimal import Decimal
 from functools import lru_cache
 from itertools import accumulate, pairwise
-from typing import Any, Final, NoReturn, TypeAlias
+from typing import Any, Final, NoReturn, TypeAlias, TypeVar
 
 from claim_check.dynamodb.reserved_words import RESERVED_WORDS
 
 _MAX_BYTES: Final = 4096
 _MAX_IN_OPERANDS: Final = 100
+_MAX_OPERATORS: Final = 300
+"""Operators and functions of one expression. The ``=`` of SET and the AND of BETWEEN are none."""
 
 _TOKEN: Final = re.compile(r"[#:]?\w+|<>|<=|>=|\S", re.ASCII)
 _NAME: Final = re.compile(r"[A-Za-z]\w*|#\w+", re.ASCII)
@@ -36,6 +38,8 @@ _CONDITION_FUNCTIONS: Final = {
     "size": 1,
 }
 """Functions, with the number of their arguments."""
+
+_Result = TypeVar("_Result")
 
 _Path: TypeAlias = tuple[str, ...]
 """Names, their placeholders, and list positions such as ``[2]``."""
@@ -152,6 +156,9 @@ class _Parser:
         self._tokens.append(("", len(expression)))
         self._index = 0
         self._parsed = _Parsed()
+        self._operators = 0
+        self._last_group = (0, 0)
+        """The indexes of the parentheses that were closed last."""
 
     def update(self) -> _Parsed:
         clauses = list(_CLAUSES)
@@ -184,13 +191,12 @@ class _Parser:
 
     def _sum(self) -> None:
         self._update_operand()
-        if self._accept("+", "-"):
+        if self._operator("+", "-"):
             self._update_operand()
 
     def _update_operand(self) -> None:
-        if self._accept("("):
-            self._sum()
-            self._expect(")")
+        if self._next == "(":
+            self._group(self._sum)
         else:
             self._operand(_UPDATE_FUNCTIONS, self._sum)
 
@@ -200,22 +206,22 @@ class _Parser:
         is_condition = self._comparison()
         while self._next.upper() in {"AND", "OR"}:
             self._require_comparison(is_condition=is_condition)
-            self._index += 1
+            self._operator("AND", "OR")
             self._require_comparison(is_condition=self._comparison())
         return is_condition
 
     def _comparison(self) -> bool:
-        if self._accept("NOT"):
+        if self._operator("NOT"):
             self._require_comparison(is_condition=self._comparison())
             return True
         is_condition = self._condition_operand()
-        if self._accept(*_COMPARATORS):
+        if self._operator(*_COMPARATORS):
             self._condition_operand()
-        elif self._accept("BETWEEN"):
+        elif self._operator("BETWEEN"):
             self._condition_operand()
             self._expect("AND")
             self._condition_operand()
-        elif self._accept("IN"):
+        elif self._operator("IN"):
             if self._arguments(self._condition_operand) > _MAX_IN_OPERANDS:
                 raise InvalidExpression(f"IN has more than {_MAX_IN_OPERANDS} values. Fix: join several with OR")
         else:
@@ -223,10 +229,8 @@ class _Parser:
         return True
 
     def _condition_operand(self) -> bool:
-        if self._accept("("):
-            is_condition = self._logical()
-            self._expect(")")
-            return is_condition
+        if self._next == "(":
+            return self._group(self._logical)
         function = self._operand(_CONDITION_FUNCTIONS, self._condition_operand)
         return function not in {None, "size"}
 
@@ -247,10 +251,24 @@ class _Parser:
             return None
         if token not in functions:
             self._fail(f"one of the functions {', '.join(functions)}")
-        self._index += 1
+        self._operator(token.upper())
         if self._arguments(read_argument) != functions[token]:
             raise InvalidExpression(f"{token} has the wrong number of arguments. Fix: pass {functions[token]}")
         return token
+
+    def _group(self, read_content: Callable[[], _Result]) -> _Result:
+        opening = self._index
+        self._expect("(")
+        result = read_content()
+        closing = self._index
+        self._expect(")")
+        if self._last_group == (opening + 1, closing - 1):
+            raise InvalidExpression(
+                f"the {self._kind} expression has doubled parentheses at character {self._tokens[opening][1] + 1}, "
+                "which DynamoDB rejects. Fix: remove one pair"
+            )
+        self._last_group = (opening, closing)
+        return result
 
     def _arguments(self, read_argument: Callable[[], object]) -> int:
         self._expect("(")
@@ -301,6 +319,18 @@ class _Parser:
             return None
         self._index += 1
         return token
+
+    def _operator(self, *tokens: str) -> bool:
+        """Like `_accept`, for an operator or the name of a function."""
+        if not self._accept(*tokens):
+            return False
+        self._operators += 1
+        if self._operators > _MAX_OPERATORS:
+            raise InvalidExpression(
+                f"the {self._kind} expression has more than the {_MAX_OPERATORS} operators and functions that DynamoDB "
+                "allows. Fix: compare or change fewer attributes, for example by keeping them in a map"
+            )
+        return True
 
     def _expect(self, token: str) -> None:
         if not self._accept(token):

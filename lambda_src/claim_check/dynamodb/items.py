@@ -55,6 +55,22 @@ def checked_item(attributes: Mapping[Any, Any]) -> dict[str, Any]:
     return item
 
 
+def as_stored(value: Any) -> Any:  # noqa: ANN401 - any value of a `checked_item`
+    """A copy as DynamoDB would return it: numbers are `Decimal`, and tuples are lists."""
+    match value:
+        case bool():
+            return value
+        case int() | float():
+            return Decimal(plain(value))
+        case Mapping():
+            return {name: as_stored(member) for name, member in value.items()}
+        case list() | tuple():
+            return [as_stored(element) for element in value]
+        case set():
+            return {as_stored(member) for member in value}
+    return value
+
+
 def check_attribute_name(name: str) -> None:
     """Raise `UnsupportedValue` for a name that no attribute of an item can have."""
     check_unicode(name)
@@ -130,6 +146,8 @@ def _checked_map(members: Mapping[Any, Any], level: int) -> dict[str, Any]:
     checked = {}
     for key, member in members.items():
         name = _name_of(key)
+        if not name:
+            check_attribute_name(name)
         if name in checked:
             raise UnsupportedValue("has two keys that convert to the same string", fix="use keys of one type")
         checked[name] = _checked_at(name, member, level)

@@ -108,6 +108,10 @@ class Read:
             return None
         return _tracking(items.checked_item(self._item), self._looked_up)
 
+    def copy_of(self, written: Mapping[str, Any] | None) -> dict[str, Any] | None:
+        """Like `copy`, for what the handler has put in the item's place; None if it has deleted the item."""
+        return None if written is None else _tracking(items.as_stored(written), self._looked_up)
+
     def check(self, written: Collection[str] = ()) -> TableWrite:
         """The condition that the item is as it was read, and has none of the ``written`` attributes that it lacked."""
         names = {"#read": next(iter(self._key))}

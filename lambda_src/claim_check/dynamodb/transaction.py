@@ -7,6 +7,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any, Final, NoReturn
 
+from claim_check.consume.commit_checks import Outages
 from claim_check.consume.handler_transaction import BaseTransaction
 from claim_check.consume.races import LostRace, RacingTransaction
 from claim_check.dynamodb.writes import Action as Action  # noqa: PLC0414 - released in this module
@@ -15,7 +16,7 @@ from claim_check.dynamodb.writes import Attributes as Attributes  # noqa: PLC041
 from claim_check.dynamodb.writes import Condition as Condition  # noqa: PLC0414 - likewise
 from claim_check.dynamodb.writes import Table as Table  # noqa: PLC0414 - likewise
 from claim_check.dynamodb.writes import TableWrite as TableWrite  # noqa: PLC0414 - likewise
-from claim_check.errors import CommitFailed, ConsumeError, InvalidSetting, RetryLater, TransactionLimit
+from claim_check.errors import CommitFailed, ConsumeError, InvalidSetting, RetryLater, TransactionLimit, Unavailable
 from claim_check.limits import TRANSACTION_MAX_BYTES, TRANSACTION_MAX_ITEMS
 from claim_check.runtime import Deadline
 
@@ -37,6 +38,7 @@ _CHANGED: Final = (
     "table {}: an item changed between tx.get() and the commit, every time the handler was called. Fix: write that "
     "item only through tx; if many messages change it at once, use tx.update() with ADD, or one FIFO group"
 )
+_TWICE: Final = "table {}: cannot write one item twice in a transaction. Fix: {}"
 
 
 class PendingWrites:
@@ -47,6 +49,7 @@ class PendingWrites:
         identities: The items of the writes, in the same order.
         size: Bytes of the writes.
         reads: What `Transaction.get` has read, by item.
+        read_again: The items that it has returned since their last write, which another write may thus replace.
     """
 
     def __init__(self) -> None:
@@ -58,15 +61,16 @@ class PendingWrites:
         self.writes: list[TableWrite] = []
         self.refusals: list[ConsumeError | None] = []
         self.identities: dict[object, None] = {}
+        self.read_again: set[object] = set()
         self.size = 0
 
 
 class Transaction(BaseTransaction, RacingTransaction):
     """Your handler's DynamoDB writes, committed atomically with the inbox row after the handler returns.
 
-    A transaction can read and write up to 99 items and 4 MB, and can write each item only once. To write more, use
-    `load`. Limits, values, and expressions are checked as you add each write. The write is copied at that point, so
-    changing your objects afterward has no effect on it.
+    A transaction can read and write up to 99 items and 4 MB. It can write each item only once, unless `get` reads the
+    item before each `put`. To write more, use `load`. Limits, values, and expressions are checked as you add each
+    write. The write is copied at that point, so changing your objects afterward has no effect on it.
     """
 
     def __init__(self, deadline: Deadline, reader: ItemReader | None = None) -> None:
@@ -75,6 +79,7 @@ class Transaction(BaseTransaction, RacingTransaction):
         self._reader = reader
         self._ended = False
         self._pending = PendingWrites()
+        self._outages = Outages()
         self._lock = threading.RLock()  # the threads of a handler can share it
 
     if not TYPE_CHECKING:  # or type checkers would accept every name
@@ -120,6 +125,8 @@ class Transaction(BaseTransaction, RacingTransaction):
         compares every attribute that the item had, and checks that any missing attributes you looked up or wrote are
         still missing. It doesn't detect other new attributes, but `put` preserves them.
 
+        Reading an item again returns what you've put since, and your next `put` replaces that write.
+
         Args:
             table: The table to read from. The consumer needs the ``get`` grant on it.
             key: The item's primary key, or any item that contains the key attributes.
@@ -128,10 +135,11 @@ class Transaction(BaseTransaction, RacingTransaction):
             A copy of the item, with numbers as `Decimal`, or None if it doesn't exist.
 
         Raises:
-            TransactionLimit: This transaction has already written the item, or the item has more than 100 attributes or
-                doesn't fit in the transaction.
+            TransactionLimit: This transaction has updated the item, or written it without reading it first; or the
+                item has more than 100 attributes, or doesn't fit in the transaction.
             CommitFailed: The table doesn't exist, or the function isn't allowed to read it.
-            Unavailable: DynamoDB throttled the request or didn't respond.
+            Unavailable: DynamoDB throttled the request or didn't respond. If you catch this, nothing is committed
+                unless you read the item again.
             DeadlineExceeded: The handler has run out of time.
         """
         from claim_check.dynamodb.reads import Read  # noqa: PLC0415 - shortens the cold start of other handlers
@@ -141,9 +149,15 @@ class Transaction(BaseTransaction, RacingTransaction):
             raise InvalidSetting(_NO_READER)
         lookup = checked_write("Delete", table, key, None)  # the only write that is nothing but a key
         identity = lookup.identity
-        self._check_not_written(lookup)
+        with self._lock:
+            if (own := self._own_version(identity)) is not None:
+                self._pending.read_again.add(identity)
+                return self._pending.reads[identity].copy_of(own.item)
+            self._check_not_written(lookup)
         if identity not in self._pending.reads:
-            read = Read(table.name, lookup.key, self._reader.get(table.name, lookup.key))
+            with self._outages.watching("tx.get()", identity, Unavailable):
+                item = self._reader.get(table.name, lookup.key)
+            read = Read(table.name, lookup.key, item)
             with self._lock:
                 self._check_open()
                 self._check_not_written(lookup)
@@ -347,12 +361,22 @@ class Transaction(BaseTransaction, RacingTransaction):
             checks[despite.identity] = self._pending.reads[despite.identity].check_that_fails(despite)
         return self._reader.holds(list(checks.values()))
 
+    def _own_version(self, identity: object) -> TableWrite | None:
+        """The put or the delete of an item that was read before it."""
+        if identity not in self._pending.reads or identity not in self._pending.identities:
+            return None
+        write = self._pending.writes[self._index_of(identity)]
+        return write if write.action in {"Put", "Delete"} else None
+
+    def _index_of(self, identity: object) -> int:
+        return list(self._pending.identities).index(identity)
+
     def _check_not_written(self, lookup: TableWrite) -> None:
         """A read would not show this transaction's own write."""
         with self._lock:
             if lookup.identity not in self._pending.identities:
                 return
-            write = self._pending.writes[list(self._pending.identities).index(lookup.identity)]
+            write = self._pending.writes[self._index_of(lookup.identity)]
         if write.action != "ConditionCheck":
             self._reject(
                 f"table {write.table}: tx.get() was called after writing the same item. Fix: read it before you write"
@@ -364,14 +388,25 @@ class Transaction(BaseTransaction, RacingTransaction):
             identity = write.identity
             size = size_of(write)
             if identity in self._pending.identities:
-                self._reject(
-                    f"table {write.table}: cannot write one item twice in a transaction. Fix: merge the two writes"
-                )
+                self._replace(write)
+                return
             self._check_count(identity)
             self._grow(size)
             self._pending.identities[identity] = None
             self._pending.writes.append(write)
             self._pending.refusals.append(if_condition_fails)
+
+    def _replace(self, write: TableWrite) -> None:
+        """Let a write take the place of an earlier one of its item, whose condition still applies."""
+        pending = self._pending
+        earlier = self._own_version(write.identity)
+        if earlier is None or write.action not in {"Put", "Delete"} or write.condition:
+            self._reject(_TWICE.format(write.table, "merge the two writes"))
+        if write.identity not in pending.read_again:  # it may be computed from what the first write has changed
+            self._reject(_TWICE.format(write.table, "call tx.get() again before the second write, or merge the two"))
+        self._grow(size_of(write) - size_of(replace(earlier, values={})))
+        pending.read_again.remove(write.identity)
+        pending.writes[self._index_of(write.identity)] = replace(earlier, action=write.action, item=write.item)
 
     def _check_count(self, identity: object) -> None:
         pending = self._pending
@@ -400,7 +435,10 @@ class Transaction(BaseTransaction, RacingTransaction):
         elif self._is_batch:
             fix = "pass smaller items to tx.load(); the writes of one item must fit into a transaction"
         else:
-            fix = "write the records with tx.load(records, save), which commits them in batches"
+            fix = (
+                "if the writes must succeed or fail together, split the event or use PostgreSQL. Otherwise write the "
+                "records with tx.load(records, save), which is not atomic: its batches stay if a later one fails"
+            )
         self._reject(f"{problem}. Fix: {fix}")
 
     def _reject(self, text: str) -> NoReturn:

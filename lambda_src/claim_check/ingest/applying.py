@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Any, Final, TypeAlias
 from claim_check._former import forward
 from claim_check.consume.calling import synchronous
 from claim_check.consume.commit import commit
-from claim_check.consume.duplicate_events import check_duplicates
+from claim_check.consume.commit_checks import check_commit
 from claim_check.consume.inbox import WriteRefused
 from claim_check.consume.payload_reader import fetching, payload_for
 from claim_check.consume.races import error_of_refusal, errors_of_consistent_reads
@@ -269,7 +269,7 @@ class Applier:
 
     def _commit(self, step: _Step, current: ObjectState | None, transaction: Transaction, metric: str) -> str | None:
         """Record the state with its effect; None if the row is not as it was read, and nothing was written."""
-        check_duplicates(transaction)
+        check_commit(transaction)
         row = row_after(
             step.row,
             step.event,

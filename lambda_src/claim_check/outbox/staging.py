@@ -10,6 +10,7 @@ from typing import Any
 
 from claim_check import object_keys, tables
 from claim_check._former import former
+from claim_check.consume.commit_checks import outages_of
 from claim_check.consume.duplicate_events import StagedAgain, current_duplicates
 from claim_check.consume.handler_transaction import (
     duplicates_of,
@@ -18,7 +19,7 @@ from claim_check.consume.handler_transaction import (
     note_uncaught_duplicate,
     repeats_completed_work,
 )
-from claim_check.errors import AlreadyStaged, Conflict, InvalidEvent
+from claim_check.errors import AlreadyStaged, Conflict, InvalidEvent, Unavailable
 from claim_check.messages.envelope import Claim, Inline
 from claim_check.messages.event import Event
 from claim_check.outbox.rows import (
@@ -29,6 +30,7 @@ from claim_check.outbox.rows import (
     StagingStore,
     staged_before,
 )
+from claim_check.payloads.objects import UploadUnconfirmed
 from claim_check.publish.off_loop import read_in_thread
 from claim_check.publish.producer import Prepared, Producer
 from claim_check.runtime import Runtime
@@ -119,7 +121,8 @@ class Outbox:
             InvalidEvent: The event is invalid, or ``tx`` has no open transaction. Nothing was written.
             PublishError: The upload failed, or its outcome is unknown. It's safe to retry.
             TransactionLimit: The outbox row doesn't fit in the transaction.
-            Unavailable: The outbox table didn't respond.
+            Unavailable: The outbox table didn't respond. If you catch this, or an outage of S3, a transaction of this
+                library commits only if you stage the event again.
         """
         name = self._destination(destination)
         joined = tx if self._join is None else self._join(tx)
@@ -127,8 +130,12 @@ class Outbox:
         duplicates = duplicates_of(owner)
         is_uncaught = duplicates is not None and duplicates.is_uncaught(event.event_type)
         is_repeated = repeats_completed_work(owner)
+        subject = self._known_key(name, event) or id(event)
         try:
-            staged, is_new = self._stage(name, event, joined, trace_header, allows_duplicate=is_uncaught or is_repeated)
+            with outages_of(owner).watching("outbox.stage()", subject, Unavailable, UploadUnconfirmed):
+                staged, is_new = self._stage(
+                    name, event, joined, trace_header, allows_duplicate=is_uncaught or is_repeated
+                )
         except Conflict:
             note_done_work(owner)
             raise
@@ -201,6 +208,7 @@ class Outbox:
         with self._store.transaction(self._runtime) as tx:
             note_standalone(tx)
             yield tx
+            outages_of(tx).check()
 
     # --- Staging ----------------------------------------------------------------------------------------------------
 

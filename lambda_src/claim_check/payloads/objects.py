@@ -10,6 +10,7 @@ from dataclasses import dataclass, field
 from datetime import datetime
 from typing import IO, Protocol
 
+from claim_check.errors import PublishError
 from claim_check.payloads.checksums import Checksum
 
 
@@ -67,6 +68,10 @@ class ObjectExists(Exception):
 
 class WriteConflict(Exception):
     """A conditional write conflicted with another write of the same key (S3: 409): nothing was written, try again."""
+
+
+class UploadUnconfirmed(PublishError):
+    """An outage of the store has outlasted the retries of an upload."""
 
 
 class UploadGone(Exception):

@@ -39,6 +39,7 @@ from claim_check.payloads.objects import (
     StoredObject,
     UploadedPart,
     UploadGone,
+    UploadUnconfirmed,
     WriteConflict,
 )
 from claim_check.payloads.source import Part, PayloadSource
@@ -199,7 +200,7 @@ class PayloadWriter:
                     break
         if (stored := self._find(key)) is not None:
             return _same(stored, new)
-        raise PublishError(
+        raise UploadUnconfirmed(
             f"payload: not confirmed by S3 after {self._retry.attempts} attempts: {problem}. Fix: publish it again"
         )
 
@@ -325,7 +326,7 @@ class PayloadWriter:
         try:
             return self._retry_parts.call(send, self._runtime, also=WriteConflict)
         except (Unavailable, WriteConflict) as error:
-            raise PublishError(
+            raise UploadUnconfirmed(
                 f"payload: part {part.number} of {len(source.parts)} not accepted after {self._retry.attempts} "
                 f"attempts: {str(error) or 'conflicting operations'}. Fix: publish it again"
             ) from error

@@ -111,7 +111,7 @@ class Producer:
         self._flushes = flushes
 
     @staticmethod
-    def from_environment(variables: Mapping[str, str] = os.environ) -> Producer:
+    def from_environment(variables: Mapping[str, str] | None = None) -> Producer:
         """Create a producer from the environment variables that ``pipeline.producer_environment()`` provides.
 
         Args:
@@ -125,7 +125,7 @@ class Producer:
         """
         from claim_check.aws import wiring  # noqa: PLC0415 - a producer can be made without boto3
 
-        return wiring.producer(ProducerSettings.from_environment(variables))
+        return wiring.producer(ProducerSettings.from_environment(os.environ if variables is None else variables))
 
     @staticmethod
     def from_stack(name: str, *, pipeline: str | None = None) -> Producer:

@@ -15,6 +15,7 @@ from psycopg.pq import TransactionStatus
 from psycopg.sql import Literal
 
 from claim_check.consume.commit import CommitUnavailable, Deadlock, TransactionConflict
+from claim_check.consume.commit_checks import Outages
 from claim_check.consume.handler_transaction import BaseTransaction
 from claim_check.consume.leased_deadline import LeasedDeadline
 from claim_check.errors import CommitFailed, ConsumeError, DeadlineExceeded, InvalidSetting
@@ -79,6 +80,7 @@ class Transaction(BaseTransaction):
         self._has_committed = False
         self._has_joined = False
         self._sessions = Sessions()
+        self._outages = Outages()
         self.staged = False
         """Whether messages are committed with it, which the relay is notified of."""
 
@@ -200,7 +202,8 @@ class Transaction(BaseTransaction):
             raise InvalidSetting(RETURNED)
         if self._state is None:
             try:
-                connection = self._database.take()
+                with self._outages.watching("tx.connection", None, psycopg.Error):
+                    connection = self._database.take()
             except psycopg.Error:
                 self._connecting_failed = True
                 raise

@@ -42,7 +42,7 @@ class EventStates:
         self._runtime = runtime
 
     @staticmethod
-    def from_environment(variables: Mapping[str, str] = os.environ) -> EventStates:
+    def from_environment(variables: Mapping[str, str] | None = None) -> EventStates:
         """Create a reader from the environment variables that ``pipeline.state_environment()`` provides.
 
         Args:
@@ -54,7 +54,7 @@ class EventStates:
         from claim_check.aws import wiring  # noqa: PLC0415 - states can be read without boto3
 
         try:
-            settings = StateSettings.from_environment(variables)
+            settings = StateSettings.from_environment(os.environ if variables is None else variables)
         except InvalidSetting as error:
             raise InvalidSetting(f"{error}. Fix: set the variables of pipeline.state_environment()") from None
         return EventStates(wiring.inbox_table(settings.table).state_row, consumer=settings.consumer)

@@ -9,17 +9,18 @@ from typing import TYPE_CHECKING
 from uuid import uuid4
 
 from claim_check.dynamodb.transaction import TableWrite, Transaction
+from claim_check.messages.envelope import Envelope
 from claim_check.outbox import Outbox
 from claim_check.outbox.items import OutboxItems, outbox_row
 from claim_check.outbox.rows import refused_type
 from claim_check.tables import PARTITION_KEY
 from claim_check.testing.inbox import Transaction as TransactionOfRun
 from claim_check.testing.objects import InMemoryObjects
-from claim_check.testing.results import OUTBOX_TABLE, Committed
+from claim_check.testing.results import OUTBOX_TABLE, Committed, content_of
 from claim_check.testing.world import Simulation, producer_of
 
 if TYPE_CHECKING:
-    from claim_check.messages.envelope import Envelope
+    from claim_check.messages.envelope import Payload
     from claim_check.outbox.rows import OutboxRow, StagingStore
     from claim_check.testing.sql_outbox import DatabaseOfTest
 
@@ -45,7 +46,8 @@ class InMemoryOutbox(Committed, Outbox):
         """
         world = Simulation()
         self.writes: list[TableWrite] = []
-        producer = producer_of(world, InMemoryObjects(world.clock))
+        self._objects = InMemoryObjects(world.clock)
+        producer = producer_of(world, self._objects)
         self._database: DatabaseOfTest | None = None
         self._key_prefix = ""
         store: StagingStore = _OutboxRows(self.writes)
@@ -64,6 +66,17 @@ class InMemoryOutbox(Committed, Outbox):
     def staged(self) -> list[Envelope]:
         """The events that were staged and committed, as envelopes."""
         return super().staged if self._database is None else self._database.staged(self._key_prefix)
+
+    def read(self, event: Envelope | Payload) -> bytes:
+        """Return the payload of an event that was staged in this outbox.
+
+        Args:
+            event: An element of `staged` or of ``result.staged``, or its payload.
+
+        Raises:
+            InvalidSetting: It was staged somewhere else.
+        """
+        return content_of(event.payload if isinstance(event, Envelope) else event, self._objects)
 
     def _key(self, destination: str, tenant_id: str, identity: str) -> str:
         return self._key_prefix + super()._key(destination, tenant_id, identity)

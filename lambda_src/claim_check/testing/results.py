@@ -8,10 +8,12 @@ from typing import TYPE_CHECKING, Any, Final
 
 from claim_check.caller_warning import warn_caller
 from claim_check.dynamodb.transaction import Table, TableWrite
-from claim_check.messages.envelope import decode
+from claim_check.errors import InvalidSetting
+from claim_check.messages.envelope import Envelope, Inline, decode
 
 if TYPE_CHECKING:
-    from claim_check.messages.envelope import Envelope
+    from claim_check.messages.envelope import Claim, Payload
+    from claim_check.testing.objects import InMemoryObjects
     from claim_check.testing.tables import TablesOfClient
 
 OUTBOX_TABLE: Final = "outbox"
@@ -65,6 +67,18 @@ class Result(Committed):
     error: Exception | None
     dead_letters: Mapping[str, str]
     _tables: TablesOfClient | None = field(default=None, repr=False, compare=False)
+    _objects: InMemoryObjects | None = field(default=None, repr=False, compare=False)
+
+    def read(self, claim: Claim) -> bytes:
+        """Return the data that the handler stored with ``message.derive``.
+
+        Args:
+            claim: What ``derive`` returned.
+
+        Raises:
+            InvalidSetting: This run didn't store it.
+        """
+        return content_of(claim, self._objects)
 
     def rows(self, table: str | Table) -> list[Mapping[str, Any]]:
         """Return the items in a table after the run.
@@ -96,12 +110,26 @@ def result_of(
     attempts: int,
     error: Exception | None,
     dead_letters: Mapping[str, str],
+    objects: InMemoryObjects | None = None,
 ) -> Result:
     """The result of a run, with a warning if a write passed that a table might have refused."""
     unchecked = sorted({write.table for write in writes if write.condition} - {OUTBOX_TABLE})
     if tables is None and unchecked:
         _warn_not_evaluated("the conditions of writes", ", ".join(unchecked))
-    return Result(writes, attempts, error, dead_letters, tables)
+    return Result(writes, attempts, error, dead_letters, tables, objects)
+
+
+def content_of(payload: Payload, objects: InMemoryObjects | None) -> bytes:
+    """The bytes of a payload that a test has written."""
+    if isinstance(payload, Inline):
+        return payload.content
+    content = None if objects is None else objects.content(payload.bucket, payload.key)
+    if content is None:
+        raise InvalidSetting(
+            "the payload was not stored here. Fix: read a staged event with outbox.read(event), and derived data with "
+            "result.read(claim)"
+        )
+    return content
 
 
 def _name_of(table: str | Table) -> str:

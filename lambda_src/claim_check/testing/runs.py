@@ -175,7 +175,7 @@ def run_batch(
             runtime=runtime,
         )
         world.settle(Consumer(processor, world.queues, queue_url=world.queue_url, concurrency=1, runtime=runtime))
-    return world.result(writes, tables)
+    return world.result(writes, tables, objects)
 
 
 def run_ingest(

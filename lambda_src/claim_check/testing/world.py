@@ -111,14 +111,18 @@ class Simulation:
                 if self._outages > MIN_RECEIVE_COUNT:  # nothing else would end a test whose outage never does
                     raise
 
-    def result(self, writes: Sequence[TableWrite], tables: TablesOfClient | None) -> Result:
+    def result(
+        self, writes: Sequence[TableWrite], tables: TablesOfClient | None, objects: InMemoryObjects | None = None
+    ) -> Result:
         """What became of all messages."""
         codes = {}
         for copy in self.queues.messages(self.dlq_url):
             reason = json.loads(copy.message.attributes[ATTRIBUTE_DEAD_LETTERED].value)
             codes[self.names[reason[ORIGINAL_MESSAGE_ID]]] = reason["errorCode"]
         last_error = self._errors[-1] if self._errors else None
-        return result_of(writes, tables, attempts=len(self._errors), error=last_error, dead_letters=codes)
+        return result_of(
+            writes, tables, attempts=len(self._errors), error=last_error, dead_letters=codes, objects=objects
+        )
 
 
 def with_attributes(handler: Callable[..., Any], attributes: Mapping[str, Any]) -> Callable[..., Any]:

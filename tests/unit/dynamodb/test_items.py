@@ -214,7 +214,9 @@ def test_later_changes_of_nested_values_have_no_effect():
 
 
 def nested(leaves):
-    return st.recursive(leaves, lambda inner: st.lists(inner) | st.dictionaries(st.text(), inner), max_leaves=10)
+    return st.recursive(
+        leaves, lambda inner: st.lists(inner) | st.dictionaries(st.text(min_size=1), inner), max_leaves=10
+    )
 
 
 DECIMALS = st.builds(

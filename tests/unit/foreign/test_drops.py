@@ -5,7 +5,7 @@ import json
 
 import pytest
 
-from claim_check import ForeignMessages, PermanentError, Router
+from claim_check import ForeignMessages, PermanentError, PublishError, Router
 from claim_check.consume.inbox import message_of
 from claim_check.errors import InvalidSetting
 from claim_check.settings import ConsumerSettings, DropLocation
@@ -217,3 +217,17 @@ def test_a_wrong_location_is_an_invalid_setting(location, error):
     )
     with pytest.raises(InvalidSetting, match=error):
         ConsumerSettings.from_environment(variables)
+
+
+def test_the_key_of_a_file_is_a_string_and_an_inline_payload_has_none(world):
+    keys = []
+    world.send(world.envelope(b"{}", inline=True))
+    world.receive(notification(world.drop(KEY)), handler=lambda message, _: keys.append(message.payload_key))
+    assert (keys, world.reasons()) == ([KEY], ["HandlerFailed"])
+    assert "message.payload_key" in world.telemetry.events("error")[0]
+
+
+def test_a_denied_derive_names_its_grant(world):
+    world.faults.fail("put_if_absent", PublishError("S3 rejected the payload: AccessDenied. Fix: allow it"))
+    world.receive(notification(world.drop(KEY)), handler=lambda message, _: message.derive(b"text"))
+    assert "grant_put(pipeline.function)" in world.telemetry.events("error")[0]

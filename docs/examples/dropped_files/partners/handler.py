@@ -2,12 +2,11 @@
 
 import os
 
-from claim_check import Inline, Message, Table, Transaction
+from claim_check import Message, Table, Transaction
 
 
 def handle(message: Message, tx: Transaction) -> None:
     """Count the rows of one file."""
-    assert not isinstance(message.payload, Inline), "a dropped file is always in S3"
     orders = len(message.rows())
     files = Table(os.environ["FILES_TABLE"], partition_key="key")
-    tx.put(files, {"key": message.payload.key, "tenant": message.tenant_id, "orders": orders})
+    tx.put(files, {"key": message.payload_key, "tenant": message.tenant_id, "orders": orders})

@@ -18,6 +18,7 @@ from claim_check.consume.inbox.rows import Position
 from claim_check.consume.loads.items import Batch, ItemSource
 from claim_check.consume.loads.records import are_lines_of_payload, carries_data
 from claim_check.consume.loads.size import BatchSize
+from claim_check.consume.loads.variables import watching_variables
 from claim_check.consume.progress import SKIP_FIX
 from claim_check.consume.races import LostRace, error_of_refusal, errors_of_consistent_reads, is_interruption
 from claim_check.consume.repeats import Repeats
@@ -146,7 +147,7 @@ class Loads:
         self._items_before = self._items
         self._digest.update(_NEXT_LOAD)
         self._skip_committed(source, are_lines=are_lines_of_payload(items))
-        apply = synchronous(apply)
+        apply = watching_variables(apply, synchronous(apply))
         while self._apply_next(source, apply, batch_size):
             pass
         progress.place = None

@@ -1,0 +1,82 @@
+"""Notices an ``apply`` that keeps state in a variable, such as a running total.
+
+Such a variable misses the items of earlier attempts, and counts batches that were split or rolled back.
+"""
+
+from __future__ import annotations
+
+import inspect
+from collections.abc import Callable, Iterator
+from contextlib import suppress
+from dataclasses import is_dataclass
+from datetime import date, timedelta
+from functools import partial
+from numbers import Number
+from types import FunctionType
+from typing import Any, Final
+
+from claim_check.caller_warning import warn_caller
+
+_DATA: Final = (Number, str, bytes, date, timedelta, tuple, list, dict, set, frozenset)
+"""What a total or a last row is made of. A client that is created on demand is none of these."""
+
+_REBOUND: Final = (
+    "the apply function of tx.load() has changed the variable {!r}, which will be wrong after a batch is repeated or "
+    "the load is interrupted. Fix: keep it in a table, for example with tx.update() and ADD"
+)
+
+
+class Variables:
+    """The variables of a function's closure and module."""
+
+    def __init__(self, apply: Callable[..., object]) -> None:
+        """Also watch the functions of its module that it has in its closure."""
+        self._functions: list[FunctionType] = []
+        self._add(apply, module=None)
+        self._reported: set[str] = set()
+
+    def _add(self, function: Any, *, module: dict[str, Any] | None) -> None:  # noqa: ANN401 - any callable
+        while isinstance(function, partial):
+            function = function.func
+        function = inspect.unwrap(function) if inspect.isfunction(function) else getattr(function, "__func__", None)
+        if not isinstance(function, FunctionType) or function in self._functions:
+            return
+        if module is None or function.__globals__ is module:
+            self._functions.append(function)
+            for _, value in _closure_of(function):
+                if isinstance(value, FunctionType):
+                    self._add(value, module=function.__globals__)
+
+    def values(self) -> dict[str, object]:
+        """What they are bound to now."""
+        values: dict[str, object] = dict(self._functions[0].__globals__) if self._functions else {}
+        for function in self._functions:
+            values.update(_closure_of(function))
+        return values
+
+    def warn_of_changes(self, before: dict[str, object]) -> None:
+        """Warn once of each variable that has other data than in ``before``."""
+        for name, value in self.values().items():
+            is_rebound = before.get(name, value) is not value
+            if is_rebound and (isinstance(value, _DATA) or is_dataclass(value)) and name not in self._reported:
+                self._reported.add(name)
+                warn_caller(_REBOUND.format(name), RuntimeWarning)
+
+
+def _closure_of(function: FunctionType) -> Iterator[tuple[str, object]]:
+    for name, cell in zip(function.__code__.co_freevars, function.__closure__ or (), strict=True):
+        with suppress(ValueError):  # it is not assigned yet
+            yield name, cell.cell_contents
+
+
+def watching_variables(apply: Callable[..., object], call: Callable[..., object]) -> Callable[..., object]:
+    """``call``, which runs ``apply``, with a warning if that changes a variable."""
+    variables = Variables(apply)
+
+    def watched(*arguments: object) -> object:
+        before = variables.values()
+        result = call(*arguments)
+        variables.warn_of_changes(before)
+        return result
+
+    return watched

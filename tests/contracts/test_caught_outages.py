@@ -1,0 +1,112 @@
+"""A transaction does not commit after the handler has caught an outage of one of its own calls."""
+
+from contextlib import suppress
+
+import psycopg
+import pytest
+
+from claim_check import Event, Table, Unavailable
+from claim_check.aws.dynamodb import DynamoDbItems
+from claim_check.sql import Database
+from claim_check.testing import InMemoryOutbox, run, run_ingest
+from tests.support.sql_loads import insert, url_with_empty_table, written
+from tests.support.tables import create_table
+
+ROWS = Table("rows", partition_key="pk")
+
+
+def fail_once(monkeypatch, owner, name, error, *, when=lambda *_, **__: True):
+    original = getattr(owner, name)
+    errors = [error]
+
+    def failing(*arguments, **options):
+        if errors and when(*arguments, **options):
+            raise errors.pop()
+        return original(*arguments, **options)
+
+    monkeypatch.setattr(owner, name, failing)
+
+
+@pytest.fixture
+def table(clients, monkeypatch):
+    """The first read of its item 7 is throttled."""
+    fail_once(monkeypatch, DynamoDbItems, "get", Unavailable("throttled"), when=lambda _, __, key: key == {"pk": "7"})
+    return Table(create_table(clients), partition_key="pk")
+
+
+def create(table, keys, tx):
+    for key in keys:
+        with suppress(Exception):
+            if tx.get(table, {"pk": key}) is None:
+                tx.put(table, {"pk": key})
+
+
+@pytest.mark.parametrize("where", ["handler", "load", "ingest"])
+def test_no_row_is_dropped_after_a_throttled_read(clients, table, where):
+    keys = [str(number) for number in range(10)]
+    if where == "ingest":
+        result = run_ingest(lambda _, __, tx: create(table, keys, tx), print, ("a", b""), dynamodb=clients.dynamodb)
+    elif where == "load":
+        load = lambda _, tx: tx.load(keys, lambda batch, tx: create(table, batch, tx))  # noqa: E731 - one line
+        result = run(load, dynamodb=clients.dynamodb, max_attempts=1, interruptions=0)
+    else:
+        result = run(lambda _, tx: create(table, keys, tx), dynamodb=clients.dynamodb, max_attempts=1)
+    assert (result.dead_lettered, [row["pk"] for row in result.rows(table)]) == (None, keys)
+
+
+def test_a_read_that_the_handler_repeats_with_success_needs_no_other_attempt(clients, table):
+    result = run(lambda _, tx: create(table, ["7", "7"], tx), dynamodb=clients.dynamodb)
+    assert (result.attempts, result.rows(table)) == (1, [{"pk": "7"}])
+
+
+def event():
+    return Event("Booked", tenant_id="t-1", message_id="b-1", payload=b"1")
+
+
+@pytest.fixture(params=["table", "bucket"])
+def outbox(request, monkeypatch):
+    """Its first event meets an outage."""
+    outbox = InMemoryOutbox()
+    if request.param == "table":
+        fail_once(monkeypatch, outbox._store, "rows", Unavailable("throttled"))
+    else:
+        faults = outbox._objects.faults
+        faults.fail("put_if_absent", Unavailable("slow down"), times=10**6)
+        faults.on("head", faults.clear, when="after", skip=0)
+    return outbox
+
+
+@pytest.mark.parametrize("calls, attempts", [(1, 2), (2, 1)])
+def test_an_event_is_not_dropped_after_an_outage(outbox, calls, attempts):
+    def book(_, tx):
+        for _ in range(calls):
+            with suppress(Exception):
+                outbox.stage(event(), tx)
+        tx.put(ROWS, {"pk": "booked"})
+
+    result = run(book, max_attempts=1)
+    assert (result.attempts, len(result.staged), result.rows(ROWS)) == (attempts, 1, [{"pk": "booked"}])
+
+
+def test_a_transaction_of_the_outbox_does_not_commit_without_its_event(outbox):
+    def book():
+        with outbox.transaction() as tx:
+            tx.put(ROWS, {"pk": "booked"})
+            with suppress(Exception):
+                outbox.stage(event(), tx)
+
+    with pytest.raises(Unavailable):
+        book()
+    assert outbox.writes == []
+
+
+def test_a_handler_that_got_no_connection_does_not_complete(database, monkeypatch):
+    url = url_with_empty_table(database)
+
+    def handle(message, tx):
+        if message.last_error is None:
+            fail_once(monkeypatch, Database, "take", psycopg.OperationalError("too many connections"))
+        with suppress(Exception):
+            insert(tx, 1)
+
+    assert (run(handle, database=url, max_attempts=1).dead_lettered, written(database)) == (None, [1])

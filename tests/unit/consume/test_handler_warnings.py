@@ -1,0 +1,77 @@
+"""Mistakes in a handler that the library can only warn of."""
+
+import asyncio
+from functools import partial
+
+import pytest
+
+from claim_check.testing import run
+
+_module_total = 0
+
+
+def add_to_module(numbers, _tx):
+    global _module_total  # noqa: PLW0603 - the mistake
+    _module_total += sum(numbers)
+
+
+@pytest.mark.parametrize("form", ["function", "async", "partial", "helper", "module"])
+def test_a_total_in_a_variable_is_named(form):
+    def handle(_, tx):
+        total = 0
+
+        def add(numbers, _tx):
+            nonlocal total
+            total += sum(numbers)
+
+        async def add_later(numbers, tx):
+            add(numbers, tx)
+
+        forms = {"function": add, "async": add_later, "partial": partial(add), "module": add_to_module}
+        tx.load([10, 20], forms.get(form, lambda numbers, tx: add(numbers, tx)))  # noqa: PLW0108 - a form
+
+    name = "_module_total" if form == "module" else "total"
+    with pytest.warns(RuntimeWarning, match=f"variable '{name}'") as warnings:
+        assert run(handle).dead_lettered is None
+    assert {warning.filename for warning in warnings} == {__file__}
+
+
+def test_a_client_that_is_made_on_demand_and_a_variable_of_the_iterator_are_no_mistake():
+    def handle(_, tx):
+        client = None
+        latest = 0
+
+        def numbers():
+            nonlocal latest
+            for number in range(5):
+                latest = number
+                yield number
+
+        def send(_numbers, _tx):
+            nonlocal client
+            client = client or object()
+            assert latest >= 0
+
+        tx.load(numbers(), send)
+
+    assert run(handle).error is None  # a warning would be an error here
+
+
+def test_a_task_that_is_still_pending_is_named():
+    tasks = []
+
+    async def save_rows():
+        await asyncio.Event().wait()
+
+    async def handle(_message, _tx):
+        tasks.append(asyncio.create_task(save_rows(), name="orders"))
+
+    with pytest.warns(RuntimeWarning, match=r"orders.*save_rows"):
+        run(handle)
+
+
+def test_a_task_that_the_handler_has_canceled_is_no_mistake():
+    async def handle(_message, _tx):
+        asyncio.create_task(asyncio.Event().wait()).cancel()
+
+    assert run(handle).error is None
