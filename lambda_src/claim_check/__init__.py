@@ -58,6 +58,7 @@ if TYPE_CHECKING:
     from claim_check.handlers import lambda_handler
     from claim_check.messages.envelope import Claim, Envelope, Inline, UnverifiedClaim, UnverifiedInline
     from claim_check.messages.event import Event
+    from claim_check.payloads.file_format import FileFormat
     from claim_check.payloads.store import PayloadStore
     from claim_check.payloads.verified_stream import VerifiedStream
     from claim_check.publish.producer import Producer, Published, Unpublished
@@ -83,6 +84,7 @@ __all__ = [
     "EventState",
     "EventStates",
     "EventTooLarge",
+    "FileFormat",
     "ForeignMessages",
     "InfrastructureUnavailable",
     "Inline",
@@ -123,6 +125,7 @@ _NAMES_BY_MODULE: Final = {
     "handlers": "lambda_handler",
     "messages.envelope": "Claim Envelope Inline UnverifiedClaim UnverifiedInline",
     "messages.event": "Event",
+    "payloads.file_format": "FileFormat",
     "payloads.store": "PayloadStore",
     "payloads.verified_stream": "VerifiedStream",
     "publish.producer": "Producer Published Unpublished",

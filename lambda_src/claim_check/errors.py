@@ -44,6 +44,7 @@ from __future__ import annotations
 
 import time
 from http import HTTPStatus
+from collections.abc import Sequence
 from json import JSONDecodeError
 from typing import Any, ClassVar, Final, Literal
 
@@ -305,9 +306,14 @@ class InvalidPayload(PermanentError, ValueError):
     """The payload is malformed or fails validation.
 
     You can raise this in your handler too. The error message is logged, so name the line or field but not its value.
+
+    Attributes:
+        rejects: If ``rows()`` found more invalid rows than ``max_rejects`` allows, the ones it had found when it
+            stopped, each with a ``line``, a ``reason``, and its ``cells``. Otherwise empty.
     """
 
     code = ErrorCode.INVALID_PAYLOAD
+    rejects: Sequence[Any] = ()
 
     def __init__(self, *args: Any, **kwargs: Any) -> None:  # noqa: ANN401 - those of the next base
         super().__init__(*args, **kwargs)  # `former` needs a function to wrap

@@ -13,7 +13,7 @@ from claim_check.consume.attributes import attributes_of
 from claim_check.errors import InvalidSetting, PayloadTooLarge
 from claim_check.messages.envelope import Claim, Envelope, UnverifiedClaim
 from claim_check.payloads import parsing
-from claim_check.payloads.verified_stream import VerifiedStream, open_stream, payload_of
+from claim_check.payloads.verified_stream import VerifiedStream, open_stream, payload_of, read_rows
 from claim_check.runtime import Deadline
 
 if TYPE_CHECKING:
@@ -22,6 +22,7 @@ if TYPE_CHECKING:
     from claim_check.consume.message_log import MessageLog
     from claim_check.messages.delivery import Delivery
     from claim_check.messages.event import Content
+    from claim_check.payloads.file_format import FileFormat
     from claim_check.rows.reader import Rows
 
 _Model = TypeVar("_Model")
@@ -265,14 +266,26 @@ class Message:
 
     @overload
     def rows(
-        self, model: None = None, max_rejects: int = 0, *, encoding: str | None = None
+        self, model: None = None, max_rejects: int = 0, *, encoding: str | None = None, format: FileFormat | None = None
     ) -> Rows[dict[str, Any]]: ...
 
     @overload
-    def rows(self, model: type[_Model], max_rejects: int = 0, *, encoding: str | None = None) -> Rows[_Model]: ...
+    def rows(
+        self,
+        model: type[_Model],
+        max_rejects: int = 0,
+        *,
+        encoding: str | None = None,
+        format: FileFormat | None = None,
+    ) -> Rows[_Model]: ...
 
     def rows(
-        self, model: type[_Model] | None = None, max_rejects: int = 0, *, encoding: str | None = None
+        self,
+        model: type[_Model] | None = None,
+        max_rejects: int = 0,
+        *,
+        encoding: str | None = None,
+        format: FileFormat | None = None,  # noqa: A002 - the natural name
     ) -> Rows[Any]:
         """Read the rows of a CSV or JSON Lines file, plain or gzipped, in constant memory.
 
@@ -286,18 +299,23 @@ class Message:
             max_rejects: How many invalid rows to skip before the whole file fails.
             encoding: The encoding to use if the file has no byte order mark and isn't valid UTF-8, such as
                 ``windows-1252``. Defaults to the content type's ``charset``, or UTF-8 if it has none.
+            format: What you know about the file, as a `FileFormat`. The rest is detected, and a warning is logged if
+                any values depend on a guess.
 
         Returns:
             The valid rows. You can iterate over them more than once and count them with ``len()``. Their ``rejects``
-            attribute lists the skipped rows, each with a ``line`` number and a ``reason`` that never quotes values.
+            attribute lists the skipped rows, each with a ``line`` number, a ``reason`` that never quotes values, and
+            its ``cells``.
 
         Raises:
             InvalidPayload: The file is malformed or ambiguous, a row is longer than 1,048,576 characters, or more than
-                ``max_rejects`` rows are invalid.
+                ``max_rejects`` rows are invalid. In that case, the error has ``rejects`` too.
             PayloadTooLarge: The payload doesn't fit in temporary storage.
-            InvalidSetting: The model or one of its field types isn't supported, or the encoding is unknown.
+            InvalidSetting: The model or one of its field types isn't supported, the format's columns don't fit the
+                model, or the encoding is unknown.
         """
-        return self._readable().rows(model, max_rejects, encoding=encoding)
+        payload = payload_of(self._readable())
+        return read_rows(payload, model, max_rejects, encoding, format, warn=self.logger.warning)
 
     def derive(self, content: Content, *, content_type: str | None = None) -> Claim:
         """Store data that you derived from the payload, such as the text extracted from a scan, in S3.

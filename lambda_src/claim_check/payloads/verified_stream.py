@@ -17,6 +17,7 @@ if TYPE_CHECKING:
     from _typeshed import WriteableBuffer
 
     from claim_check.payloads.checksums import Checksum
+    from claim_check.payloads.file_format import FileFormat
     from claim_check.payloads.objects import ByteStream
     from claim_check.rows.reader import Rows
 
@@ -110,20 +111,29 @@ class VerifiedStream(io.BufferedReader):
 
     @overload
     def rows(
-        self, model: None = None, max_rejects: int = 0, *, encoding: str | None = None
+        self, model: None = None, max_rejects: int = 0, *, encoding: str | None = None, format: FileFormat | None = None
     ) -> Rows[dict[str, Any]]: ...
 
     @overload
-    def rows(self, model: type[_Model], max_rejects: int = 0, *, encoding: str | None = None) -> Rows[_Model]: ...
+    def rows(
+        self,
+        model: type[_Model],
+        max_rejects: int = 0,
+        *,
+        encoding: str | None = None,
+        format: FileFormat | None = None,
+    ) -> Rows[_Model]: ...
 
     def rows(
-        self, model: type[_Model] | None = None, max_rejects: int = 0, *, encoding: str | None = None
+        self,
+        model: type[_Model] | None = None,
+        max_rejects: int = 0,
+        *,
+        encoding: str | None = None,
+        format: FileFormat | None = None,  # noqa: A002 - the natural name
     ) -> Rows[Any]:
         """Read the rows of a CSV or JSON Lines file. See `Message.rows`."""
-        from claim_check.rows.reader import Rows  # noqa: PLC0415 - shortens the cold start of other handlers
-
-        payload = self._payload
-        return Rows(payload, lambda: _Cursor(payload), model, max_rejects, encoding)
+        return read_rows(self._payload, model, max_rejects, encoding, format, warn=_log_warning)
 
     def finish(self) -> None:
         """Read and verify the rest of the payload, then close the stream. This works even after `close`."""
@@ -144,6 +154,28 @@ def open_stream(payload: Payload) -> VerifiedStream:
 def payload_of(stream: VerifiedStream) -> Payload:
     """The payload that a stream reads."""
     return stream._payload  # noqa: SLF001 - not for users
+
+
+def read_rows(
+    payload: Payload,
+    model: type[_Model] | None,
+    max_rejects: int,
+    encoding: str | None,
+    file_format: FileFormat | None,
+    *,
+    warn: Callable[[str], None],
+) -> Rows[Any]:
+    """See `Message.rows`. ``warn`` logs that the file's values depend on a guess."""
+    from claim_check.rows.reader import Rows  # noqa: PLC0415 - shortens the cold start of other handlers
+    from claim_check.rows.text_file import TextFile  # noqa: PLC0415 - likewise
+
+    return Rows(lambda: TextFile(payload, lambda: _Cursor(payload), encoding), model, max_rejects, file_format, warn)
+
+
+def _log_warning(warning: str) -> None:
+    import logging  # noqa: PLC0415 - shortens the cold start
+
+    logging.getLogger("claim_check.rows").warning(warning)
 
 
 def reads_payload(stream: object) -> bool:

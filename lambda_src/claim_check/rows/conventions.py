@@ -4,69 +4,152 @@ from __future__ import annotations
 
 import math
 from collections import Counter
-from typing import Any, Final
+from typing import Final
 
 from claim_check.errors import InvalidPayload
-from claim_check.rows.notations import DECIMAL_POINT, NUMBERS, Notation, is_ambiguous
+from claim_check.payloads.file_format import FileFormat
+from claim_check.rows.cell_readers import Clue
+from claim_check.rows.date_formats import formats_for
+from claim_check.rows.field_types import INTEGER
+from claim_check.rows.models import Field
+from claim_check.rows.notations import (
+    DAY_FIRST,
+    DECIMAL_COMMA,
+    DECIMAL_POINT,
+    DOTTED_DATES,
+    MONTH_FIRST,
+    NUMBERS,
+    Notation,
+)
 
-_AMBIGUOUS_CELLS_PER_PROOF: Final = 10
-_MIN_PROOFS: Final = 2
+_AMBIGUOUS_CELLS_PER_PROOF: Final = 20
 _MAX_PROOFS: Final = 20
 
-_HANDLER_FIX: Final = "or, in the handler, declare the field as str and convert it with the sender's convention"
+_AMBIGUOUS_CELLS_PER_UNUSUAL_PROOF: Final = 10
+_MIN_UNUSUAL_PROOFS: Final = 2
+
+_PROOFS_PER_STRAY: Final = 10
+"""With more strays, the column may be a mix of two sources, each with its own ambiguous cells."""
 
 
 class ColumnEvidence:
-    """What the accepted cells of one column show. A proof is a cell that only one convention allows."""
+    """What the cells of one column show. A proof is a cell that only one convention allows."""
 
-    def __init__(self, name: str, notation: Notation) -> None:
-        self._name = name
+    def __init__(self, field: Field, notation: Notation, usual_for_numbers: str | None, *, is_json: bool) -> None:
+        self._field = field
         self._notation = notation
-        self._proofs: Counter[str] = Counter()
+        self._usual_for_numbers = usual_for_numbers
+        self._is_json = is_json
+        self._proofs: dict[str, int] = {}
         self._first_proof_lines: dict[str, int] = {}
+        self._only_whole_readings: Counter[str] = Counter()
         self._ambiguous_cells = 0
         self._first_ambiguous_line = 0
         self._has_ambiguous_comma = False
+        self._example = ""
 
-    def add(self, line: int, cell: str, readings: dict[str, Any]) -> None:
-        """Count a cell of an accepted row."""
+    @property
+    def has_ambiguous_cells(self) -> bool:
+        """Whether any value depends on the convention."""
+        return self._ambiguous_cells > 0
+
+    @property
+    def chooses_values(self) -> bool:
+        """Whether the convention decides how cells are read. Otherwise, it can only confirm that or fail the file."""
+        return self._field.raw_notation is None and self._notation is not DOTTED_DATES
+
+    def add(self, line: int, clue: Clue) -> None:
+        """Count a cell."""
+        readings = clue.readings
         if len(readings) == 1:
             [convention] = readings
-            self._proofs[convention] += 1
-            self._first_proof_lines.setdefault(convention, line)
-        elif is_ambiguous(readings):
-            self._ambiguous_cells += 1
-            self._first_ambiguous_line = self._first_ambiguous_line or line
-            self._has_ambiguous_comma |= "," in cell
+            if convention in self._proofs:
+                self._proofs[convention] += 1
+            else:
+                self._proofs[convention] = 1
+                self._first_proof_lines[convention] = line
+                self._example = self._example or clue.cell
+            return
+        if not self._ambiguous_cells:
+            self._first_ambiguous_line = line
+            self._example = clue.cell
+        self._ambiguous_cells += 1
+        self._has_ambiguous_comma |= "," in clue.cell
+        if self._field.type is INTEGER:
+            whole = [convention for convention, number in readings.items() if number == number.to_integral_value()]
+            if len(whole) == 1:
+                self._only_whole_readings.update(whole)
 
-    def convention(self, usual_for_numbers: str | None, *, is_json: bool) -> str | None:
-        """The convention of the ambiguous cells; None if there are none.
+    def convention(self) -> str | None:
+        """The convention of the column; None if no cell depends on it or contradicts it.
 
         Raises:
             InvalidPayload: The proofs disagree, or there are too few.
         """
-        if len(self._proofs) > 1:
-            (first, first_line), (second, second_line) = self._first_proof_lines.items()
-            raise InvalidPayload(
-                f"payload: line {second_line}: column {self._name!r} is written with {second}, but with {first} on "
-                f"line {first_line}. Fix: write all its cells the same way; {_HANDLER_FIX}"
-            )
-        if not self._ambiguous_cells:
+        if not self._ambiguous_cells and (len(self._proofs) <= 1 or not self.chooses_values):
             return None
-        for convention, count in self._proofs.items():
-            if count >= self._proofs_needed(convention, usual_for_numbers):
+        if self._is_default_unopposed():
+            return DAY_FIRST if self._notation is DOTTED_DATES else DECIMAL_POINT
+        counts = Counter(self._proofs)
+        for convention, count in self._only_whole_readings.items():
+            if self._proofs.keys() <= {convention}:
+                counts[convention] += count
+        for convention, count in counts.items():
+            if self._is_settled(convention, proofs=count, strays=counts.total() - count):
                 return convention
-        if is_json and self._notation is NUMBERS and not self._proofs and not self._has_ambiguous_comma:
-            return DECIMAL_POINT  # how programs write a decimal in JSON
-        raise InvalidPayload(
-            f"payload: line {self._first_ambiguous_line}: column {self._name!r} is ambiguous: "
-            f"{self._notation.ambiguity}; {_HANDLER_FIX}"
+        raise self._error()
+
+    def format_for(self, convention: str) -> FileFormat:
+        """The format that states a convention."""
+        if self._notation is NUMBERS:
+            return FileFormat(decimal="." if convention == DECIMAL_POINT else ",")
+        [example_format, *_] = formats_for(self._example) or ["%d/%m/%Y"]
+        order = ("%d", "%m") if convention == DAY_FIRST else ("%m", "%d")
+        mark = example_format[2:].partition("%")[0]
+        return FileFormat(date_format=mark.join([*order, "%Y"]))
+
+    def _is_default_unopposed(self) -> bool:
+        """Locales that write dates with dots put the day first, and programs write a decimal point in JSON."""
+        if self._notation is DOTTED_DATES:
+            return MONTH_FIRST not in self._proofs
+        is_json_number = self._is_json and self._notation is NUMBERS
+        return is_json_number and DECIMAL_COMMA not in self._proofs and not self._has_ambiguous_comma
+
+    def _is_settled(self, convention: str, *, proofs: int, strays: int) -> bool:
+        if not self._ambiguous_cells:
+            return proofs > strays
+        return (
+            self._can_be_guessed(convention)
+            and proofs >= self._proofs_needed(convention)
+            and proofs >= strays * _PROOFS_PER_STRAY
         )
 
-    def _proofs_needed(self, convention: str, usual_for_numbers: str | None) -> int:
-        """One lost digit turns a thousands separator into a proof, so an unexpected convention needs several."""
-        if self._notation is not NUMBERS or convention == usual_for_numbers:
-            return 1
-        if usual_for_numbers is None and self._ambiguous_cells == 1:
-            return 1
-        return min(max(math.ceil(self._ambiguous_cells / _AMBIGUOUS_CELLS_PER_PROOF), _MIN_PROOFS), _MAX_PROOFS)
+    def _can_be_guessed(self, convention: str) -> bool:
+        """Unless the format says otherwise, pydantic reads a decimal point, and dots put the day first."""
+        if self._field.raw_notation is not None:
+            return convention == DECIMAL_POINT
+        return self._notation is not DOTTED_DATES or convention == DAY_FIRST
+
+    def _proofs_needed(self, convention: str) -> int:
+        """One lost digit turns a thousands separator into a proof, so an unusual decimal mark needs more of them."""
+        cells = self._ambiguous_cells
+        is_usual = convention == self._usual_for_numbers or (self._usual_for_numbers is None and cells == 1)
+        if self._notation is not NUMBERS or is_usual:
+            needed = math.ceil(cells / _AMBIGUOUS_CELLS_PER_PROOF)
+        else:
+            needed = max(math.ceil(cells / _AMBIGUOUS_CELLS_PER_UNUSUAL_PROOF), _MIN_UNUSUAL_PROOFS)
+        return min(needed, _MAX_PROOFS)
+
+    def _error(self) -> InvalidPayload:
+        name = self._field.name
+        choices = " or ".join(f"format={self.format_for(convention)}" for convention in self._notation.conventions)
+        if len(self._proofs) > 1:
+            (first, first_line), (second, second_line) = self._first_proof_lines.items()
+            return InvalidPayload(
+                f"payload: line {second_line}: column {name!r} is written with {second}, but with {first} on "
+                f"line {first_line}. Fix: write all its cells the same way, or pass {choices} to reject the others"
+            )
+        return InvalidPayload(
+            f"payload: line {self._first_ambiguous_line}: column {name!r} is ambiguous: {self._notation.ambiguity}, "
+            f"and the other rows do not settle which. Fix: pass {choices}"
+        )

@@ -6,10 +6,13 @@ import importlib.util
 import re
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator
-from typing import Any, Final, TypeAlias
+from itertools import chain
+from typing import Any, Final, NamedTuple, TypeAlias
 
 from claim_check.errors import InvalidPayload
 from claim_check.limits import MAX_ROW_CHARACTERS
+from claim_check.payloads.file_format import FileFormat
+from claim_check.rows.text_file import lines_of
 
 Record: TypeAlias = tuple[int, list[str]]
 """The line on which a row begins, and its cells."""
@@ -20,7 +23,8 @@ SEPARATOR_HINT: Final = re.compile(r'"?sep=([,;\t|:^~])"?[,;\t]*$', re.IGNORECAS
 _SEPARATORS: Final = "\t;,|"
 """In the order that breaks a tie: in ``tea;2,50`` the comma is part of the number."""
 
-_QUOTED_CELL: Final = re.compile(rf'(?<![^\n{_SEPARATORS}]) *(?:"[^"]*"?)++')
+RARE_IN_NAMES: Final = "\x01^~"
+_UNDETECTED_SEPARATORS: Final = f"{RARE_IN_NAMES}: "
 
 
 def _private_csv_module() -> Any:  # noqa: ANN401 - a module
@@ -37,54 +41,125 @@ def _private_csv_module() -> Any:  # noqa: ANN401 - a module
 _csv: Final = _private_csv_module()
 
 
+class Dialect(NamedTuple):
+    """The special characters of a file. Without a quote or an escape character, that one is empty."""
+
+    separator: str
+    quote: str
+    escape: str
+
+
+def dialect_of(lines: list[str], file_format: FileFormat) -> Dialect:
+    """What is stated, with the separator of these first lines if it is not."""
+    quote = '"' if file_format.quote is None else file_format.quote
+    escape = file_format.escape or ""
+    return Dialect(file_format.separator or _separator_of(lines, quote, escape), quote, escape)
+
+
 def read_records(
-    lines: Iterable[str], separator: str, check_multiline: Callable[[int, list[str]], None] | None = None
+    blocks: Iterable[str], dialect: Dialect, check_multiline: Callable[[int, list[str]], None] | None = None
 ) -> Iterator[Record]:
     """Each row that is not empty, without the spaces around its cells.
 
     ``check_multiline`` gets the line and the untrimmed cells of each row that spans several lines.
     """
     row_line = 1
-    row_characters = 0
+    skipped_lines = 0
 
-    def limited_lines() -> Iterator[str]:
-        nonlocal row_characters
-        for line in lines:
-            row_characters += len(line)
-            if row_characters > MAX_ROW_CHARACTERS:
-                raise InvalidPayload(
-                    f"payload: line {row_line}: the row has more than {MAX_ROW_CHARACTERS} characters. "
-                    "Fix: check that its quotes are closed"
-                )
-            yield line
+    def lines_by_block() -> Iterator[list[str]]:
+        nonlocal row_line, skipped_lines
+        next_line = 1
+        open_row_characters = 0
+        for block in blocks:
+            if row_line == next_line and block.isspace():
+                skipped_lines += block.count("\n")
+                next_line += block.count("\n")
+                row_line = next_line
+                continue
+            lines = lines_of(_with_literal_escapes(block, dialect) if dialect.escape else block)
+            yield lines
+            if row_line >= next_line:
+                open_row_characters = 0
+            open_row_characters += sum(map(len, lines[max(0, row_line - next_line) :]))
+            next_line += len(lines)
+            if open_row_characters > MAX_ROW_CHARACTERS:
+                raise _long_row_error(row_line)
 
-    reader = _csv.reader(limited_lines(), delimiter=separator, skipinitialspace=True, strict=True)
+    reader = _reader(chain.from_iterable(lines_by_block()), dialect)
     strip = str.strip
     try:
         for row in reader:
-            last_line = reader.line_num
-            if last_line > row_line and check_multiline:
-                check_multiline(row_line, row)
+            last_line = reader.line_num + skipped_lines
+            if last_line > row_line:
+                if sum(map(len, row)) + len(row) > MAX_ROW_CHARACTERS:
+                    raise _long_row_error(row_line)
+                if check_multiline:
+                    check_multiline(row_line, row)
             cells = [*map(strip, row)]
             if any(cells):
                 yield row_line, cells
             row_line = last_line + 1
-            row_characters = 0
-    except _csv.Error:
-        raise InvalidPayload(
-            f"payload: line {row_line}: a quote is not closed at the end of its cell. "
-            'Fix: close it, and write a quote inside a quoted cell as ""'
-        ) from None
+    except _csv.Error as error:
+        raise (_long_row_error(row_line) if "limit" in str(error) else _quote_error(row_line)) from None
 
 
-def separator_of(lines: list[str]) -> str:
+def _reader(lines: Iterable[str], dialect: Dialect) -> Any:  # noqa: ANN401 - of the private module
+    return _csv.reader(
+        lines,
+        delimiter=dialect.separator,
+        quotechar=dialect.quote or None,
+        quoting=_csv.QUOTE_MINIMAL if dialect.quote else _csv.QUOTE_NONE,
+        escapechar=dialect.escape or None,
+        skipinitialspace=dialect.separator != " ",
+        strict=True,
+    )
+
+
+def _with_literal_escapes(block: str, dialect: Dialect) -> str:
+    r"""Double each escape character that escapes nothing. The parser would drop it, and turn ``\N`` into ``N``."""
+    escape = re.escape(dialect.escape)
+    pattern = rf"({escape}[\n{re.escape(''.join(dialect))}])|{escape}"
+    return re.sub(pattern, lambda match: match[1] or 2 * dialect.escape, block)
+
+
+def _long_row_error(line: int) -> InvalidPayload:
+    return InvalidPayload(
+        f"payload: line {line}: the row has more than {MAX_ROW_CHARACTERS} characters. "
+        "Fix: check that its quotes are closed"
+    )
+
+
+def _quote_error(line: int) -> InvalidPayload:
+    with_backslash = FileFormat(escape="\\")
+    return InvalidPayload(
+        f"payload: line {line}: a quote is not closed at the end of its cell. Fix: close it, and write a quote inside "
+        f'a quoted cell as "". If the file has \\" instead, pass format={with_backslash}; if its cells are never '
+        f"quoted, pass format={FileFormat(quote='')}"
+    )
+
+
+def undetected_separator(lines: list[str]) -> str:
+    """A character that all these lines have equally often, but that is never taken for the separator; or empty."""
+    for character in _UNDETECTED_SEPARATORS:
+        counts = {line.strip().count(character) for line in lines}
+        if len(counts) == 1 and 0 not in counts:
+            return character
+    return ""
+
+
+def _separator_of(lines: list[str], quote: str, escape: str) -> str:
     """The separator that splits most of these lines into the same number of cells."""
-    if hint := SEPARATOR_HINT.match(lines[0]):
+    if lines and (hint := SEPARATOR_HINT.match(lines[0])):
         return hint[1]
-    rows = _QUOTED_CELL.sub("", "".join(lines)).removesuffix("\n").split("\n")
-    scores = {separator: _score(rows, separator) for separator in _SEPARATORS}
+    text = "".join(lines)
+    if escape:
+        text = re.sub(rf"(?s){re.escape(escape)}.", "", text)
+    if mark := re.escape(quote):
+        text = re.sub(rf"(?<![^\n{_SEPARATORS}]) *(?:{mark}[^{mark}]*{mark}?)++", "", text)
+    rows = text.removesuffix("\n").split("\n")
+    scores = {separator: _score(rows, separator) for separator in _SEPARATORS if separator not in {quote, escape}}
     best = max(scores, key=scores.__getitem__)
-    return best if scores[best] else ","
+    return best if scores[best] or "," not in scores else ","
 
 
 def _score(rows: list[str], separator: str) -> int:

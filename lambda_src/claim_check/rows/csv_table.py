@@ -3,59 +3,87 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
+from functools import partial
 from itertools import dropwhile
 from typing import Any, Final
 
 from claim_check.errors import InvalidPayload
-from claim_check.rows.csv_records import SEPARATOR_HINT, Record, read_records, separator_of
+from claim_check.payloads.file_format import FileFormat
+from claim_check.rows.columns import NAME_CHARACTERS_SHOWN, StatedColumns, fields_of
+from claim_check.rows.csv_records import (
+    RARE_IN_NAMES,
+    SEPARATOR_HINT,
+    Record,
+    dialect_of,
+    read_records,
+    undetected_separator,
+)
+from claim_check.rows.footer import footer_from, without_footer
 from claim_check.rows.header import header_by_shape, header_for_model, is_value, second_header_error
+from claim_check.rows.instances import Planner
 from claim_check.rows.models import Model
 from claim_check.rows.names import column_key, match_key
 from claim_check.rows.notations import DECIMAL_COMMA, DECIMAL_POINT
-from claim_check.rows.rejects import InvalidRow
+from claim_check.rows.rejects import InvalidRow, Rejects
 from claim_check.rows.text_file import BYTE_ORDER_MARK, TextFile, sample
 from claim_check.rows.totals import LABELS, TOTAL, LabeledRow, Totals
 
-_NAME_CHARACTERS_SHOWN: Final = 60
 _USUAL_FOR_NUMBERS: Final = {",": DECIMAL_POINT, ";": DECIMAL_COMMA}
+
+_INDEX_COLUMN: Final = "column_1"
+"""The key of the unnamed first column that pandas and R write."""
 
 
 class CsvTable:
     """The rows below the header of a CSV file."""
 
-    def __init__(self, file: TextFile, first_lines: list[str], model: Model | None) -> None:
+    is_json = False
+
+    def __init__(
+        self,
+        file: TextFile,
+        first_lines: list[str],
+        model: Model | None,
+        file_format: FileFormat,
+        columns: StatedColumns,
+    ) -> None:
+        self.guesses: list[FileFormat] = []
         self._file = file
-        self._separator = separator_of(first_lines)
-        records = sample(read_records(file.lines(), self._separator), lambda record: len(",".join(record[1])))
-        if SEPARATOR_HINT.match(first_lines[0]):
-            del records[:1]
-        if not records:
-            raise InvalidPayload("payload: has only empty rows. Fix: send a file with a header")
-        self._header_line, self._header = header_for_model(records, model) if model else header_by_shape(records)
-        self._keys = [column_key(name) for name in self._header]
-        self._width = len(self._keys)
-        while self._keys and not self._keys[-1]:
-            self._keys.pop()
+        self._format = file_format
+        self._dialect = dialect_of(first_lines, file_format)
+        self._separator = self._dialect.separator
+        records = sample(self._all_records(), lambda record: len(",".join(record[1])))
+        hint_line = records.pop(0)[0] if records and SEPARATOR_HINT.match(first_lines[0]) else 0
+        self._has_header = not columns.listed
+        if columns.listed:
+            self._header_line = hint_line
+            self._header = columns.listed
+            self._keys = columns.listed
+        else:
+            self._header_line, self._header = self._find_header(records, first_lines, model, columns)
+            self._keys = self._keys_of_header(records, model, columns)
+        self._width = len(self._header)
         self._require_distinct_columns(model)
         # A model ignores columns that it does not know, such as the index that pandas writes. A value after the last
         # name is different: it shows that the cells of the row have shifted.
-        first_checked = len(self._keys) if model else 0
-        self._unnamed = [index for index in range(first_checked, self._width) if not column_key(self._header[index])]
-        self._has_gaps = "" in self._keys
-        self._match_keys = [match_key(key) for key in self._keys]
-        self.heading = self.source(self._match_keys) + "\n"
+        first_checked = len(self._keys) if model or columns.listed else 0
+        self._unnamed = [index for index in range(first_checked, self._width) if self._is_unnamed(index, columns)]
+        self._match_keys = _without_empty_end([match_key(name) for name in self._header[: len(self._keys)]])
+        self.heading = self.source([match_key(key) for key in self._keys]) + "\n"
         self._quotes_names = f'"{self._header[-1]}"' in "".join(first_lines)
         self.usual_for_numbers = _USUAL_FOR_NUMBERS.get(self._separator) if self._width > 1 else None
 
     def records(self) -> Iterator[Record]:
         """The line and the cells of each row."""
         header_line = self._header_line
-        records = read_records(self._file.lines(), self._separator, self._require_one_row)
-        return dropwhile(lambda record: record[0] <= header_line, records)
+        records = dropwhile(lambda record: record[0] <= header_line, self._all_records(self._require_one_row))
+        return without_footer(records, self._format.footer_rows)
 
-    def check(self, reject: Callable[[int, InvalidRow], None]) -> int:
+    def check(self, rejects: Rejects) -> int:
         """Reject each row that does not fit the columns or is not data, and count all rows."""
-        totals = Totals(self.records(), lambda line: reject(line, InvalidRow("is a total of the rows above it")))
+        finds_totals = self._format.footer_rows is None
+        total_lines: list[int] = []
+        totals = Totals(self.records(), partial(self._reject_total, rejects, total_lines))
         names = self._name_spellings()
         width = self._width
         has_unnamed = bool(self._unnamed)
@@ -69,76 +97,163 @@ class CsvTable:
                 if first in names or BYTE_ORDER_MARK in first or not names.isdisjoint(cells):
                     self._require_no_header(line, cells)
                 if len(cells) != width or has_unnamed:
-                    self._require_fit(cells)
+                    self._require_fit(line, cells)
             except InvalidRow as error:
-                reject(line, error)
+                rejects.add(line, cells, error)
                 malformed += 1
                 continue
-            if first in LABELS or (TOTAL in first and TOTAL in first.removesuffix(":").split()):
+            if finds_totals and (first in LABELS or (TOTAL in first and TOTAL in first.removesuffix(":").split())):
                 totals.add(LabeledRow(well_formed, record, above))
             well_formed += 1
             above = record
-        totals.finish(well_formed, above)
+        if finds_totals:
+            totals.finish(well_formed, above)
+        if total_lines and above and total_lines == [*range(total_lines[0], above[0] + 1)]:
+            self.guesses.append(FileFormat(footer_rows=line - total_lines[0] + 1))
         return well_formed + malformed
 
-    def values(self, cells: list[str]) -> dict[str, Any]:
-        """The cells of a checked row, by the keys of their columns."""
-        row = dict(zip(self._keys, cells))  # noqa: B905 - checked already, and a keyword makes the call much slower
-        if self._has_gaps:
-            del row[""]
-        return row
+    def builder(self, plan: Planner) -> Callable[[list[str]], Any]:
+        """All rows have the same columns."""
+        return plan(tuple(self._keys))
+
+    def cells(self, cells: list[str]) -> list[str]:
+        """The record itself."""
+        return cells
 
     def source(self, cells: list[str]) -> str:
         """The cells as one string. No cell contains a null character."""
         return "\0".join(cells[: len(self._keys)])
 
+    def _all_records(self, check_multiline: Callable[[int, list[str]], None] | None = None) -> Iterator[Record]:
+        return read_records(self._file.blocks(self._format.title_rows or 0), self._dialect, check_multiline)
+
+    def _find_header(
+        self, records: list[Record], first_lines: list[str], model: Model | None, columns: StatedColumns
+    ) -> Record:
+        if not records:
+            raise InvalidPayload("payload: has only empty rows. Fix: send a file with a header")
+        self._check_single_column(records[0], first_lines, model, columns)
+        is_stated = self._format.title_rows is not None
+        if model is not None:
+            header = header_for_model(records[:1] if is_stated else records, model, columns)
+        else:
+            header = records[0] if is_stated else header_by_shape(records)
+        columns.require_renamed(header[1], header[0])
+        columns.require_no_similar(header[1], f"line {header[0]}: the header")
+        if header is not records[0]:
+            self.guesses.append(FileFormat(title_rows=header[0] - 1))
+        return header
+
+    def _check_single_column(
+        self, first: Record, first_lines: list[str], model: Model | None, columns: StatedColumns
+    ) -> None:
+        """A file with a separator that is not detected seems to have one column."""
+        [name, *others] = first[1]
+        separator = "" if others or self._format.separator else undetected_separator(first_lines)
+        if not separator or (model and model.field_for(columns.new_name(name, name))):
+            return
+        if separator in RARE_IN_NAMES or (model and any(map(model.field_for, name.split(separator)))):
+            raise InvalidPayload(
+                f"payload: has only one column, but each line contains {separator!r}. Fix: if that separates the "
+                f"cells, pass format={FileFormat(separator=separator)}; otherwise, pass "
+                f"format={FileFormat(separator=self._separator)}"
+            )
+        self.guesses.append(FileFormat(separator=self._separator))
+
+    def _keys_of_header(self, records: list[Record], model: Model | None, columns: StatedColumns) -> list[str]:
+        keys = [columns.new_name(name, column_key(name)) for name in self._header]
+        while keys and not keys[-1] and self._is_unnamed_in_file(len(keys) - 1, columns):
+            keys.pop()
+        first_cells = [cells[0] for line, cells in records if line > self._header_line]
+        if model is None and keys and not keys[0] and self._is_unnamed_in_file(0, columns) and all(first_cells):
+            keys[0] = _INDEX_COLUMN if first_cells else ""
+        return keys
+
+    def _is_unnamed_in_file(self, index: int, columns: StatedColumns) -> bool:
+        return not column_key(self._header[index]) and "" not in columns.renames
+
+    def _is_unnamed(self, index: int, columns: StatedColumns) -> bool:
+        has_key = index < len(self._keys) and self._keys[index] != ""
+        return not has_key and self._is_unnamed_in_file(index, columns)
+
+    def _reject_total(self, rejects: Rejects, total_lines: list[int], record: Record) -> None:
+        line, cells = record
+        total_lines.append(line)
+        rejects.add(line, cells, InvalidRow("is a total of the rows above it", partial(self._total_advice, line)))
+
+    def _total_advice(self, line: int) -> str:
+        as_data = f"pass format={FileFormat(footer_rows=0)} to read every row as data"
+        return ", or ".join(filter(None, [self._footer_advice(line), as_data]))
+
+    def _footer_advice(self, line: int) -> str:
+        footer = footer_from(line, self._all_records())
+        return f"pass format={footer} to skip its last lines" if footer else ""
+
     def _name_spellings(self) -> set[str]:
-        spellings = {key.replace("_", gap) for key in self._keys for gap in ("_", " ", "-", "")}
+        spellings = {key.replace("_", gap) for key in map(column_key, self._header) for gap in ("_", " ", "-", "")}
         spellings.update(self._header)
         return {case(name) for name in spellings if name for case in (str, str.lower, str.upper, str.title)}
 
     def _require_no_header(self, line: int, cells: list[str]) -> None:
-        keys = [match_key(cell).strip('"') for cell in cells]  # after a byte order mark, quotes stay in the cell
-        while keys and not keys[-1]:
-            keys.pop()
-        if keys == self._match_keys:
+        # After a byte order mark, quotes stay in the cell.
+        keys = _without_empty_end([match_key(cell).strip('"') for cell in cells])
+        if keys == self._match_keys and self._has_header:
             raise InvalidRow("repeats the header")
         shared_names = set(keys).intersection(self._match_keys) - {""}
         is_wider = len(keys) > len(self._keys)
-        if len(shared_names) >= (1 if is_wider else 2) and not any(map(is_value, cells)):
+        is_header = len(shared_names) >= (1 if is_wider else 2) and not any(map(is_value, cells))
+        if is_header and self._has_header:
             raise second_header_error(self._header_line, line)
+        if is_header or keys == self._match_keys:
+            raise InvalidPayload(
+                f"payload: line {line} is a header, but the format lists the columns of a file without one. Fix: "
+                f"leave out columns, or add title_rows={line} to ignore the header"
+            )
         if cells[0].startswith(BYTE_ORDER_MARK):
             raise InvalidRow("begins with a byte order mark, as if another file starts here")
 
-    def _require_fit(self, cells: list[str]) -> None:
+    def _require_fit(self, line: int, cells: list[str]) -> None:
         if not len(self._keys) <= len(cells) <= self._width:
             count = "1 cell" if len(cells) == 1 else f"{len(cells)} cells"
-            raise InvalidRow(f"has {count}, but the header on line {self._header_line} has {self._width}")
+            names = f"the header on line {self._header_line}" if self._has_header else "the format"
+            advice = partial(self._footer_advice, line) if len(cells) < self._width else str
+            raise InvalidRow(f"has {count}, but {names} has {self._width}", advice)
         for index in self._unnamed:
             if index < len(cells) and cells[index]:
                 raise InvalidRow(f"column {index + 1} has a value, but no name in the header")
 
     def _require_one_row(self, line: int, cells: list[str]) -> None:
         """In a file that is written without quoting, two stray quotes enclose the rows between them."""
-        if self._quotes_names or self._width == 1 or line <= self._header_line:
+        if self._format.quote is not None or self._quotes_names or self._width == 1 or line <= self._header_line:
             return
         rows = [text.split(self._separator) for text in self._separator.join(cells).split("\n") if text.strip()]
         if len(rows) <= 1 or not all(len(self._keys) <= len(row) <= self._width for row in rows):
             return
         # Prose and addresses have commas, so other separators need more evidence than a tab.
         if self._separator == "\t" or any(all(map(is_value, column)) for column in zip(*rows, strict=False)):
+            quoted = FileFormat(quote='"')
             raise InvalidPayload(
-                f"payload: line {line}: a quote joins {len(rows)} lines that each look like a row. "
-                'Fix: quote every cell, including the header, and write a quote inside a cell as ""'
+                f"payload: line {line}: a quote joins {len(rows)} lines that each look like a row. Fix: pass "
+                f"format={FileFormat(quote='')} if cells are never quoted, or format={quoted} if this is one cell"
             )
 
     def _require_distinct_columns(self, model: Model | None) -> None:
+        names = self._keys
+        if model is not None:
+            extras = self._keys if model.sees_extras else [""] * len(self._keys)
+            fields = fields_of(self._keys, model)
+            names = [field.name if field else extra for extra, field in zip(extras, fields, strict=True)]
         positions: dict[str, int] = {}
-        for position, key in enumerate(self._keys, start=1):
-            field = model.field_for(key) if model else None
-            name = field.name if field else key
+        for position, name in enumerate(names, start=1):
             if name and positions.setdefault(name, position) != position:
                 raise InvalidPayload(
                     f"payload: line {self._header_line}: columns {positions[name]} and {position} are both named "
-                    f"{name[:_NAME_CHARACTERS_SHOWN]!r}. Fix: give each column its own name"
+                    f"{name[:NAME_CHARACTERS_SHOWN]!r}. Fix: give each column its own name, or replace the header "
+                    f"with format=FileFormat(title_rows={self._header_line}, columns=[...])"
                 )
+
+
+def _without_empty_end(names: list[str]) -> list[str]:
+    while names and not names[-1]:
+        names.pop()
+    return names

@@ -89,16 +89,20 @@ def _member(enumeration: type[Enum], members: Mapping[str, Enum], value: object)
 
 ANY: Final = FieldType("valid", lambda value: value)
 STRING: Final = FieldType("a string", _string)
+INTEGER: Final = FieldType("a whole number", _integer, NUMBERS)
+FLOAT: Final = FieldType("a number", lambda value: float(_decimal(value)), NUMBERS)
+DECIMAL: Final = FieldType("a number", _decimal, NUMBERS)
+DATE: Final = FieldType("a date in the form YYYY-MM-DD", _date, DATES)
 
 _SIMPLE_TYPES: Final[Mapping[object, FieldType]] = {
     Any: ANY,
     object: ANY,
     str: STRING,
-    int: FieldType("a whole number", _integer, NUMBERS),
-    float: FieldType("a number", lambda value: float(_decimal(value)), NUMBERS),
-    Decimal: FieldType("a number", _decimal, NUMBERS),
+    int: INTEGER,
+    float: FLOAT,
+    Decimal: DECIMAL,
     bool: FieldType("true or false", _boolean),
-    date: FieldType("a date in the form YYYY-MM-DD", _date, DATES),
+    date: DATE,
     datetime: FieldType("a date and time in the form YYYY-MM-DD hh:mm:ss", partial(_expect, datetime), DATES),
     time: FieldType("a time in the form hh:mm:ss", lambda value: read_time(_expect(str, value))),
     UUID: FieldType("a UUID", lambda value: UUID(_expect(str, value))),

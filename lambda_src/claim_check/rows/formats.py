@@ -7,57 +7,85 @@ from collections.abc import Callable, Iterator
 from typing import Any, Final, Protocol
 
 from claim_check.errors import InvalidPayload
+from claim_check.payloads.file_format import FileFormat
+from claim_check.rows.columns import StatedColumns
 from claim_check.rows.csv_table import CsvTable
+from claim_check.rows.instances import Planner
 from claim_check.rows.json_lines import JsonLinesTable
 from claim_check.rows.models import Model
-from claim_check.rows.rejects import InvalidRow
+from claim_check.rows.rejects import Rejects
 from claim_check.rows.text_file import TextFile, sample
 
 _JSON_DOCUMENT_FIX: Final = "Fix: write one object on each line, or read it with json() or parse()"
 
+_ELEMENT: Final = r"<([\w:.-]+)(?: [^<>]*)?>(?:<|[ \t]*\n\s*<|[^<]*</\1>\s*$)"
+"""An element with content, unlike the names in the header ``<DATE>,<OPEN>``."""
+
 _OTHER_FORMATS: Final = (
-    (r"(?i)<(?:!doctype|!--|\?xml|html|head|body)", "is an HTML or XML page, not a table. Fix: check the export"),
-    (r'\[\s*(?:$|[]{["\d])', f"is a JSON array, not JSON Lines. {_JSON_DOCUMENT_FIX}"),
-    (r"\{(?:.*[{[])?$", f"is a JSON document that spans several lines, not JSON Lines. {_JSON_DOCUMENT_FIX}"),
+    (
+        rf"(?i)<(?:!doctype|!--|\?xml|html|head|body)|{_ELEMENT}",
+        "is an HTML or XML page, not a table. Fix: check the export",
+    ),
     (r"%PDF-", "is a PDF document, not a table. Fix: export the data as CSV"),
     (r"```", "begins with a Markdown code fence. Fix: remove the lines with ```"),
 )
-"""Patterns of a first line, and the cause and the fix for each."""
+"""Patterns of the start of a file, and the cause and the fix for each."""
+
+_JSON_ARRAY: Final = re.compile(r'\[[^\S\n]*(?:\n|$|[]{["\d])')
+_OPEN_JSON_OBJECT: Final = re.compile(r"\{(?:.*[{[])?$")
 
 
 class Table(Protocol):
     """The rows of a file. A record is a row as the format has it.
 
     Attributes:
+        is_json: Whether values have types of their own.
         usual_for_numbers: The convention that files of this format tend to have, if any.
         heading: What gives all records their meaning, as a string: under other column names, they are other rows.
+        guesses: The formats that state what was guessed about the layout, once the table is checked.
     """
 
+    is_json: bool
     usual_for_numbers: str | None
     heading: str
+    guesses: list[FileFormat]
 
     def records(self) -> Iterator[tuple[int, Any]]:
         """The line and the record of each row, from the start of the file."""
 
-    def check(self, reject: Callable[[int, InvalidRow], None]) -> int:
-        """Pass the line of each row that is malformed or not data to ``reject``, and count all rows."""
+    def check(self, rejects: Rejects) -> int:
+        """Reject each row that is malformed or not data, and count all rows."""
 
-    def values(self, record: Any, /) -> dict[str, Any]:  # noqa: ANN401 - depends on the format
-        """The values of a checked record, by column."""
+    def builder(self, plan: Planner) -> Callable[[Any], Any]:
+        """The function that builds a row from a checked record."""
+
+    def cells(self, record: Any, /) -> list[str]:  # noqa: ANN401 - depends on the format
+        """What a reject shows of a record."""
 
     def source(self, record: Any, /) -> str:  # noqa: ANN401 - depends on the format
         """A string that differs whenever the values differ."""
 
 
-def open_table(file: TextFile, model: Model | None) -> Table:
+def open_table(file: TextFile, model: Model | None, file_format: FileFormat) -> Table:
     """Choose by content, since the content type of a gzipped or uploaded file rarely says what it holds."""
-    lines = sample((line for line in file.lines() if not line.isspace()), len)
-    if not lines:
-        raise InvalidPayload("payload: is empty. Fix: send a CSV file with a header, or JSON Lines")
+    columns = StatedColumns(file_format, model)
+    start = file.start()
     for pattern, cause in _OTHER_FORMATS:
-        if re.match(pattern, lines[0].strip()):
+        if re.match(pattern, start):
             raise InvalidPayload(f"payload: {cause}")
+    if _JSON_ARRAY.match(start) and not columns.listed and not file_format.title_rows:
+        raise InvalidPayload(f"payload: is a JSON array, not JSON Lines. {_JSON_DOCUMENT_FIX}")
+    lines = sample((line for _, line in file.filled_lines(file_format.title_rows or 0)), len)
+    if columns.listed:
+        return CsvTable(file, lines, model, file_format, columns)
+    if not lines:
+        where = f" below title_rows={file_format.title_rows}" if start else ""
+        raise InvalidPayload(f"payload: is empty{where}. Fix: send a CSV file with a header, or JSON Lines")
+    if _OPEN_JSON_OBJECT.match(lines[0].strip()):
+        raise InvalidPayload(
+            f"payload: is a JSON document that spans several lines, not JSON Lines. {_JSON_DOCUMENT_FIX}"
+        )
     first_content = next((line for line in lines if not line.startswith("//")), "")
     if first_content.lstrip().startswith("{"):
-        return JsonLinesTable(file, exact=model is not None)
-    return CsvTable(file, lines, model)
+        return JsonLinesTable(file, model, file_format, columns)
+    return CsvTable(file, lines, model, file_format, columns)

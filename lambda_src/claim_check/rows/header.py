@@ -7,36 +7,34 @@ from collections.abc import Sequence
 from typing import Final
 
 from claim_check.errors import InvalidPayload
+from claim_check.payloads.file_format import FileFormat
+from claim_check.rows.columns import NAME_CHARACTERS_SHOWN, StatedColumns
 from claim_check.rows.csv_records import Record
 from claim_check.rows.models import Model
 from claim_check.rows.names import match_key
-from claim_check.rows.notations import date_readings, number_readings
+from claim_check.rows.notations import PLACEHOLDERS, date_readings, number_readings
 
 _MAX_TITLE_ROWS: Final = 20
 _LABEL_AND_VALUE: Final = 2
 """The width of a title such as ``Exported,2026-01-31``."""
 
 _YEAR: Final = re.compile(r"(?:19|20)\d\d")
-_PLACEHOLDERS: Final = frozenset({"-", "?", "#n/a", "n/a", "na", "nan", "none", "null", "unknown"})
+_NAMES_SHOWN: Final = 8
+
+_NO_HEADER_FIX: Final = "or if it has none, pass format=FileFormat(columns=[...]) with the names in the file's order"
 
 
-def header_for_model(records: Sequence[Record], model: Model) -> Record:
+def header_for_model(records: Sequence[Record], model: Model, columns: StatedColumns) -> Record:
     """The row that names the fields of the model."""
     candidates = records[: _MAX_TITLE_ROWS + 1]
-    named = [{field.name for field in map(model.field_for, cells) if field} for _, cells in candidates]
-    required = [field.name for field in model.fields if field.required]
+    named = [_fields_named(cells, model, columns) for _, cells in candidates]
+    required = model.required
     index = max(range(len(named)), key=lambda at: (named[at].issuperset(required), len(named[at])))
     line, cells = records[index]
     if not named[index]:
-        expected = ", ".join(required or [field.name for field in model.fields])
-        raise InvalidPayload(
-            f"payload: has no header. Fix: begin the file with a line that names the columns {expected}"
-        )
+        raise _no_header_error(candidates, model, columns)
     if missing := [name for name in required if name not in named[index]]:
-        raise InvalidPayload(
-            f"payload: line {line}: the header lacks the columns {', '.join(missing)}. "
-            "Fix: add them to the file, or give these fields a default"
-        )
+        raise _missing_columns_error(records[index], missing, model, columns)
     for above_index, names in enumerate(named[:index]):
         names_the_model = len(names) > 1 or (names and 2 * len(names) >= len(required))
         if names_the_model and _starts_table(records, above_index, index):
@@ -46,9 +44,40 @@ def header_for_model(records: Sequence[Record], model: Model) -> Record:
         if _filled(above) >= _filled(cells) and any(map(is_value, above)):
             raise InvalidPayload(
                 f"payload: line {above_line} looks like data, but the header is on line {line}. "
-                "Fix: move the header to the top, or put an empty row between a title and the header"
+                f"Fix: move the header to the top, or if it has a title above it, pass {_header_on(line)}"
             )
     return records[index]
+
+
+def _fields_named(cells: list[str], model: Model, columns: StatedColumns) -> set[str]:
+    fields = (model.field_for(columns.new_name(cell, cell)) for cell in cells)
+    return {field.name for field in fields if field}
+
+
+def _no_header_error(candidates: Sequence[Record], model: Model, columns: StatedColumns) -> InvalidPayload:
+    """These rows may be data, so only cells that resemble a field are shown."""
+    expected = model.required or [field.name for field in model.fields]
+    similar = max((columns.similar(cells, model) for _, cells in candidates), key=len)
+    renames = similar or dict.fromkeys(["name in the file"], next(iter(expected), None))
+    return InvalidPayload(
+        f"payload: has no header with the model's fields. Fix: begin the file with a line that names the columns "
+        f"{', '.join(expected)}. If its header has other names, pass format={FileFormat(columns=renames)}, "
+        f"{_NO_HEADER_FIX}"
+    )
+
+
+def _missing_columns_error(header: Record, missing: list[str], model: Model, columns: StatedColumns) -> InvalidPayload:
+    line, cells = header
+    text = f"payload: line {line}: the header lacks the columns {', '.join(missing)}"
+    unused = [cell for cell in cells if cell and not _fields_named([cell], model, columns)]
+    if unused and not any(map(is_value, cells)) and len(_fields_named(cells, model, columns)) > 1:  # surely not data
+        text += (
+            f", and has the unused {', '.join(repr(cell[:NAME_CHARACTERS_SHOWN]) for cell in unused[:_NAMES_SHOWN])}"
+        )
+    renames = columns.similar(cells, model) or {"name in the file": missing[0]}
+    return InvalidPayload(
+        f"{text}. Fix: add them to the file, give these fields a default, or pass format={FileFormat(columns=renames)}"
+    )
 
 
 def header_by_shape(records: Sequence[Record]) -> Record:
@@ -64,27 +93,61 @@ def header_by_shape(records: Sequence[Record]) -> Record:
     if index not in candidates:
         raise InvalidPayload(
             f"payload: line {line} has numbers or dates where the header should be. "
-            "Fix: begin the file with a line that names the columns"
+            f"Fix: begin the file with a line that names the columns, {_NO_HEADER_FIX}. If this line is the header, "
+            f"pass {_header_on(line)}"
         )
+    _require_no_narrower_table(records, index)
     below = records[index + 1 :]
     wider = [record for record in below if _filled(record[1]) > 1]
     if _filled(cells) == 1 and 2 * len(wider) > len(below):
         raise InvalidPayload(
             f"payload: line {wider[0][0]} has several cells, but line {line} names only one column. "
-            "Fix: remove the title, name each column, quote cells that contain the separator, or pass a model"
+            "Fix: name each column, or quote cells that contain the separator. If the header is on line "
+            f"{wider[0][0]}, pass {_header_on(wider[0][0])}"
         )
-    if len(below) > 2 and _has_names(records, index + 1) and _heads_values(records, index + 1):  # noqa: PLR2004 - one row below both is no evidence
+    if below and _has_names(records, index + 1) and _may_be_title(records, index):
         raise InvalidPayload(
-            f"payload: lines {line} and {below[0][0]} both look like a header. Fix: remove one, or pass a model"
+            f"payload: lines {line} and {below[0][0]} both look like a header. Fix: pass {_header_on(line)} if it is "
+            f"the first, or {_header_on(below[0][0])} if it is the second"
         )
     return records[index]
+
+
+def _header_on(line: int) -> str:
+    return f"format={FileFormat(title_rows=line - 1)}"
+
+
+def _may_be_title(records: Sequence[Record], index: int) -> bool:
+    """Whether the next row has as good a claim to be the header."""
+    cells = records[index][1]
+    rows_below = len(records) - index - 1
+    if rows_below > 2 and _heads_values(records, index + 1):  # noqa: PLR2004 - one row below both is no evidence
+        return True
+    if rows_below == 1 or _filled(cells) == 1:
+        return False
+    is_set_apart = _follows_empty_row(records, index + 1) and not _follows_empty_row(records, index + 2)
+    return is_set_apart or cells[0].startswith("# ")
+
+
+def _require_no_narrower_table(records: Sequence[Record], index: int) -> None:
+    """Rows that gain a cell look just like a header below labels with their values."""
+    if index <= 1 or _follows_empty_row(records, index):
+        return
+    line, cells = records[index]
+    for above_index, (above_line, above) in enumerate(records[: index - 1]):
+        is_table = all(len(row) == len(above) for _, row in records[above_index:index])
+        if is_table and 1 < _filled(above) == len(above) < len(cells) and _has_names(records, above_index):
+            raise InvalidPayload(
+                f"payload: line {line} has {len(cells)} cells, but line {above_line} has {len(above)}. Fix: give "
+                f"each column a name in the header. If the header is on line {line}, pass {_header_on(line)}"
+            )
 
 
 def second_header_error(first_line: int, second_line: int) -> InvalidPayload:
     """The rows of the second table could fit the first by chance, so they cannot be left to count as rejects."""
     return InvalidPayload(
         f"payload: line {second_line} is a second header, with different columns from line {first_line}. Fix: send "
-        "each table as its own file"
+        f"each table as its own file, or if the lines above it are a title, pass {_header_on(second_line)}"
     )
 
 
@@ -131,7 +194,7 @@ def _heads_values(records: Sequence[Record], index: int) -> bool:
     rows = [row for _, row in records[index + 1 :] if len(row) == len(cells)]
     for name, *column in zip(cells, *rows, strict=True):
         values = [cell for cell in column if cell]
-        is_name = name and name.lower() not in _PLACEHOLDERS and not any(map(str.isdigit, name))
+        is_name = name and name.lower() not in PLACEHOLDERS and not any(map(str.isdigit, name))
         if is_name and values and all(map(is_value, values)):
             return True
     return False

@@ -1,128 +1,142 @@
-"""Turns the values of a row into an instance of the model."""
+"""Turns the cells of a row into a dict or an instance of the model, with a plan that is made once for its columns."""
 
 from __future__ import annotations
 
-from collections.abc import Container
-from functools import lru_cache
-from typing import Any, Final, TypeAlias
+from collections.abc import Callable, Sequence
+from functools import partial
+from typing import Any, Final, NoReturn, TypeAlias
 
-from claim_check.rows.conventions import ColumnEvidence
-from claim_check.rows.field_types import ANY, STRING
+from claim_check.payloads.file_format import FileFormat
+from claim_check.rows.cell_readers import CellReaders
+from claim_check.rows.columns import fields_of
+from claim_check.rows.date_formats import formats_for
+from claim_check.rows.field_types import ANY, DATE, INTEGER, STRING
 from claim_check.rows.models import Field, Model
-from claim_check.rows.notations import CONVENTION_PAIRS, is_ambiguous
+from claim_check.rows.notations import DATES, LONGEST_VALUE, PLACEHOLDERS, is_shortened
 from claim_check.rows.rejects import InvalidRow
 
-_CACHED_COLUMNS: Final = 1024
+RowBuilder: TypeAlias = Callable[[Sequence[Any]], Any]
+"""Takes the cells of a row, and returns what the handler gets for it, or raises `InvalidRow`."""
 
-_CellReadings: TypeAlias = dict[str, tuple[str, dict[str, Any]]]
-"""By field name, each number or date of a row: its cell, and its value under each convention."""
+Planner: TypeAlias = Callable[[tuple[str, ...]], RowBuilder]
+"""Takes the names of the columns. Those of ignored columns are empty."""
+
+_NULL_READING: Final = "{}=null;"
 
 
-class InstanceBuilder:
-    """Builds the instances of one file, whose other rows decide what an ambiguous cell means."""
+def plan_dicts(nulls: Sequence[str], readings: list[str], columns: tuple[str, ...]) -> RowBuilder:
+    """A `Planner` without a model."""
+    has_gaps = "" in columns
 
-    def __init__(self, model: Model, usual_for_numbers: str | None, *, is_json: bool) -> None:
+    def build(cells: Sequence[Any]) -> dict[str, Any]:
+        row = dict(zip(columns, cells))  # noqa: B905 - checked already, and a keyword makes the call much slower
+        if has_gaps:
+            del row[""]
+        if nulls:
+            for position, (column, cell) in enumerate(row.items()):
+                if cell in nulls:
+                    row[column] = None
+                    readings.append(_NULL_READING.format(position))
+        return row
+
+    return build
+
+
+class InstancePlanner:
+    """A `Planner` for a model."""
+
+    def __init__(self, model: Model, file_format: FileFormat, readers: CellReaders, *, is_json: bool) -> None:
         self._model = model
-        self._usual_for_numbers = usual_for_numbers
+        self._format = file_format
+        self._nulls = file_format.nulls or ()
         self._is_json = is_json
-        self._field_for = lru_cache(_CACHED_COLUMNS)(model.field_for)
-        self._required = [field.name for field in model.fields if field.required]
-        self._conventions: dict[str, str] = {}
-        self._evidence = self._no_evidence()
+        self._readings = readers.readings
+        self._readers = {field.name: readers.for_field(field) for field in model.fields}
 
-    def check(self, line: int, row: dict[str, Any]) -> None:
-        """Count a row as evidence if it fits the model, under any convention that is still open; else `InvalidRow`."""
-        errors = []
-        for assumed in CONVENTION_PAIRS:
-            cells: _CellReadings = {}
-            try:
-                self._build(row, assumed, cells)
-            except InvalidRow as error:
-                if not any(is_ambiguous(cells[name][1]) for name in cells.keys() - self._conventions.keys()):
-                    raise
-                errors.append(error)
-            else:
-                for name, (cell, readings) in cells.items():
-                    self._evidence[name].add(line, cell, readings)
-                return
-        raise errors[0]
+    def __call__(self, columns: tuple[str, ...]) -> RowBuilder:
+        """Choose the field and the reader of each column."""
+        fields = fields_of(columns, self._model)
+        if problem := self._problem_with([field.name for field in fields if field]):
+            return partial(_reject, problem)
+        steps = []
+        for position, (column, field) in enumerate(zip(columns, fields, strict=True)):
+            if field is not None:
+                steps.append((position, field.name, self._readers[field.name], self._blanks(field), field))
+            elif column and self._model.sees_extras:
+                extra = Field(column, ANY, required=True, nullable=True)
+                steps.append((position, column, ANY.convert, self._nulls, extra))
+        create = self._model.create
 
-    def settle_conventions(self) -> bool:
-        """Decide from the checked rows, and return whether they must be checked again under that decision.
+        def build(cells: Sequence[Any]) -> object:
+            values: dict[str, Any] = {}
+            for position, name, read, blanks, field in steps:
+                cell = cells[position]
+                if cell in blanks:
+                    self._add_blank(values, field, position, cell)
+                    continue
+                try:
+                    values[name] = read(cell)
+                except ValueError:
+                    raise self._invalid_cell(field, cell) from None
+            return create(values)
 
-        Raises:
-            InvalidPayload: A column is ambiguous. Rejecting its rows would drop data that is valid.
-        """
-        decided = {
-            name: convention
-            for name, evidence in self._evidence.items()
-            if (convention := evidence.convention(self._usual_for_numbers, is_json=self._is_json))
-        }
-        is_new = not decided.items() <= self._conventions.items()
-        self._conventions |= decided
-        self._evidence = self._no_evidence()
-        return is_new
+        return build
 
-    def build(self, row: dict[str, Any]) -> tuple[Any, str]:
-        """The instance for a row, and how its ambiguous cells were read, once that is settled; else `InvalidRow`."""
-        cells: _CellReadings = {}
-        instance = self._build(row, CONVENTION_PAIRS[0], cells)
-        if not self._conventions:
-            return instance, ""
-        return instance, "".join(
-            f"{readings[self._conventions[name]]};"
-            for name, (_, readings) in cells.items()
-            if name in self._conventions and is_ambiguous(readings)
-        )
-
-    def _no_evidence(self) -> dict[str, ColumnEvidence]:
-        fields = self._model.fields
-        return {field.name: ColumnEvidence(field.name, field.type.notation) for field in fields if field.type.notation}
-
-    def _build(self, row: dict[str, Any], assumed: Container[str], cells: _CellReadings) -> object:
-        values = {}
-        for column, value in row.items():
-            field = self._field_for(column)
-            if field is None:
-                if self._model.sees_extras:
-                    values[column] = value
-            elif field.name in values:
-                raise InvalidRow(f"has column {field.name!r} twice")
-            elif not self._is_empty(field, value):
-                values[field.name] = self._convert(field, value, assumed, cells)
-            elif field.required or (field.nullable and value is None):  # otherwise the default applies
-                values[field.name] = _empty_value(field, value)
-        for name in self._required:
-            if name not in values:
-                raise InvalidRow(f"column {name!r} is missing")
-        return self._model.create(values)
-
-    def _is_empty(self, field: Field, value: object) -> bool:
-        if value == "":
-            return not (self._is_json and field.type in {STRING, ANY})  # JSON has null to say "no value"
-        return value is None
-
-    def _convert(self, field: Field, value: object, assumed: Container[str], cells: _CellReadings) -> object:
-        notation = field.type.notation
-        try:
-            if notation is not None and isinstance(value, str):
-                readings = notation.readings(value.strip())
-                cells[field.name] = (value, readings)
-                value = self._choose(field, readings, assumed)
-            return field.type.convert(value)
-        except ValueError:
-            raise InvalidRow(f"column {field.name!r} is not {field.type.description}") from None
-
-    def _choose(self, field: Field, readings: dict[str, Any], assumed: Container[str]) -> object:
-        first, *others = readings  # ValueError if there is none
-        if not others:
-            return readings[first]
-        return readings[self._conventions.get(field.name) or (first if first in assumed else others[0])]
-
-
-def _empty_value(field: Field, value: object) -> str | None:
-    if field.nullable:
-        return None
-    if value == "" and field.type in {STRING, ANY}:
+    def _problem_with(self, filled: list[str]) -> str:
+        if repeated := [name for name in filled if filled.count(name) > 1]:
+            return f"has column {repeated[0]!r} twice"
+        if missing := [name for name in self._model.required if name not in filled]:
+            return f"column {missing[0]!r} is missing"
         return ""
-    raise InvalidRow(f"column {field.name!r} is empty")
+
+    def _blanks(self, field: Field) -> tuple[str | None, ...]:
+        if not self._is_json:
+            return ("", *self._nulls)
+        keeps_empty_strings = field.type in {STRING, ANY}  # JSON has null to say "no value"
+        return (None, *self._nulls) if keeps_empty_strings else (None, "", *self._nulls)
+
+    def _add_blank(self, values: dict[str, Any], field: Field, position: int, cell: str | None) -> None:
+        if cell in self._nulls:
+            self._readings.append(_NULL_READING.format(position))
+            cell = None
+        if field.nullable and (field.required or cell is None):
+            values[field.name] = None
+        elif field.required:  # otherwise the default applies
+            if cell is None or field.type not in {STRING, ANY}:
+                raise InvalidRow(f"column {field.name!r} is empty")
+            values[field.name] = ""
+
+    def _invalid_cell(self, field: Field, cell: object) -> InvalidRow:
+        declared = field.declared_type or field.type
+        expected = declared.description
+        text = cell.strip() if isinstance(cell, str) and len(cell) <= LONGEST_VALUE else ""
+        readings = declared.notation.readings(text) if declared.notation else {}
+        if declared.notation is DATES and self._format.date_format:
+            expected = f"a {'date' if declared is DATE else 'date and time'} in the form {self._format.date_format}"
+        elif declared is INTEGER and any(map(is_shortened, readings.values())):
+            expected += ": its exponent stands for missing digits"
+        elif len(readings) == 1 and _converts(declared.convert, *readings.values()):
+            [convention] = readings
+            return InvalidRow(f"column {field.name!r} is written with {convention}, unlike the rest of the file")
+        return InvalidRow(f"column {field.name!r} is not {expected}", partial(self._advice, field, text))
+
+    def _advice(self, field: Field, cell: str) -> str:
+        formats = []
+        if cell.lower() in PLACEHOLDERS:  # a fixed list, so this shows no data
+            formats = [FileFormat(nulls=[*self._nulls, cell])]
+        elif field.type.notation is DATES and self._format.date_format is None:
+            formats = [FileFormat(date_format=date_format) for date_format in formats_for(cell)]
+        choices = " or ".join(f"format={file_format}" for file_format in formats)
+        return f"pass {choices}" if choices else ""
+
+
+def _converts(convert: Callable[[Any], object], value: object) -> bool:
+    try:
+        convert(value)
+    except ValueError:
+        return False
+    return True
+
+
+def _reject(reason: str, _: Sequence[Any]) -> NoReturn:
+    raise InvalidRow(reason)

@@ -3,44 +3,121 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Callable, Iterator
-from typing import Any, NoReturn
+from collections.abc import Callable, Iterable, Iterator
+from functools import lru_cache, partial
+from typing import Any, Final, NoReturn
 
+from claim_check.errors import InvalidPayload
+from claim_check.payloads.file_format import FileFormat
 from claim_check.payloads.parsing import exact_number
+from claim_check.rows.columns import NAME_CHARACTERS_SHOWN, StatedColumns
+from claim_check.rows.footer import footer_from, without_footer
+from claim_check.rows.instances import Planner, RowBuilder
+from claim_check.rows.models import Model
 from claim_check.rows.notations import DECIMAL_POINT
-from claim_check.rows.rejects import InvalidRow
+from claim_check.rows.rejects import InvalidRow, Rejects
 from claim_check.rows.text_file import BYTE_ORDER_MARK, TextFile
+
+_CACHED_PLANS: Final = 64
+_MAX_KEYS: Final = 10_000
+"""Distinct keys that are compared with the fields. A file with more has data in its keys."""
 
 
 class JsonLinesTable:
-    """The objects of a JSON Lines file. With ``exact``, a fraction that no float can hold is a `Decimal`."""
+    """The objects of a JSON Lines file. For a model, a fraction that no float can hold is a `Decimal`."""
 
-    def __init__(self, file: TextFile, *, exact: bool) -> None:
+    is_json = True
+
+    def __init__(self, file: TextFile, model: Model | None, file_format: FileFormat, columns: StatedColumns) -> None:
         self.usual_for_numbers: str | None = DECIMAL_POINT
-        self.heading = ""
+        self.heading = f"{columns.renames}\n" if columns.renames else ""
+        self.guesses: list[FileFormat] = []
         self._file = file
+        self._model = model
+        self._format = file_format
+        self._columns = columns
         self._decoder = json.JSONDecoder(
-            parse_float=exact_number if exact else None, parse_constant=_reject_constant, object_pairs_hook=_object
+            parse_float=exact_number if model else None, parse_constant=_reject_constant, object_pairs_hook=_object
         )
 
     def records(self) -> Iterator[tuple[int, str]]:
         """The number and the text of each line that is not empty."""
-        for number, line in enumerate(self._file.lines(), start=1):
+        return without_footer(self._lines(), self._format.footer_rows)
+
+    def _lines(self) -> Iterator[tuple[int, str]]:
+        for number, line in self._file.filled_lines(self._format.title_rows or 0):
             if stripped := line.removeprefix(BYTE_ORDER_MARK).strip():
                 yield number, stripped
 
-    def check(self, reject: Callable[[int, InvalidRow], None]) -> int:
+    def check(self, rejects: Rejects) -> int:
         """Reject each line that is not a JSON object, and count all lines that are not empty."""
         count = 0
+        keys: set[str] = set()
         for line, text in self.records():
             count += 1
             try:
-                self.values(text)
+                row = self._values(text)
             except InvalidRow as error:
-                reject(line, error)
+                error.advice = partial(self._layout_advice, line, is_first=count == 1)
+                rejects.add(line, [text], error)
+                continue
+            if len(keys) < _MAX_KEYS and not keys.issuperset(row):
+                keys.update(key[: 4 * NAME_CHARACTERS_SHOWN] for key in row)
+        if 0 < len(keys) < _MAX_KEYS:
+            self._require_fields(sorted(keys))
         return count
 
-    def values(self, text: str) -> dict[str, Any]:
+    def builder(self, plan: Planner) -> Callable[[str], Any]:
+        """Lines can have different keys, but most have the same."""
+        if self._model is None and not self._columns.renames and not self._format.nulls:
+            return self._values
+
+        @lru_cache(_CACHED_PLANS)
+        def builder_for(keys: tuple[str, ...]) -> RowBuilder:
+            return plan(self._names(keys))
+
+        def build(text: str) -> object:
+            row = self._values(text)
+            return builder_for(tuple(row))([*row.values()])
+
+        return build
+
+    def cells(self, text: str) -> list[str]:
+        """The line itself."""
+        return [text]
+
+    def source(self, text: str) -> str:
+        """The line itself."""
+        return text
+
+    def _names(self, keys: Iterable[str]) -> tuple[str, ...]:
+        return tuple(self._columns.new_name(key, key) for key in keys)
+
+    def _require_fields(self, keys: list[str]) -> None:
+        """With defaults, a model would accept rows of which it reads nothing."""
+        self._columns.require_no_similar(keys, "the file")
+        model = self._model
+        if model and model.fields and not (model.sees_extras or any(map(model.field_for, self._names(keys)))):
+            example = FileFormat(columns={"key in the file": model.fields[0].name})
+            raise InvalidPayload(
+                f"payload: no line has any of the keys {', '.join(field.name for field in model.fields)}. "
+                f"Fix: put them at the top level of each object, or pass format={example}"
+            )
+
+    def _require_distinct_names(self, row: dict[str, Any]) -> None:
+        names = [name for name in self._names(row) if name]
+        if len(set(names)) < len(names):
+            raise InvalidRow("has the same key twice after renaming")
+
+    def _layout_advice(self, line: int, *, is_first: bool) -> str:
+        if is_first:
+            first_object = next((number for number, text in self._lines() if text.startswith("{")), line)
+            layout = FileFormat(title_rows=first_object - 1) if first_object > line else None
+        else:
+            layout = footer_from(line, self._lines())
+        return f"pass format={layout} to skip such lines" if layout else ""
+
+    def _values(self, text: str) -> dict[str, Any]:
         """The object on a line."""
         try:
             row = self._decoder.decode(text)
@@ -52,11 +129,9 @@ class JsonLinesTable:
             raise InvalidRow("has a number that is too large") from None
         if not isinstance(row, dict):
             raise InvalidRow("is not a JSON object")
+        if self._columns.renames:
+            self._require_distinct_names(row)
         return row
-
-    def source(self, text: str) -> str:
-        """The line itself."""
-        return text
 
 
 def _object(pairs: list[tuple[str, Any]]) -> dict[str, Any]:

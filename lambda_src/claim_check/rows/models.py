@@ -10,6 +10,7 @@ from typing import Any, NamedTuple, get_type_hints
 from claim_check.errors import InvalidPayload, InvalidSetting
 from claim_check.rows.field_types import FieldType, container_type, scalar_type, unwrap
 from claim_check.rows.names import match_key
+from claim_check.rows.notations import Notation
 from claim_check.rows.rejects import InvalidRow
 
 
@@ -19,6 +20,9 @@ class Field(NamedTuple):
     Attributes:
         name: The key under which the model takes its value.
         aliases: Other names that its column can have.
+        attribute: Where an instance has its value.
+        declared_type: For a number or a date that the model parses itself, the type that it ends up with.
+        takes_timestamps: Whether the model itself turns a JSON number into a date or a time.
     """
 
     name: str
@@ -26,12 +30,21 @@ class Field(NamedTuple):
     required: bool
     nullable: bool
     aliases: tuple[str, ...] = ()
+    attribute: str = ""
+    declared_type: FieldType | None = None
+    takes_timestamps: bool = False
+
+    @property
+    def raw_notation(self) -> Notation | None:
+        """The notation of a field that the model parses itself."""
+        return self.declared_type.notation if self.declared_type else None
 
 
 class Model:
     """A dataclass or a pydantic model.
 
     Attributes:
+        required: The names of the fields without a default.
         create: Makes an instance from values by field name, or raises `InvalidRow`.
         sees_extras: Whether ``create`` also gets the columns that match no field.
     """
@@ -40,6 +53,7 @@ class Model:
         self, fields: Sequence[Field], create: Callable[[dict[str, Any]], Any], *, sees_extras: bool = False
     ) -> None:
         self.fields = fields
+        self.required = [field.name for field in fields if field.required]
         self.create = create
         self.sees_extras = sees_extras
         self._by_name = {field.name: field for field in fields}

@@ -7,13 +7,17 @@ from collections.abc import Callable
 from contextlib import suppress
 from datetime import date, datetime, time
 from decimal import Decimal
-from itertools import product
 from typing import Any, Final, NamedTuple
 
 DECIMAL_POINT: Final = "a decimal point"
 DECIMAL_COMMA: Final = "a decimal comma"
-_DAY_FIRST: Final = "the day first"
-_MONTH_FIRST: Final = "the month first"
+DAY_FIRST: Final = "the day first"
+MONTH_FIRST: Final = "the month first"
+
+DECIMAL_MARKS: Final = {".": DECIMAL_POINT, ",": DECIMAL_COMMA}
+
+PLACEHOLDERS: Final = frozenset({"-", "?", "#n/a", "n/a", "na", "nan", "none", "null", "unknown", r"\n"})
+"""What people and programs write instead of a value, in lowercase."""
 
 
 class Notation(NamedTuple):
@@ -21,10 +25,11 @@ class Notation(NamedTuple):
 
     Attributes:
         readings: The value of a cell under each convention that allows the cell.
-        ambiguity: The cause and the fix if the readings differ.
+        ambiguity: Why the readings can differ.
     """
 
     readings: Callable[[str], dict[str, Any]]
+    conventions: tuple[str, str]
     ambiguity: str
 
 
@@ -44,9 +49,12 @@ def _number_pattern(decimal_mark: str, thousands_mark: str) -> re.Pattern[str]:
 
 
 _NUMBERS: Final = {DECIMAL_POINT: _number_pattern(".", ","), DECIMAL_COMMA: _number_pattern(",", ".")}
-_LONGEST_NUMBER: Final = 200
+LONGEST_VALUE: Final = 200
 _COMMON_NUMBER: Final = re.compile(r"-?\d{1,30}(\.\d\d?)?", re.ASCII)
 """Integers and prices, which need none of the slower patterns."""
+
+_SHORTEST_SHORTENED: Final = 10**8
+"""A spreadsheet shortens a number only if ``1.23E+08`` takes fewer characters."""
 
 _MONTH_NAMES: Final = "january february march april may june july august september october november december"
 _MONTHS: Final = {
@@ -59,21 +67,21 @@ _DAY: Final = r"(?P<day>\d\d?)"
 _MONTH: Final = r"(?P<month>\d\d?)"
 _MONTH_NAME: Final = r"(?P<month>[a-z]{3,9})\.?"
 _YEAR: Final = r"(?P<year>\d{4})"
-_EITHER_ORDER: Final = (_DAY_FIRST, _MONTH_FIRST)
+_EITHER_ORDER: Final = (DAY_FIRST, MONTH_FIRST)
+_OPTIONAL_TIME: Final = r"(?:(?:,? +|T)(?P<time>\d.*))?"
 _DATES: Final = [
-    (re.compile(rf"{pattern}(?:(?:,? +|T)(?P<time>\d.*))?", re.ASCII | re.IGNORECASE), conventions)
+    (re.compile(pattern + _OPTIONAL_TIME, re.ASCII | re.IGNORECASE), conventions)
     for pattern, conventions in (
         (rf"{_YEAR}[-/.]{_MONTH}[-/.]{_DAY}", _EITHER_ORDER),
-        (rf"{_DAY}[-/]{_MONTH}[-/]{_YEAR}", (_DAY_FIRST,)),
-        (rf"{_MONTH}[-/]{_DAY}[-/]{_YEAR}", (_MONTH_FIRST,)),
+        (rf"{_DAY}[-/]{_MONTH}[-/]{_YEAR}", (DAY_FIRST,)),
+        (rf"{_MONTH}[-/]{_DAY}[-/]{_YEAR}", (MONTH_FIRST,)),
         (rf"{_DAY}\. ?{_MONTH}\. ?{_YEAR}", _EITHER_ORDER),  # locales that write points put the day first
         (rf"{_DAY}[- ]{_MONTH_NAME}[- ]{_YEAR}", _EITHER_ORDER),
         (rf"{_MONTH_NAME} {_DAY},? {_YEAR}", _EITHER_ORDER),
     )
 ]
 
-CONVENTION_PAIRS: Final = tuple(product(_NUMBERS, _EITHER_ORDER))
-"""Each way to combine a convention for numbers with one for dates."""
+_DOTTED_DATE: Final = re.compile(rf"{_DAY}\. ?{_MONTH}\. ?{_YEAR}{_OPTIONAL_TIME}", re.ASCII | re.IGNORECASE)
 
 _OFFSET: Final = r"(?:Z|[-+]\d\d(?::?\d\d){0,2})"
 _SECONDS: Final = r"\d\d(?:[.,]\d+)?"
@@ -95,7 +103,7 @@ def number_readings(cell: str) -> dict[str, Decimal]:
         number = Decimal(cell)
         return {DECIMAL_POINT: number} if common[1] else {DECIMAL_POINT: number, DECIMAL_COMMA: number}
     readings: dict[str, Decimal] = {}
-    if len(cell) > _LONGEST_NUMBER:
+    if len(cell) > LONGEST_VALUE:
         return readings
     for convention, pattern in _NUMBERS.items():
         if match := pattern.fullmatch(cell):
@@ -105,11 +113,23 @@ def number_readings(cell: str) -> dict[str, Decimal]:
     return readings
 
 
-def date_readings(cell: str) -> dict[str, datetime]:
-    """The date and time with the day first, and with the month first."""
+def is_shortened(number: Decimal) -> bool:
+    """Whether the exponent of a number may stand for digits that a spreadsheet has dropped, as in ``4.00638E+12``."""
+    return int(number.as_tuple().exponent) > 0 and abs(number) >= _SHORTEST_SHORTENED
+
+
+def iso_reading(cell: str) -> datetime | None:
+    """The date and time of a cell in ISO 8601; otherwise None."""
     if _ISO_DATE.fullmatch(cell):
         with suppress(ValueError):
-            return dict.fromkeys(_EITHER_ORDER, datetime.fromisoformat(cell))
+            return datetime.fromisoformat(cell)
+    return None
+
+
+def date_readings(cell: str) -> dict[str, datetime]:
+    """The date and time with the day first, and with the month first."""
+    if moment := iso_reading(cell):
+        return dict.fromkeys(_EITHER_ORDER, moment)
     readings: dict[str, datetime] = {}
     for pattern, conventions in _DATES:
         if match := pattern.fullmatch(cell):
@@ -117,6 +137,15 @@ def date_readings(cell: str) -> dict[str, datetime]:
                 month = _MONTHS.get(match["month"].lower()) or int(match["month"])
                 day = date(int(match["year"]), month, int(match["day"]))
                 readings |= dict.fromkeys(conventions, datetime.combine(day, read_time(match["time"] or "0:00")))
+    return readings
+
+
+def _dotted_date_readings(cell: str) -> dict[str, date]:
+    readings = {}
+    if match := _DOTTED_DATE.fullmatch(cell):
+        for convention, day, month in ((DAY_FIRST, "day", "month"), (MONTH_FIRST, "month", "day")):
+            with suppress(ValueError):
+                readings[convention] = date(int(match["year"]), int(match[month]), int(match[day]))
     return readings
 
 
@@ -134,11 +163,8 @@ def read_time(cell: str) -> time:
 
 
 NUMBERS: Final = Notation(
-    number_readings,
-    "its comma or point can separate thousands or decimals, and the other rows do not settle which. "
-    "Fix: write numbers without thousands separators, and add a zero after exactly three decimals",
+    number_readings, (DECIMAL_POINT, DECIMAL_COMMA), "its comma or point can separate thousands or decimals"
 )
-DATES: Final = Notation(
-    date_readings,
-    "its day or its month can come first, and the other rows do not settle which. Fix: write dates as YYYY-MM-DD",
-)
+DATES: Final = Notation(date_readings, _EITHER_ORDER, "its day or its month can come first")
+DOTTED_DATES: Final = DATES._replace(readings=_dotted_date_readings)
+"""What a date with dots could mean. Without a stated format, `DATES` always reads it with the day first."""

@@ -2,13 +2,17 @@
 
 from __future__ import annotations
 
-from datetime import date, datetime
-from typing import TYPE_CHECKING, Any, Final
+from contextlib import suppress
+from datetime import date, datetime, time
+from types import UnionType
+from typing import TYPE_CHECKING, Any, Final, Union, get_args, get_origin
 
 import pydantic
+from pydantic_core import ErrorDetails, PydanticKnownError
 
-from claim_check.rows.field_types import ANY, scalar_type, unwrap
+from claim_check.rows.field_types import ANY, DECIMAL, STRING, FieldType, scalar_type, unwrap
 from claim_check.rows.models import Field, Model, validator_reason
+from claim_check.rows.notations import NUMBERS
 from claim_check.rows.rejects import InvalidRow
 
 if TYPE_CHECKING:
@@ -20,6 +24,15 @@ _DATE_TYPES: Final = (
     (date, (pydantic.PastDate, pydantic.FutureDate)),
     (datetime, (pydantic.AwareDatetime, pydantic.NaiveDatetime, pydantic.PastDatetime, pydantic.FutureDatetime)),
 )
+
+_CONSTRAINTS: Final = frozenset(
+    {
+        *("gt", "ge", "lt", "le", "multiple_of", "max_digits", "decimal_places", "whole_digits", "pattern"),
+        *("min_length", "max_length", "actual_length", "field_type", "class_name", "discriminator"),
+        *("expected", "expected_schemes", "expected_version"),
+    }
+)
+"""The parts of pydantic's messages that never quote the input."""
 
 
 def pydantic_model(model: Any) -> Model:  # noqa: ANN401 - models and dataclasses have no common base
@@ -35,11 +48,11 @@ def pydantic_model(model: Any) -> Model:  # noqa: ANN401 - models and dataclasse
         _field(name, info, by_alias=by_alias, raw=bool(raw_fields & {name, "*"})) for name, info in declared.items()
     ]
     names = {field.name for field in fields}
-    adapter = pydantic.TypeAdapter(model)
+    validate = pydantic.TypeAdapter(model).validator.validate_python
 
     def create(values: dict[str, Any]) -> object:
         try:
-            return adapter.validate_python(values, strict=False)
+            return validate(values, strict=False)
         except pydantic.ValidationError as error:
             raise InvalidRow(_reason(error, names)) from error
 
@@ -57,7 +70,7 @@ def _fields_with_raw_validators(model: Any) -> set[str]:  # noqa: ANN401 - as ab
 
 def _field(name: str, info: FieldInfo, *, by_alias: bool, raw: bool) -> Field:
     annotation = unwrap(info.annotation)
-    base = next((plain for plain, variants in _DATE_TYPES if annotation.base in variants), annotation.base)
+    base = _plain_type(annotation.base)
     alias = info.validation_alias if by_alias else None
     choices = alias.choices if isinstance(alias, pydantic.AliasChoices) else [alias or name]
     aliases = [choice for choice in choices if isinstance(choice, str)]
@@ -67,15 +80,46 @@ def _field(name: str, info: FieldInfo, *, by_alias: bool, raw: bool) -> Field:
     raw = raw or any(isinstance(part, _RAW_VALIDATORS) for part in (*info.metadata, *annotation.metadata))
     field_type = ANY if raw else scalar_type(base) or ANY
     return Field(
-        aliases[0], field_type, required=info.is_required(), nullable=annotation.nullable, aliases=(*aliases, name)
+        aliases[0],
+        field_type,
+        required=info.is_required(),
+        nullable=annotation.nullable,
+        aliases=(*aliases, name),
+        attribute=name,
+        declared_type=_number_or_date_in(base) if field_type is ANY else None,
+        takes_timestamps=base in (date, datetime, time),
     )
 
 
+def _plain_type(base: object) -> object:
+    return next((plain for plain, variants in _DATE_TYPES if base in variants), base)
+
+
+def _number_or_date_in(base: object) -> FieldType | None:
+    """The type itself or a member of the union, unless the union would keep a cell as a string."""
+    members = get_args(base) if get_origin(base) in {Union, UnionType} else (base,)
+    types = [scalar_type(_plain_type(unwrap(member).base)) for member in members]
+    with_notation = [field_type for field_type in types if field_type and field_type.notation]
+    if STRING in types or len({field_type.notation for field_type in with_notation}) != 1:
+        return None
+    return DECIMAL if with_notation[0].notation is NUMBERS else with_notation[0]
+
+
 def _reason(error: pydantic.ValidationError, names: set[str]) -> str:
-    """The first problem, by pydantic's name for it: its messages can quote values."""
+    """The first problem."""
     problem = error.errors(include_url=False, include_input=False)[0]
     raised = problem.get("ctx", {}).get("error")
-    cause = validator_reason(raised) if isinstance(raised, BaseException) else problem["type"]
+    cause = validator_reason(raised) if isinstance(raised, BaseException) else _in_words(problem)
     if problem["loc"] and problem["loc"][0] in names:
         return f"column {problem['loc'][0]!r}: {cause}"
     return cause
+
+
+def _in_words(problem: ErrorDetails) -> str:
+    """Pydantic's standard message for this kind of problem. The message of the problem itself can quote values."""
+    context = {key: value if key in _CONSTRAINTS else "" for key, value in problem.get("ctx", {}).items()}
+    if context.keys() <= _CONSTRAINTS | {"error"}:
+        kind: Any = problem["type"]
+        with suppress(KeyError, TypeError):  # a validator's own kind of problem
+            return PydanticKnownError(kind, context or None).message().rstrip(",: ")
+    return f"is not valid ({problem['type'].replace('_', ' ')})"

@@ -4,57 +4,69 @@ from __future__ import annotations
 
 import dataclasses
 from collections.abc import Callable, Iterator
+from functools import partial
 from typing import TYPE_CHECKING, Any, Final, Generic, TypeVar
 
-from claim_check.errors import InvalidPayload, InvalidSetting
+from claim_check.errors import DeadlineExceeded, InvalidPayload, InvalidSetting
+from claim_check.payloads.file_format import FileFormat
 from claim_check.rows.formats import open_table
-from claim_check.rows.instances import InstanceBuilder
-from claim_check.rows.json_lines import JsonLinesTable
+from claim_check.rows.instances import plan_dicts
 from claim_check.rows.models import Model, dataclass_model
-from claim_check.rows.rejects import InvalidRow, Reject
-from claim_check.rows.text_file import TextFile
+from claim_check.rows.rejects import InvalidRow, Reject, Rejects
+from claim_check.rows.validation import TypedRows
 
 if TYPE_CHECKING:
-    import io
-
-    from claim_check.payloads.payload import Payload
+    from claim_check.rows.text_file import TextFile
 
 _Row_co = TypeVar("_Row_co", covariant=True)
 
-_REJECTS_SHOWN: Final = 3
+_NOTHING_STATED: Final = FileFormat()
+
+_NO_TIME: Final = (
+    "time ran out while rows() was validating the file, which has to finish within one attempt. Fix: raise the "
+    "pipeline's timeout, or its memory_size_mib, since Lambda allocates CPU in proportion to memory and gives a full "
+    "core at 1,769 MB. Stating the file's format also makes validation faster"
+)
 
 
 class Rows(Generic[_Row_co]):
     """The valid rows of a CSV or JSON Lines file. Each iteration starts from the first row.
 
     Attributes:
-        rejects: The invalid rows that were skipped, each with a ``line`` number and a ``reason``.
+        rejects: The invalid rows that were skipped, each with a ``line`` number, a ``reason``, and its ``cells``.
     """
 
     def __init__(
         self,
-        payload: Payload,
-        open_bytes: Callable[[], io.RawIOBase],
+        open_file: Callable[[], TextFile],
         model: type[_Row_co] | None,
         max_rejects: int,
-        encoding: str | None,
+        file_format: FileFormat | None,
+        warn: Callable[[str], None],
     ) -> None:
         """Check the whole file."""
         if type(max_rejects) is not int or max_rejects < 0:
             raise InvalidSetting(f"rows(): max_rejects is {max_rejects!r}. Fix: pass a whole number, 0 or more")
+        if not isinstance(file_format, FileFormat | None):
+            raise InvalidSetting(f"rows(): format is of type {type(file_format).__name__}. Fix: pass a FileFormat")
+        self._format = file_format or _NOTHING_STATED
         description = None if model is None else _describe(model)
-        self.rejects: list[Reject] = []
-        self._max_rejects = max_rejects
-        self._table = open_table(TextFile(payload, open_bytes, encoding), description)
-        row_count = self._table.check(self._reject)
-        self._builder = None
-        if description is not None:
-            is_json = isinstance(self._table, JsonLinesTable)
-            self._builder = InstanceBuilder(description, self._table.usual_for_numbers, is_json=is_json)
-            self._check_instances(self._builder)
-        self.rejects.sort()
-        self._rejected_lines = frozenset(reject.line for reject in self.rejects)
+        rejects = Rejects(max_rejects)
+        try:
+            self._table = open_table(open_file(), description, self._format)
+            row_count = self._table.check(rejects)
+            self._typed = None if description is None else TypedRows(self._table, description, self._format)
+            if self._typed is not None:
+                self._typed.check(rejects)
+        except DeadlineExceeded as error:
+            if type(error) is DeadlineExceeded:
+                error.args = (_NO_TIME,)  # the payload keeps this error, and raises it again
+            raise
+        self.rejects: list[Reject] = rejects.in_order()
+        self._rejected_lines = rejects.lines()
         self._length = row_count - len(self.rejects)
+        if guesses := [*self._table.guesses, *(self._typed.guesses if self._typed else ())]:
+            warn(_warning(self._format, guesses))
 
     def __len__(self) -> int:
         """The number of accepted rows."""
@@ -62,53 +74,54 @@ class Rows(Generic[_Row_co]):
 
     def __iter__(self) -> Iterator[_Row_co]:
         """Each accepted row, in the order of the file."""
+        build, readings = self._reader()
+        rejected_lines = self._rejected_lines
         for line, record in self._table.records():
-            if line not in self._rejected_lines:
-                yield self._row(line, record)[0]
+            if line not in rejected_lines:
+                try:
+                    row = build(record)
+                except InvalidRow as error:
+                    raise _no_longer_valid(line, error) from error
+                if readings:
+                    readings.clear()
+                yield row
 
     def __claim_check_sources__(self) -> Iterator[tuple[_Row_co, str, int, str]]:
         """For ``tx.load``: each accepted row, its cells whatever the model, its line, and how they were read."""
+        build, readings = self._reader()
         heading = self._table.heading
+        source = self._table.source
+        rejected_lines = self._rejected_lines
         for line, record in self._table.records():
-            if line not in self._rejected_lines:
-                row, readings = self._row(line, record)
-                yield row, heading + self._table.source(record), line, readings
+            if line not in rejected_lines:
+                try:
+                    row = build(record)
+                except InvalidRow as error:
+                    raise _no_longer_valid(line, error) from error
+                yield row, heading + source(record), line, "".join(readings)
+                readings.clear()
                 heading = ""
 
-    def _row(self, line: int, record: object) -> tuple[Any, str]:
-        """A dict or an instance of the model, and the values of its ambiguous cells."""
-        values = self._table.values(record)
-        if self._builder is None:
-            return values, ""
-        try:
-            return self._builder.build(values)
-        except InvalidRow as error:
-            raise InvalidPayload(
-                f"payload: line {line} was valid when the file was checked, but is not now: {error}. Fix: make the "
-                "model's validators depend only on the row"
-            ) from error
+    def _reader(self) -> tuple[Callable[[Any], Any], list[str]]:
+        if self._typed is not None:
+            return self._typed.reader()
+        readings: list[str] = []
+        return self._table.builder(partial(plan_dicts, self._format.nulls or (), readings)), readings
 
-    def _check_instances(self, builder: InstanceBuilder) -> None:
-        """A convention can reject more rows, which then no longer count as evidence for it."""
-        needs_check = True
-        while needs_check:
-            rejected_lines = {reject.line for reject in self.rejects}
-            for line, record in self._table.records():
-                if line not in rejected_lines:
-                    try:
-                        builder.check(line, self._table.values(record))
-                    except InvalidRow as error:
-                        self._reject(line, error)
-            needs_check = builder.settle_conventions()
 
-    def _reject(self, line: int, error: InvalidRow) -> None:
-        self.rejects.append(Reject(line, str(error)))
-        if len(self.rejects) <= self._max_rejects:
-            return
-        causes = "; ".join(f"line {reject.line}: {reject.reason}" for reject in sorted(self.rejects)[:_REJECTS_SHOWN])
-        if self._max_rejects > 0:
-            causes = f"more rows are invalid than max_rejects={self._max_rejects} allows, including {causes}"
-        raise InvalidPayload(f"payload: {causes}. Fix: correct the file, or raise max_rejects") from error
+def _no_longer_valid(line: int, error: InvalidRow) -> InvalidPayload:
+    return InvalidPayload(
+        f"payload: line {line} was valid when the file was checked, but is not now: {error}. Fix: make the "
+        "model's validators depend only on the row"
+    )
+
+
+def _warning(stated: FileFormat, guesses: list[FileFormat]) -> str:
+    values = {name: value for guess in guesses for name, value in vars(guess).items() if value is not None}
+    return (
+        "rows() had to guess how this file is written, and the next one may be read differently or rejected. "
+        f"Fix: if the guess is right, pass format={dataclasses.replace(stated, **values)}"
+    )
 
 
 def _describe(model: object) -> Model:

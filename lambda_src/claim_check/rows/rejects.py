@@ -2,20 +2,83 @@
 
 from __future__ import annotations
 
-from typing import NamedTuple
+from collections.abc import Callable, Iterable
+from typing import Final, NamedTuple
+
+from claim_check.errors import InvalidPayload
+
+_REJECTS_SHOWN: Final = 3
 
 
-class Reject(NamedTuple):
-    """An invalid row that was skipped.
+class _LineAndReason(NamedTuple):
+    line: int
+    reason: str
+
+
+class Reject(_LineAndReason):
+    """An invalid row that was skipped. It unpacks as ``line, reason``, and its ``repr`` shows only those.
 
     Attributes:
         line: The line number where the row begins, starting at 1.
         reason: Why the row is invalid. It names columns but never quotes values.
     """
 
-    line: int
-    reason: str
+    _joined_cells = ""
+    """One string takes much less memory than a list of them. No cell contains a null character."""
+
+    @property
+    def cells(self) -> list[str]:
+        """The row's cells as strings, or for JSON Lines, a list with the whole line. Keep them out of your logs."""
+        return self._joined_cells.split("\0")
 
 
 class InvalidRow(Exception):
-    """A single invalid row, which counts toward ``max_rejects``. The error message is the reason."""
+    """A single invalid row, which counts toward ``max_rejects``. The error message is the reason.
+
+    Attributes:
+        advice: Returns the format to state if the row is as its sender meant it, or an empty string. That can be
+            slow, so it is called only if the file fails.
+    """
+
+    def __init__(self, reason: str, advice: Callable[[], str] = str) -> None:
+        super().__init__(reason)
+        self.advice = advice
+
+
+class Rejects:
+    """Collects the rejects of a file, up to a limit."""
+
+    def __init__(self, max_rejects: int) -> None:
+        self._max_rejects = max_rejects
+        self._rejects: list[Reject] = []
+        self._first_errors: list[InvalidRow] = []
+
+    def in_order(self) -> list[Reject]:
+        """The rejects so far, by line."""
+        return sorted(self._rejects)
+
+    def lines(self) -> frozenset[int]:
+        """The lines of the rejects so far."""
+        return frozenset(reject.line for reject in self._rejects)
+
+    def add(self, line: int, cells: Iterable[str], error: InvalidRow) -> None:
+        """Add a row, and raise `InvalidPayload` if it is one too many."""
+        reject = Reject(line, str(error))
+        reject._joined_cells = "\0".join(cells)  # noqa: SLF001 - not part of the tuple
+        self._rejects.append(reject)
+        if len(self._first_errors) < _REJECTS_SHOWN:
+            self._first_errors.append(error)
+        if len(self._rejects) > self._max_rejects:
+            raise self._too_many() from error
+
+    def _too_many(self) -> InvalidPayload:
+        rejects = self.in_order()
+        causes = "; ".join(f"line {reject.line}: {reject.reason}" for reject in rejects[:_REJECTS_SHOWN])
+        if self._max_rejects > 0:
+            causes = f"more rows are invalid than max_rejects={self._max_rejects} allows, including {causes}"
+        text = f"payload: {causes}. Fix: correct the file, or raise max_rejects"
+        if advice := next(filter(None, (error.advice() for error in self._first_errors)), ""):
+            text += f". If the file is as intended, {advice}"
+        error = InvalidPayload(text)
+        error.rejects = rejects
+        return error

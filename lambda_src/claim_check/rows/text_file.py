@@ -21,6 +21,7 @@ if TYPE_CHECKING:
 _Item = TypeVar("_Item")
 
 _BUFFER_BYTES: Final = 64 * KIB
+_BLOCK_CHARACTERS: Final = 32 * KIB
 _SAMPLE_ITEMS: Final = 100
 _SAMPLE_CHARACTERS: Final = 256 * KIB
 
@@ -49,25 +50,42 @@ class TextFile:
         if encoding and not text.is_unicode(self._decoding.encoding) and self._is_utf8_instead_of(encoding):
             self._decoding = text.decoding_of(start, payload.content_type, "utf-8")
 
-    def lines(self) -> Iterator[str]:
-        """Each line. Every kind of line end becomes a line feed."""
-        with text.open_text(self._open_content(), self._decoding, buffer_size=_BUFFER_BYTES) as file:
-            file.reconfigure(newline=None)
-            read_line = file.readline
-            number = 0
-            while line := read_line(MAX_ROW_CHARACTERS + 1):
-                number += 1
-                if len(line) > MAX_ROW_CHARACTERS:
-                    raise InvalidPayload(
-                        f"payload: line {number} has more than {MAX_ROW_CHARACTERS} characters. "
-                        "Fix: put each row on its own line"
-                    )
-                if "\0" in line:
-                    raise InvalidPayload(
-                        f"payload: line {number} has null bytes, as binary files and UTF-16 do. "
-                        "Fix: save the file as UTF-8 text"
-                    )
-                yield line
+    def start(self) -> str:
+        """The first characters after any whitespace, even if the first line is too long to read."""
+        with self._open_text() as file:
+            while block := file.read(_BLOCK_CHARACTERS):
+                if not block.isspace():
+                    return block.lstrip()
+        return ""
+
+    def blocks(self, title_rows: int) -> Iterator[str]:
+        """The text in pieces of whole lines. Every kind of line end becomes a line feed, and title rows are empty."""
+        lines_before = 0
+        with self._open_text() as file:
+            while block := file.read(_BLOCK_CHARACTERS):
+                if not block.endswith("\n"):
+                    block += file.readline(MAX_ROW_CHARACTERS + 1)
+                _require_text_lines(block, lines_before)
+                if lines_before < title_rows:
+                    titles = lines_of(block)[: title_rows - lines_before]
+                    block = "\n" * len(titles) + block[sum(map(len, titles)) :]
+                lines_before += block.count("\n")
+                yield block
+
+    def filled_lines(self, title_rows: int) -> Iterator[tuple[int, str]]:
+        """The number and the text of each line below the title that has more than whitespace."""
+        first_line = 1
+        for block in self.blocks(title_rows):
+            if not block.isspace():
+                for number, line in enumerate(lines_of(block), start=first_line):
+                    if not line.isspace():
+                        yield number, line
+            first_line += block.count("\n")
+
+    def _open_text(self) -> io.TextIOWrapper:
+        file = text.open_text(self._open_content(), self._decoding, buffer_size=_BUFFER_BYTES)
+        file.reconfigure(newline=None)
+        return file
 
     def _is_utf8_instead_of(self, encoding: str) -> bool:
         """Whether the file is valid UTF-8 and more than ASCII. Most encodings would misread it without an error."""
@@ -93,6 +111,25 @@ class TextFile:
         if self._is_gzip:
             return _Decompressed(self._payload, self._open_bytes())
         return self._open_bytes()
+
+
+def lines_of(block: str) -> list[str]:
+    """The lines with their ends. `str.splitlines` would also split at form feeds and the like."""
+    return io.StringIO(block, newline="\n").readlines()
+
+
+def _require_text_lines(block: str, lines_before: int) -> None:
+    last_line_start = block.rfind("\n", 0, -1) + 1
+    if len(block) - last_line_start > MAX_ROW_CHARACTERS:  # the other lines are shorter than a block
+        line = lines_before + block.count("\n", 0, last_line_start) + 1
+        raise InvalidPayload(
+            f"payload: line {line} has more than {MAX_ROW_CHARACTERS} characters. Fix: put each row on its own line"
+        )
+    if "\0" in block:
+        line = lines_before + block.count("\n", 0, block.index("\0")) + 1
+        raise InvalidPayload(
+            f"payload: line {line} has null bytes, as binary files and UTF-16 do. Fix: save the file as UTF-8 text"
+        )
 
 
 def _require_known(encoding: str) -> None:

@@ -9,6 +9,7 @@ from decimal import Decimal
 from typing import Final, NamedTuple
 
 from claim_check.rows.csv_records import Record
+from claim_check.rows.footer import MAX_GUESSED_FOOTER_ROWS
 from claim_check.rows.notations import number_readings
 
 TOTAL: Final = "total"
@@ -25,7 +26,7 @@ LABELS: Final = frozenset(
     label + colon for label in _CERTAIN_LABELS | _FOOTER_LABELS | _LABELS_AFTER_TOTAL for colon in ("", ":")
 )
 
-_MAX_FOOTER_ROWS: Final = 10
+_WITHOUT_CURRENCY: Final = str.maketrans("", "", "$€£¥₹")
 _FLOAT_ERROR: Final = Decimal("1e-6")
 
 
@@ -43,9 +44,9 @@ class LabeledRow(NamedTuple):
 
 
 class Totals:
-    """Judges the labeled rows of one file, in order, and passes the line of each total to ``reject``."""
+    """Judges the labeled rows of one file, in order, and passes each total to ``reject``."""
 
-    def __init__(self, records: Iterator[Record], reject: Callable[[int], None]) -> None:
+    def __init__(self, records: Iterator[Record], reject: Callable[[Record], None]) -> None:
         self._sums = _ColumnSums(records)
         self._reject = reject
         self._adjacent_rows: list[LabeledRow] = []
@@ -54,7 +55,7 @@ class Totals:
     def add(self, row: LabeledRow) -> None:
         """Hold a row until it is known whether the file ends with it."""
         held = self._adjacent_rows
-        if held and (held[-1].position + 1 < row.position or len(held) == _MAX_FOOTER_ROWS):
+        if held and (held[-1].position + 1 < row.position or len(held) == MAX_GUESSED_FOOTER_ROWS):
             self._judge_held_rows(in_footer=False)
         held.append(row)
 
@@ -65,19 +66,19 @@ class Totals:
             self._judge_held_rows(in_footer=False)
         last_unlabeled = held[0].above if held else last
         if last_unlabeled and last_unlabeled[0] > self._last_total_line and self._is_unlabeled_sum(last_unlabeled):
-            self._mark(last_unlabeled[0])
+            self._mark(last_unlabeled)
         self._judge_held_rows(in_footer=True)
 
     def _judge_held_rows(self, *, in_footer: bool) -> None:
         for row in self._adjacent_rows:
             if self._is_total(row, in_footer=in_footer):
-                self._mark(row.record[0])
+                self._mark(row.record)
         self._adjacent_rows.clear()
 
-    def _mark(self, line: int) -> None:
-        self._last_total_line = line
-        self._sums.exclude(line)
-        self._reject(line)
+    def _mark(self, record: Record) -> None:
+        self._last_total_line = record[0]
+        self._sums.exclude(record[0])
+        self._reject(record)
 
     def _is_total(self, row: LabeledRow, *, in_footer: bool) -> bool:
         cells = row.record[1]
@@ -85,7 +86,7 @@ class Totals:
         label = first.lower().removesuffix(":")
         is_number = [bool(number_readings(cell)) for cell in others]
         if not any(is_number):
-            return False
+            return self._is_sum_of_amounts(row, label, in_footer=in_footer)
         follows_total = row.above is not None and row.above[0] == self._last_total_line
         if label in _CERTAIN_LABELS or (label in _FOOTER_LABELS and in_footer and all(is_number)):
             return True
@@ -94,7 +95,14 @@ class Totals:
         if label in _SUM_LABELS:
             # In the middle of a file, a customer named Total can have the same amount as the one row above it.
             return self._sums.has_sum(row.record, min_rows=1 if in_footer else 2)
-        return self._is_group_total(row, label, may_be_sum=all(is_number) and (in_footer or "" in cells))
+        return self._is_group_total(row, label, may_be_sum=in_footer or (all(is_number) and "" in cells))
+
+    def _is_sum_of_amounts(self, row: LabeledRow, label: str, *, in_footer: bool) -> bool:
+        """With currency signs, the label alone is never enough."""
+        if label in _CERTAIN_LABELS or label in _SUM_LABELS:
+            is_sum = self._sums.has_sum(row.record, min_rows=1 if in_footer else 2)
+            return is_sum or (in_footer and self._sums.has_unknown_sum(row.record))
+        return self._is_group_total(row, label, may_be_sum=in_footer)
 
     def _is_group_total(self, row: LabeledRow, label: str, *, may_be_sum: bool) -> bool:
         """Tells ``East Total`` from an article named ``Total Care``."""
@@ -138,8 +146,8 @@ class _ColumnSums:
 
     def has_sum(self, record: Record, *, min_rows: int) -> bool:
         """Whether a number of this row is the sum of its column, apart from rounding."""
-        self._read_up_to(record)
         for key, number in _numbers(record[1]):
+            self._read_up_to(record)
             for total in (self._of_file[key], self._of_group[key]):
                 if number and total.rows >= min_rows and abs(total.value - number) <= total.rounding_error:
                     return True
@@ -167,7 +175,7 @@ class _ColumnSums:
 
     def _add(self, cells: list[str]) -> None:
         for column, cell in enumerate(cells):
-            readings = number_readings(cell)
+            readings = _amount_readings(cell)
             if not readings:
                 (self._columns_with_text if cell else self._columns_with_gaps).add(column)
             for convention, number in readings.items():
@@ -181,5 +189,9 @@ class _ColumnSums:
 
 def _numbers(cells: list[str]) -> Iterator[tuple[tuple[int, str], Decimal]]:
     for column, cell in enumerate(cells):
-        for convention, number in number_readings(cell).items():
+        for convention, number in _amount_readings(cell).items():
             yield (column, convention), number
+
+
+def _amount_readings(cell: str) -> dict[str, Decimal]:
+    return number_readings(cell) or number_readings(cell.translate(_WITHOUT_CURRENCY).strip())

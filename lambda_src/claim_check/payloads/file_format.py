@@ -1,0 +1,128 @@
+"""What a handler states about a file. It is outside of `claim_check.rows`, so that importing it loads no reader."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, field, fields
+from datetime import UTC, datetime
+from typing import Final, Literal
+
+from claim_check.errors import InvalidSetting
+
+_SAMPLE_MOMENT: Final = datetime(2026, 11, 23, 14, 5, 6, tzinfo=UTC)
+
+
+@dataclass(frozen=True, kw_only=True, repr=False)
+class FileFormat:
+    r"""What you know about a file that you read with ``rows()``.
+
+    Whatever you state is never guessed, and a row that contradicts it is a reject. Whatever you leave out is detected
+    from each file. JSON Lines files ignore ``separator``, ``quote``, and ``escape``.
+
+    Attributes:
+        separator: The character between cells, such as ``";"``.
+        quote: The character around cells that contain a separator or a line end, or ``""`` if cells are never quoted.
+            Defaults to the double quote.
+        escape: The character that makes the following quote, separator, line end, or escape character part of the
+            cell, usually ``"\\"``. Before any other character, it stays in the cell. By default, there is none.
+        columns: For a CSV file without a header, a list of the column names in order. Otherwise, a mapping from names
+            in the file to your own, such as ``{"Order #": "order_id"}``. Use None as a name to ignore a column.
+        title_rows: The number of lines above the header, including empty ones.
+        footer_rows: The number of lines after the data, including empty ones except at the very end of the file. They
+            are skipped whatever they contain. Any value, even 0, turns off the detection of totals.
+        decimal: The decimal mark, ``"."`` or ``","``. The other one can then separate thousands.
+        date_format: The format of ``date`` and ``datetime`` cells, as for ``strptime``, such as ``"%m/%d/%Y"``. If it
+            has no time of day, a time can follow the date, and a ``datetime`` can also be an ISO 8601 timestamp.
+        nulls: The strings that mean "no value", such as ``["NULL", "n/a"]``. They're case-sensitive.
+
+    Raises:
+        InvalidSetting: A value is invalid. The message names the field and what is allowed.
+    """
+
+    separator: str | None = None
+    quote: str | None = None
+    escape: str | None = None
+    columns: Sequence[str | None] | Mapping[str, str | None] | None = field(default=None, hash=False)
+    title_rows: int | None = None
+    footer_rows: int | None = None
+    decimal: Literal[".", ","] | None = None
+    date_format: str | None = None
+    nulls: Sequence[str] | None = None
+
+    def __post_init__(self) -> None:
+        self._check_characters()
+        self._check_columns()
+        for name in ("title_rows", "footer_rows"):
+            count = getattr(self, name)
+            self._require(name, "a whole number, 0 or more", is_valid=type(count) is int and count >= 0)
+        self._require("decimal", '"." or ","', is_valid=self.decimal in (".", ","))
+        self._require(
+            "date_format",
+            'a strptime format with a day, a month, and a year, such as "%d.%m.%Y"',
+            is_valid=_keeps_the_date(self.date_format),
+        )
+        are_strings = _is_list(self.nulls) and all(isinstance(marker, str) for marker in self.nulls or ())
+        self._require("nulls", 'a list of strings, such as ["NULL"]', is_valid=are_strings)
+        if self.nulls is not None:
+            object.__setattr__(self, "nulls", tuple(self.nulls))
+
+    def __repr__(self) -> str:
+        """The call that creates this format."""
+        values = {attribute.name: getattr(self, attribute.name) for attribute in fields(self)}
+        stated = [
+            f"{name}={list(value) if isinstance(value, tuple) else value!r}"
+            for name, value in values.items()
+            if value is not None
+        ]
+        return f"FileFormat({', '.join(stated)})"
+
+    def _check_characters(self) -> None:
+        self._require("separator", "one character other than a line end", is_valid=_is_character(self.separator))
+        quote = '"' if self.quote is None else self.quote
+        is_quote = quote == "" or (_is_character(quote) and quote != " ")
+        self._require("quote", 'one character other than a space, or "" for no quoting', is_valid=is_quote)
+        is_escape = _is_character(self.escape) and self.escape not in {quote, " "}
+        self._require("escape", "one character other than a space or the quote", is_valid=is_escape)
+        is_distinct = self.separator not in {quote, self.escape}
+        self._require("separator", "a character other than the quote and the escape", is_valid=is_distinct)
+
+    def _check_columns(self) -> None:
+        columns = self.columns
+        if columns is None:
+            return
+        if isinstance(columns, Mapping):
+            is_valid = all(isinstance(name, str) for name in columns) and all(map(_is_name, columns.values()))
+        else:
+            is_valid = _is_list(columns) and any(columns) and all(map(_is_name, columns))
+            is_valid = is_valid and all(columns.count(name) == 1 for name in columns if name)
+        self._require(
+            "columns", "a list of distinct names, or a dict from the file's names to yours", is_valid=is_valid
+        )
+        object.__setattr__(self, "columns", dict(columns) if isinstance(columns, Mapping) else tuple(columns))
+
+    def _require(self, name: str, allowed: str, *, is_valid: bool) -> None:
+        value = getattr(self, name)
+        if value is not None and not is_valid:
+            raise InvalidSetting(f"FileFormat: {name} is {value!r}. Fix: pass {allowed}")
+
+
+def _is_character(value: object) -> bool:
+    return isinstance(value, str) and len(value) == 1 and value not in "\r\n\0"
+
+
+def _is_list(value: object) -> bool:
+    return isinstance(value, Sequence) and not isinstance(value, str | bytes)
+
+
+def _is_name(value: object) -> bool:
+    return value is None or (isinstance(value, str) and value != "")
+
+
+def _keeps_the_date(date_format: object) -> bool:
+    if isinstance(date_format, str):
+        with suppress(ValueError, re.error):
+            moment = datetime.strptime(_SAMPLE_MOMENT.strftime(date_format), date_format)  # noqa: DTZ007 - only its date
+            return moment.date() == _SAMPLE_MOMENT.date()
+    return False

@@ -1,0 +1,238 @@
+"""Chooses, once for each field, the function that turns its cells into values."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Container, Mapping
+from contextlib import suppress
+from datetime import date, datetime
+from decimal import Decimal
+from functools import lru_cache, partial
+from typing import Any, Final, NamedTuple, TypeAlias
+
+from claim_check.payloads.file_format import FileFormat
+from claim_check.rows.date_formats import ISO_DATE_FORMAT, read_date
+from claim_check.rows.field_types import DATE, DECIMAL, FLOAT, INTEGER, STRING
+from claim_check.rows.models import Field
+from claim_check.rows.notations import (
+    DATES,
+    DECIMAL_COMMA,
+    DECIMAL_MARKS,
+    DECIMAL_POINT,
+    DOTTED_DATES,
+    LONGEST_VALUE,
+    NUMBERS,
+    Notation,
+    is_ambiguous,
+    is_shortened,
+    number_readings,
+)
+
+CellReader: TypeAlias = Callable[[Any], Any]
+"""Returns the value for the model, or raises `ValueError`."""
+
+_CACHED_CELLS: Final = 4096
+"""For each field. Dates recur, and are slow to parse."""
+
+_PLAIN_NUMBER_TYPES: Final = {INTEGER: int, DECIMAL: Decimal, FLOAT: float}
+_PLAIN_INTEGER: Final = re.compile(r"-?\d{1,30}()", re.ASCII)
+_PLAIN_NUMBERS: Final = {
+    convention: re.compile(rf"-?\d{{1,30}}([{mark}](?:\d\d?|\d{{4,30}}))?", re.ASCII)
+    for mark, convention in DECIMAL_MARKS.items()
+}
+"""Numbers that have one value at most: exactly three decimals could be thousands."""
+
+_PLAIN_DATE: Final = re.compile(r"\d{4}-\d\d-\d\d", re.ASCII)
+
+
+class Clue(NamedTuple):
+    """A cell that shows its column's convention, or depends on it.
+
+    Attributes:
+        readings: Its value under each convention that allows it.
+    """
+
+    field: Field
+    notation: Notation
+    cell: str
+    readings: dict[str, Any]
+
+
+class _Interpretation(NamedTuple):
+    """What a cell means.
+
+    Attributes:
+        value: None if the cell is invalid.
+        reading: Goes into the digest of a load if another file or format could give the cell another value.
+    """
+
+    value: Any
+    clue: Clue | None = None
+    reading: str = ""
+
+
+class CellReaders:
+    """The readers for one pass over a file. They add to two lists, which the caller empties after each row.
+
+    Attributes:
+        clues: Filled only if the pass collects evidence.
+        readings: The values that depend on a convention or on the format.
+    """
+
+    def __init__(
+        self,
+        file_format: FileFormat,
+        conventions: Mapping[str, str],
+        assumed: Container[str],
+        *,
+        is_json: bool,
+        collects_clues: bool,
+    ) -> None:
+        """``conventions`` are those that are settled, by field. Other fields are read with the ``assumed`` ones."""
+        self.clues: list[Clue] = []
+        self.readings: list[str] = []
+        self._format = file_format
+        self._conventions = conventions
+        self._assumed = assumed
+        self._is_json = is_json
+        self._collects_clues = collects_clues
+
+    def for_field(self, field: Field) -> CellReader:
+        """The reader of a field's cells that are not empty."""
+        if field.raw_notation is not None:
+            read_text = self._raw_reader(field)
+        elif field.type.notation is not None:
+            read_text = self._with_shortcut(field, self._reader(field))
+        elif field.type is STRING and not self._is_json:
+            return str
+        else:
+            read_text = field.type.convert
+        return partial(self._read_json, field, read_text) if self._is_json else read_text
+
+    def _read_json(self, field: Field, read_text: CellReader, value: object) -> object:
+        if isinstance(value, str):
+            return read_text(value)
+        if type(value) in {int, float, Decimal}:
+            if field.type.notation is DATES and self._format.date_format is not None:
+                return read_text(str(value))
+            if field.takes_timestamps:
+                return value
+        return field.type.convert(value)
+
+    def _reader(self, field: Field) -> CellReader:
+        interpret = lru_cache(_CACHED_CELLS)(partial(self._interpret, field))
+
+        def read(cell: str) -> object:
+            cell = cell.strip()
+            if len(cell) > LONGEST_VALUE:
+                raise ValueError
+            value, clue, reading = interpret(cell)
+            if clue:
+                self.clues.append(clue)
+            if reading:
+                self.readings.append(reading)
+            if value is None:
+                raise ValueError
+            return value
+
+        return read
+
+    def _with_shortcut(self, field: Field, read: CellReader) -> CellReader:
+        """Most cells are in a form that Python parses by itself, several times as fast."""
+        if field.type in _PLAIN_NUMBER_TYPES:
+            return self._with_plain_numbers(field, read)
+        if field.type is DATE and self._format.date_format in {None, ISO_DATE_FORMAT}:
+            is_plain = _PLAIN_DATE.fullmatch
+            parse = date.fromisoformat
+            return lambda cell: parse(cell) if is_plain(cell) else read(cell)
+        return read
+
+    def _with_plain_numbers(self, field: Field, read: CellReader) -> CellReader:
+        stated = DECIMAL_MARKS.get(self._format.decimal or "")
+        assumed = DECIMAL_POINT if DECIMAL_POINT in self._assumed else DECIMAL_COMMA
+        convention = stated or self._conventions.get(field.name, assumed)
+        match_plain = (_PLAIN_INTEGER if field.type is INTEGER else _PLAIN_NUMBERS[convention]).fullmatch
+        parse = _PLAIN_NUMBER_TYPES[field.type]
+        has_comma = convention == DECIMAL_COMMA
+        proof = Clue(field, NUMBERS, "", {convention: None}) if self._collects_clues and not stated else None
+
+        def read_number(cell: str) -> object:
+            match = match_plain(cell)
+            if match is None:
+                return read(cell)
+            if proof and match[1]:
+                self.clues.append(proof)
+            return parse(cell.replace(",", ".") if has_comma else cell)
+
+        return read_number
+
+    def _interpret(self, field: Field, cell: str) -> _Interpretation:
+        notation = field.type.notation
+        assert notation is not None  # noqa: S101 - other fields have no such reader
+        readings = notation.readings(cell)
+        clue = None
+        if self._is_stated(notation):
+            meant = self._stated_value(notation, cell, readings, is_timestamp=field.type is not DATE)
+        else:
+            meant = self._guessed_value(field, readings)
+            clue = _clue(field, notation, cell, readings) if self._collects_clues else None
+        if meant is None or (field.type is INTEGER and is_shortened(meant)):
+            return _Interpretation(None, clue)
+        try:
+            return _Interpretation(field.type.convert(meant), clue, _reading(meant, readings))
+        except ValueError:
+            return _Interpretation(None, clue)
+
+    def _is_stated(self, notation: Notation) -> bool:
+        return (self._format.decimal if notation is NUMBERS else self._format.date_format) is not None
+
+    def _stated_value(self, notation: Notation, cell: str, readings: dict[str, Any], *, is_timestamp: bool) -> Any:  # noqa: ANN401 - of the notation
+        if notation is NUMBERS:
+            return readings.get(DECIMAL_MARKS[self._format.decimal or ""])
+        return read_date(cell, self._format.date_format or "", is_timestamp=is_timestamp)
+
+    def _guessed_value(self, field: Field, readings: dict[str, Any]) -> Any:  # noqa: ANN401 - of the notation
+        if field.name in self._conventions:
+            return readings.get(self._conventions[field.name])
+        assumed = [value for convention, value in readings.items() if convention in self._assumed]
+        return next(iter(assumed or readings.values()), None)
+
+    def _raw_reader(self, field: Field) -> CellReader:
+        """The model parses this field itself, so a cell is converted only if the format says how."""
+        notation = field.raw_notation
+        assert notation is not None  # noqa: S101 - as above
+
+        def read_stated(cell: str) -> object:
+            readings = notation.readings(cell)
+            meant = self._stated_value(notation, cell, readings, is_timestamp=True)
+            if meant is None:
+                if readings:
+                    raise ValueError
+                return cell
+            self.readings.append(_reading(meant, readings))
+            if isinstance(meant, datetime) and field.declared_type is DATE:
+                with suppress(ValueError):
+                    return DATE.convert(meant)
+            # A validator that expects a decimal comma would silently turn the string "2.5" into 25.
+            return cell.replace(",", "") if notation is NUMBERS and self._format.decimal == "." else meant
+
+        def read_guessed(cell: str) -> str:
+            if clue := _clue(field, NUMBERS, cell, number_readings(cell)):
+                self.clues.append(clue)
+            return cell
+
+        if self._is_stated(notation):
+            return read_stated
+        return read_guessed if notation is NUMBERS and self._collects_clues else str
+
+
+def _clue(field: Field, notation: Notation, cell: str, readings: dict[str, Any]) -> Clue | None:
+    if notation is DATES and (dotted_readings := DOTTED_DATES.readings(cell)):
+        notation = DOTTED_DATES
+        readings = dotted_readings
+    return Clue(field, notation, cell, readings) if len(readings) == 1 or is_ambiguous(readings) else None
+
+
+def _reading(meant: object, readings: dict[str, Any]) -> str:
+    """Stored digests depend on this spelling. A stated format that agrees with a guess gives the same one."""
+    return "" if set(readings.values()) == {meant} else f"{meant};"

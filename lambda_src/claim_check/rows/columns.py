@@ -1,0 +1,100 @@
+"""The names that a handler has stated for columns, and which column fills which field."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Mapping, Sequence
+from typing import Final
+
+from claim_check.errors import InvalidPayload, InvalidSetting
+from claim_check.payloads.file_format import FileFormat
+from claim_check.rows.models import Field, Model
+from claim_check.rows.names import column_key, match_key
+
+NAME_CHARACTERS_SHOWN: Final = 60
+
+_BRACKETS: Final = re.compile(r"\([^()]*\)|\[[^][]*\]")
+_PUNCTUATION: Final = re.compile(r"\W")
+
+
+class StatedColumns:
+    """`FileFormat.columns`. The name of an ignored column is empty.
+
+    Attributes:
+        listed: The names for a file without a header; otherwise empty.
+        renames: The new names by those in the file.
+    """
+
+    def __init__(self, file_format: FileFormat, model: Model | None) -> None:
+        """Raises `InvalidSetting` if the names do not fit the model."""
+        columns = file_format.columns or {}
+        self.renames = dict(sorted(columns.items())) if isinstance(columns, Mapping) else {}
+        self.listed = [] if isinstance(columns, Mapping) else [name or "" for name in columns]
+        self._by_key = {column_key(old): new or "" for old, new in self.renames.items()}
+        self._model = model
+        if model is not None:
+            self._require_fit(model)
+
+    def new_name(self, column: str, default: str) -> str:
+        """The name that is stated for a column of the file, or the default."""
+        if column in self.renames:
+            return self.renames[column] or ""
+        return self._by_key.get(column_key(column), default) if self._by_key else default
+
+    def require_renamed(self, header: Sequence[str], line: int) -> None:
+        """Raise `InvalidPayload` if the header has no column for one of the new names."""
+        names = {match_key(self.new_name(column, column)) for column in header}
+        if absent := [old for old, new in self.renames.items() if new and match_key(new) not in names]:
+            raise InvalidPayload(
+                f"payload: line {line}: the header lacks the columns {', '.join(map(repr, absent))}. Fix: add them to "
+                "the file, or correct FileFormat(columns=...), whose keys are the names in the file"
+            )
+
+    def require_no_similar(self, columns: Sequence[str], place: str) -> None:
+        """Raise `InvalidPayload` if a field would get its default although a column seems to be meant for it."""
+        if self._model is None or self._model.sees_extras:
+            return
+        if similar := self.similar(columns, self._model):
+            column, field = next(iter(similar.items()))
+            raise InvalidPayload(
+                f"payload: {place} has no column {field!r}, but has {column!r}. Fix: pass "
+                f"format={FileFormat(columns=self.renames | similar)}, or map that column to None to ignore it"
+            )
+
+    def similar(self, columns: Iterable[str], model: Model) -> dict[str, str]:
+        """Unused columns, each with the unfilled field that it names apart from punctuation or a part in brackets."""
+        fields = {column: model.field_for(self.new_name(column, column)) for column in columns}
+        filled = {field.name for field in fields.values() if field}
+        similar = {}
+        for column, used_by in fields.items():
+            if used_by or len(column) > NAME_CHARACTERS_SHOWN or not self.new_name(column, column):
+                continue
+            for spelling in (column, _BRACKETS.sub("", column)):
+                field = model.field_for(_PUNCTUATION.sub("", spelling))
+                if field and field.name not in filled:
+                    similar[column] = field.name
+                    filled.add(field.name)
+                    break
+        return similar
+
+    def _require_fit(self, model: Model) -> None:
+        unknown = [name for name in self.renames.values() if name and not model.field_for(name)]
+        if unknown and not model.sees_extras:
+            raise InvalidSetting(
+                f"rows(): the format renames a column to {unknown[0]!r}, which is not a field of the model. "
+                "Fix: map each name in the file to a field, or to None to ignore the column"
+            )
+        filled = {field.name for field in map(model.field_for, self.listed) if field}
+        if self.listed and (missing := [name for name in model.required if name not in filled]):
+            raise InvalidSetting(
+                f"rows(): the format's columns lack {', '.join(missing)}. Fix: add them, or give these fields a default"
+            )
+
+
+def fields_of(columns: Sequence[str], model: Model) -> list[Field | None]:
+    """The field that each column fills. A column with a field's exact name wins over those that only resemble it."""
+    fields = [model.field_for(column) if column else None for column in columns]
+    return [
+        None if field and field.name != column and field.name in columns else field
+        for column, field in zip(columns, fields, strict=True)
+    ]

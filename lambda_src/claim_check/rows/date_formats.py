@@ -1,0 +1,42 @@
+"""Dates in a stated format, and the formats to suggest for a cell."""
+
+from __future__ import annotations
+
+import re
+from contextlib import suppress
+from datetime import datetime
+from typing import Final
+
+from claim_check.rows.notations import iso_reading, read_time
+
+ISO_DATE_FORMAT: Final = "%Y-%m-%d"
+
+_TIME_DIRECTIVE: Final = re.compile(r"%[HIXc]")
+_DATE_AND_TIME: Final = re.compile(r"(?P<date>.+?)(?:,? +|T)(?P<time>\d\d?:\d\d.*)")
+
+_ORDERS: Final = ("%d %m %Y", "%m %d %Y", "%d %m %y", "%m %d %y", "%d %b %y", "%d %B %y", "%d %b %Y", "%d %B %Y")
+_SUGGESTED_FORMATS: Final = (
+    *(order.replace(" ", mark) for mark in ("/", "-", ".", ". ", " ") for order in _ORDERS),
+    *("%d%b%Y", "%d%b%y", "%b %d, %y", "%A, %B %d, %Y", "%a, %d %b %Y"),
+)
+
+
+def read_date(cell: str, date_format: str, *, is_timestamp: bool) -> datetime | None:
+    """The date and time of a cell; None if it contradicts the format.
+
+    A file has only one format for its dates and its timestamps, so one without a time of day leaves that part open.
+    """
+    with suppress(ValueError):
+        return datetime.strptime(cell, date_format)  # noqa: DTZ007 - naive unless the file has offsets
+    if _TIME_DIRECTIVE.search(date_format) or not (match := _DATE_AND_TIME.fullmatch(cell)):
+        return None
+    with suppress(ValueError):
+        day = datetime.strptime(match["date"], date_format)  # noqa: DTZ007 - only its date
+        return datetime.combine(day, read_time(match["time"]))
+    return iso_reading(cell) if is_timestamp else None
+
+
+def formats_for(cell: str) -> list[str]:
+    """The common formats that can read a cell, with the day first before the month first."""
+    formats = [candidate for candidate in _SUGGESTED_FORMATS if read_date(cell, candidate, is_timestamp=False)]
+    return formats[:2]

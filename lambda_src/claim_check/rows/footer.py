@@ -1,0 +1,40 @@
+"""The lines after the data of a file."""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Iterator
+from contextlib import suppress
+from typing import Final, TypeVar
+
+from claim_check.errors import InvalidPayload
+from claim_check.payloads.file_format import FileFormat
+
+_Record = TypeVar("_Record")
+
+MAX_GUESSED_FOOTER_ROWS: Final = 10
+
+
+def without_footer(records: Iterator[tuple[int, _Record]], footer_rows: int | None) -> Iterator[tuple[int, _Record]]:
+    """The records that begin at least ``footer_rows`` lines above the last one."""
+    return _held_back(records, footer_rows) if footer_rows else records
+
+
+def _held_back(records: Iterator[tuple[int, _Record]], lines: int) -> Iterator[tuple[int, _Record]]:
+    held: deque[tuple[int, _Record]] = deque()
+    for record in records:
+        held.append(record)
+        while held[0][0] + lines <= record[0]:
+            yield held.popleft()
+
+
+def footer_from(first_line: int, records: Iterator[tuple[int, object]]) -> FileFormat | None:
+    """The format whose footer begins on this line, if that is near the end of the file."""
+    with suppress(InvalidPayload):  # a fault further down
+        rows = 0
+        for line, _ in records:
+            rows = line - first_line + 1
+            if rows > MAX_GUESSED_FOOTER_ROWS:
+                return None
+        return FileFormat(footer_rows=rows)
+    return None

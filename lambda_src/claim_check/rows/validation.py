@@ -1,0 +1,167 @@
+"""Checks the rows of a file against the model, and settles the conventions that the format leaves open."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from functools import cache
+from typing import Any
+
+from claim_check.payloads.file_format import FileFormat
+from claim_check.rows.cell_readers import CellReaders, Clue
+from claim_check.rows.conventions import ColumnEvidence
+from claim_check.rows.formats import Table
+from claim_check.rows.instances import InstancePlanner
+from claim_check.rows.models import Model
+from claim_check.rows.notations import (
+    DAY_FIRST,
+    DECIMAL_COMMA,
+    DECIMAL_POINT,
+    DOTTED_DATES,
+    MONTH_FIRST,
+    is_ambiguous,
+)
+from claim_check.rows.rejects import InvalidRow, Rejects
+
+
+class TypedRows:
+    """The rows of a table as instances of a model.
+
+    Attributes:
+        guesses: For each column whose values depend on a guess, the format that states it.
+    """
+
+    def __init__(self, table: Table, model: Model, file_format: FileFormat) -> None:
+        self.guesses: list[FileFormat] = []
+        self._table = table
+        self._model = model
+        self._format = file_format
+        self._conventions: dict[str, str] = {}
+        marks = [DECIMAL_POINT, DECIMAL_COMMA]
+        if table.usual_for_numbers == DECIMAL_COMMA:
+            marks.reverse()
+        self._assumptions = [(mark, order) for mark in marks for order in (DAY_FIRST, MONTH_FIRST)]
+
+    def check(self, rejects: Rejects) -> None:
+        """Reject the rows that do not fit. A convention can reject more, which then no longer count as evidence.
+
+        Raises:
+            InvalidPayload: A column is ambiguous. Rejecting its rows would drop data that is valid.
+        """
+        while self._settle(self._check_rows(rejects)):
+            pass
+
+    def reader(self) -> tuple[Callable[[Any], Any], list[str]]:
+        """For one pass over the checked rows: what builds each instance, and the list to which it adds readings."""
+        build, readers = self._builder(self._assumptions[0], collects_clues=False)
+        return build, readers.readings
+
+    def _builder(self, assumed: tuple[str, str], *, collects_clues: bool) -> tuple[Callable[[Any], Any], CellReaders]:
+        is_json = self._table.is_json
+        readers = CellReaders(self._format, self._conventions, assumed, is_json=is_json, collects_clues=collects_clues)
+        return self._table.builder(InstancePlanner(self._model, self._format, readers, is_json=is_json)), readers
+
+    def _check_rows(self, rejects: Rejects) -> _Evidence:
+        evidence = _Evidence(self._table)
+        builder_for = cache(lambda assumed: self._builder(assumed, collects_clues=True))
+        build, readers = builder_for(self._assumptions[0])
+        clues = readers.clues
+        readings = readers.readings
+        rejected_lines = rejects.lines()
+        for line, record in self._table.records():
+            if line in rejected_lines:
+                continue
+            try:
+                instance = build(record)
+            except InvalidRow as error:
+                if not self._fits_otherwise(line, record, clues, builder_for, evidence):
+                    evidence.add_rejected(line, clues)
+                    rejects.add(line, self._table.cells(record), error)
+                clues.clear()
+            else:
+                if clues:
+                    evidence.add(line, clues, instance)
+                    clues.clear()
+            if readings:
+                readings.clear()
+        return evidence
+
+    def _fits_otherwise(
+        self,
+        line: int,
+        record: object,
+        clues: list[Clue],
+        builder_for: Callable[[tuple[str, str]], tuple[Callable[[Any], Any], CellReaders]],
+        evidence: _Evidence,
+    ) -> bool:
+        """Count a row as evidence if it fits the model under another convention that is still open."""
+        if not any(self._is_open(clue) for clue in clues):
+            return False
+        for assumed in self._assumptions[1:]:
+            build, readers = builder_for(assumed)
+            readers.clues.clear()
+            readers.readings.clear()
+            try:
+                instance = build(record)
+            except InvalidRow:
+                continue
+            evidence.add(line, readers.clues, instance)
+            return True
+        return False
+
+    def _is_open(self, clue: Clue) -> bool:
+        return clue.field.name not in self._conventions and is_ambiguous(clue.readings)
+
+    def _settle(self, evidence: _Evidence) -> bool:
+        """Decide from the checked rows, and return whether they must be checked again under that decision."""
+        self.guesses = []
+        is_new = False
+        for (name, _), column in evidence.columns.items():
+            convention = column.convention()
+            if convention is None:
+                continue
+            if column.has_ambiguous_cells:
+                self.guesses.append(column.format_for(convention))
+            if column.chooses_values and name not in self._conventions:
+                self._conventions[name] = convention
+                is_new = True
+        return is_new
+
+
+class _Evidence:
+    """The evidence of one pass.
+
+    Attributes:
+        columns: By field name. A field's dates with dots count as a column of their own.
+    """
+
+    def __init__(self, table: Table) -> None:
+        self.columns: dict[tuple[str, bool], ColumnEvidence] = {}
+        self._table = table
+
+    def add(self, line: int, clues: list[Clue], instance: object) -> None:
+        for clue in clues:
+            if clue.field.raw_notation is None or not _was_parsed_by_validator(clue, instance):
+                self._add(line, clue)
+
+    def add_rejected(self, line: int, clues: list[Clue]) -> None:
+        """A date with dots and the month first is always a reject, but it casts doubt on the others."""
+        for clue in clues:
+            if clue.notation is DOTTED_DATES and DAY_FIRST not in clue.readings:
+                self._add(line, clue)
+
+    def _add(self, line: int, clue: Clue) -> None:
+        key = (clue.field.name, clue.notation is DOTTED_DATES)
+        if key not in self.columns:
+            table = self._table
+            self.columns[key] = ColumnEvidence(
+                clue.field, clue.notation, table.usual_for_numbers, is_json=table.is_json
+            )
+        self.columns[key].add(line, clue)
+
+
+def _was_parsed_by_validator(clue: Clue, instance: object) -> bool:
+    """Whether an ambiguous cell got another value than pydantic gives it, which reads ``1.250`` as 1.25."""
+    if len(clue.readings) == 1:
+        return False
+    value = getattr(instance, clue.field.attribute, None)
+    return "," in clue.cell or value not in (clue.readings[DECIMAL_POINT], float(clue.readings[DECIMAL_POINT]))
