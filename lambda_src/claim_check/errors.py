@@ -43,8 +43,8 @@ Error messages never contain payloads, object keys, or presigned URLs.
 from __future__ import annotations
 
 import time
-from http import HTTPStatus
 from collections.abc import Sequence
+from http import HTTPStatus
 from json import JSONDecodeError
 from typing import Any, ClassVar, Final, Literal
 

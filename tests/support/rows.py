@@ -23,10 +23,10 @@ def read(content, model=None, **options):
         return items
 
 
-def read_with_rejects(content, model=None):
+def read_with_rejects(content, model=None, **options):
     """The rows and the rejects."""
     with opened(content) as stream:
-        rows = stream.rows(model, max_rejects=100)
+        rows = stream.rows(model, max_rejects=100, **options)
         items = list(rows)
         assert len(rows) == len(items)
         assert SECRET not in str(rows.rejects)

@@ -16,6 +16,7 @@ from claim_check.aws.failures import code_of, kind_of, status_of
 from claim_check.dynamodb.items import MAX_DIGITS
 from claim_check.dynamodb.transaction import TableWrite
 from claim_check.errors import ClaimCheckError, CommitFailed, ReadRefused, Unavailable
+from claim_check.messages.values import shown_name
 from claim_check.tables import plain
 
 if TYPE_CHECKING:
@@ -278,7 +279,7 @@ def write(
     try:
         answer = _whole(call(**_request(change), ReturnValues=returned, ReturnValuesOnConditionCheckFailure="ALL_OLD"))
     except (ClientError, BotoCoreError) as error:
-        return _refusal(error, refused, invalid, denied=_denied(error, change.table))
+        return _refusal(error, refused, invalid, detail=_denied(error, change.table))
     return from_dynamodb(answer.get("Attributes", {}))
 
 
@@ -326,8 +327,26 @@ def transact(client: DynamoDBClient, writes: Sequence[TableWrite], *, token: str
     except (ClientError, BotoCoreError) as error:
         if isinstance(error, ClientError) and code_of(error) in _NOT_ALLOWED:
             raise CommitFailed(_not_allowed(error, writes)) from None
-        return _refusal(error, CommitFailed)
+        return _refusal(error, CommitFailed, detail=_empty_attributes(error, writes))
     return None
+
+
+def _empty_attributes(error: ClientError | BotoCoreError, writes: Sequence[TableWrite]) -> str:
+    """The likely cause of an invalid write: only the table knows its indexes, whose keys cannot be NULL or empty."""
+    if not isinstance(error, ClientError):
+        return ""
+    response: Any = error.response
+    codes = [reason.get("Code") for reason in response.get("CancellationReasons", [])]
+    suspects = [change for change, code in zip(writes, codes, strict=False) if code == "ValidationError"]
+    if code_of(error) == "ValidationException":
+        suspects = list(writes)
+    for change in suspects:
+        if empty := [name for name, value in (change.item or change.values).items() if value is None or value == ""]:
+            return (
+                f". Table {change.table} was given None or an empty string for {', '.join(map(shown_name, empty))}. "
+                "Fix: if that is the key of an index, leave the attribute out of the item"
+            )
+    return ""
 
 
 def _not_allowed(error: ClientError, writes: Sequence[TableWrite]) -> str:
@@ -379,7 +398,7 @@ def _refusal(
     refused: type[ClaimCheckError],
     invalid: type[ClaimCheckError] | None = None,
     *,
-    denied: str = "",
+    detail: str = "",
 ) -> ConditionFailed:
     """The condition that rejected a write; the first write's is reported before any other.
 
@@ -404,7 +423,7 @@ def _refusal(
         raise Unavailable(f"DynamoDB: {cause}, HTTP {status_of(error)}") from None
     if cause in _INVALID:
         refused = invalid or refused
-    raise refused(f"DynamoDB rejected the write: {cause}, HTTP {status_of(error)}{denied}") from None
+    raise refused(f"DynamoDB rejected the write: {cause}, HTTP {status_of(error)}{detail}") from None
 
 
 def _denied(error: ClientError | BotoCoreError, table: str) -> str:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import Final, TypeVar
 
-from claim_check.errors import CommitFailed, ConsumeError, Unavailable
+from claim_check.errors import CommitFailed, ConsumeError, TransactionLimit, Unavailable
 from claim_check.retry import Backoff
 from claim_check.runtime import Deadline, Runtime
 from claim_check.telemetry.spans import span
@@ -33,6 +33,10 @@ class TransactionConflict(CommitUnavailable):
 
 class Deadlock(TransactionConflict):
     """Two transactions waited for each other's locks."""
+
+
+class EmptyKey(TransactionLimit):
+    """A key attribute is None or empty. In a load of a file's rows, that is the file's fault."""
 
 
 def commit(

@@ -15,7 +15,7 @@ from typing import Final
 
 from claim_check import errors
 from claim_check.consume.calling import functions_of
-from claim_check.consume.commit import CommitUnavailable, Deadlock, TransactionConflict
+from claim_check.consume.commit import CommitUnavailable, Deadlock, EmptyKey, TransactionConflict
 from claim_check.consume.inbox import PAUSED, RERUN, InboxRow
 from claim_check.consume.outcomes import Outcome
 from claim_check.consume.races import NoTimeAfterRace
@@ -44,7 +44,14 @@ _CONSUME_ERRORS: Final = {
     value for value in vars(errors).values() if isinstance(value, type) and issubclass(value, ConsumeError)
 }
 _RAISED_BY_HANDLERS: Final = {ConsumeError, PermanentError, errors.HandlerFailed, RetryLater}
-_RAISED_BY_COMMITS: Final = {CommitUnavailable, Deadlock, NoTimeAfterRace, TransactionConflict, errors.TransactionLimit}
+_RAISED_BY_COMMITS: Final = {
+    CommitUnavailable,
+    Deadlock,
+    EmptyKey,
+    NoTimeAfterRace,
+    TransactionConflict,
+    errors.TransactionLimit,
+}
 _RAISED_BY_WEBHOOKS: Final = {ScheduledFailure, ScheduledPause, ScheduleOver}
 
 _LIBRARY_ERRORS: Final = (

@@ -8,6 +8,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, Final, Literal, Protocol, TypeAlias, Union
 
+from claim_check.consume.commit import EmptyKey
 from claim_check.dynamodb import items
 from claim_check.errors import TransactionLimit
 from claim_check.limits import DYNAMODB_MAX_ITEM_BYTES
@@ -219,6 +220,12 @@ def _explained(table: Table, argument: str) -> Iterator[None]:
 
 def _checked_key(table: Table, attributes: Mapping[str, Any]) -> dict[str, Any]:
     key = table.key_of(attributes)
+    for name, value in key.items():
+        if value is None or value == "":
+            raise EmptyKey(
+                f"table {table.name}: {name} is a key attribute, but is {'None' if value is None else 'empty'}. "
+                "Fix: reject such a row in your model, skip it, or use a placeholder"
+            )
     items.check_key_attribute(table.partition_key, key[table.partition_key], items.PARTITION_KEY_MAX_BYTES)
     if table.sort_key is not None:
         items.check_key_attribute(table.sort_key, key[table.sort_key], items.SORT_KEY_MAX_BYTES)

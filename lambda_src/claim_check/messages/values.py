@@ -48,6 +48,11 @@ class UnsupportedValue(Exception):
         return path.removeprefix(".")
 
 
+def shown_name(name: str) -> str:
+    """The name of an item's attribute in an error, or ``*`` if it may be data."""
+    return name if _TOP_NAME.fullmatch(name) else "*"
+
+
 def simplified(value: Any, *, mode: Literal["python", "json"] = "python") -> Any:  # noqa: ANN401 - any value
     """A simpler form of a value that is no text, number or container. What it contains is not converted.
 

@@ -43,6 +43,7 @@ class ColumnEvidence:
         self._proofs: dict[str, int] = {}
         self._first_proof_lines: dict[str, int] = {}
         self._only_whole_readings: Counter[str] = Counter()
+        self._rejected_conventions: set[str] = set()
         self._ambiguous_cells = 0
         self._first_ambiguous_line = 0
         self._has_ambiguous_comma = False
@@ -80,6 +81,13 @@ class ColumnEvidence:
             if len(whole) == 1:
                 self._only_whole_readings.update(whole)
 
+    def add_rejected(self, line: int, clue: Clue) -> None:
+        """A rejected row proves nothing, but a cell that caused the reject can cast doubt on the others."""
+        if self._notation is DOTTED_DATES and DAY_FIRST not in clue.readings:
+            self.add(line, clue)
+        elif self._field.type is INTEGER and len(clue.readings) == 1:
+            self._rejected_conventions.update(clue.readings)
+
     def convention(self) -> str | None:
         """The convention of the column; None if no cell depends on it or contradicts it.
 
@@ -92,7 +100,7 @@ class ColumnEvidence:
             return DAY_FIRST if self._notation is DOTTED_DATES else DECIMAL_POINT
         counts = Counter(self._proofs)
         for convention, count in self._only_whole_readings.items():
-            if self._proofs.keys() <= {convention}:
+            if self._proofs.keys() | self._rejected_conventions <= {convention}:
                 counts[convention] += count
         for convention, count in counts.items():
             if self._is_settled(convention, proofs=count, strays=counts.total() - count):

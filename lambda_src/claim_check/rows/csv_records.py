@@ -82,8 +82,7 @@ def read_records(
                 open_row_characters = 0
             open_row_characters += sum(map(len, lines[max(0, row_line - next_line) :]))
             next_line += len(lines)
-            if open_row_characters > MAX_ROW_CHARACTERS:
-                raise _long_row_error(row_line)
+            _require_short(row_line, open_row_characters)
 
     reader = _reader(chain.from_iterable(lines_by_block()), dialect)
     strip = str.strip
@@ -91,8 +90,7 @@ def read_records(
         for row in reader:
             last_line = reader.line_num + skipped_lines
             if last_line > row_line:
-                if sum(map(len, row)) + len(row) > MAX_ROW_CHARACTERS:
-                    raise _long_row_error(row_line)
+                _require_short(row_line, sum(map(len, row)) + len(row))
                 if check_multiline:
                     check_multiline(row_line, row)
             cells = [*map(strip, row)]
@@ -120,6 +118,11 @@ def _with_literal_escapes(block: str, dialect: Dialect) -> str:
     escape = re.escape(dialect.escape)
     pattern = rf"({escape}[\n{re.escape(''.join(dialect))}])|{escape}"
     return re.sub(pattern, lambda match: match[1] or 2 * dialect.escape, block)
+
+
+def _require_short(line: int, characters: int) -> None:
+    if characters > MAX_ROW_CHARACTERS:
+        raise _long_row_error(line)
 
 
 def _long_row_error(line: int) -> InvalidPayload:

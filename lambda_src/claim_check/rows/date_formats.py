@@ -14,7 +14,11 @@ ISO_DATE_FORMAT: Final = "%Y-%m-%d"
 _TIME_DIRECTIVE: Final = re.compile(r"%[HIXc]")
 _DATE_AND_TIME: Final = re.compile(r"(?P<date>.+?)(?:,? +|T)(?P<time>\d\d?:\d\d.*)")
 
-_ORDERS: Final = ("%d %m %Y", "%m %d %Y", "%d %m %y", "%m %d %y", "%d %b %y", "%d %B %y", "%d %b %Y", "%d %B %Y")
+_FORMATS_SHOWN: Final = 3
+_ORDERS: Final = (
+    *("%d %m %Y", "%m %d %Y", "%d %m %y", "%m %d %y", "%y %m %d"),
+    *("%d %b %Y", "%d %B %Y", "%d %b %y", "%d %B %y"),
+)
 _SUGGESTED_FORMATS: Final = (
     *(order.replace(" ", mark) for mark in ("/", "-", ".", ". ", " ") for order in _ORDERS),
     *("%d%b%Y", "%d%b%y", "%b %d, %y", "%A, %B %d, %Y", "%a, %d %b %Y"),
@@ -39,4 +43,4 @@ def read_date(cell: str, date_format: str, *, is_timestamp: bool) -> datetime | 
 def formats_for(cell: str) -> list[str]:
     """The common formats that can read a cell, with the day first before the month first."""
     formats = [candidate for candidate in _SUGGESTED_FORMATS if read_date(cell, candidate, is_timestamp=False)]
-    return formats[:2]
+    return formats[:_FORMATS_SHOWN]

@@ -123,7 +123,7 @@ def _may_be_title(records: Sequence[Record], index: int) -> bool:
     rows_below = len(records) - index - 1
     if rows_below > 2 and _heads_values(records, index + 1):  # noqa: PLR2004 - one row below both is no evidence
         return True
-    if rows_below == 1 or _filled(cells) == 1:
+    if rows_below == 1 or _filled(cells) == 1 or _filled(records[index + 1][1]) < _filled(cells):
         return False
     is_set_apart = _follows_empty_row(records, index + 1) and not _follows_empty_row(records, index + 2)
     return is_set_apart or cells[0].startswith("# ")

@@ -48,7 +48,7 @@ class InstancePlanner:
     def __init__(self, model: Model, file_format: FileFormat, readers: CellReaders, *, is_json: bool) -> None:
         self._model = model
         self._format = file_format
-        self._nulls = file_format.nulls or ()
+        self._nulls = tuple(file_format.nulls or ())
         self._is_json = is_json
         self._readings = readers.readings
         self._readers = {field.name: readers.for_field(field) for field in model.fields}

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import dataclasses
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final, Generic, TypeVar
 
@@ -74,20 +74,10 @@ class Rows(Generic[_Row_co]):
 
     def __iter__(self) -> Iterator[_Row_co]:
         """Each accepted row, in the order of the file."""
-        build, readings = self._reader()
-        rejected_lines = self._rejected_lines
-        for line, record in self._table.records():
-            if line not in rejected_lines:
-                try:
-                    row = build(record)
-                except InvalidRow as error:
-                    raise _no_longer_valid(line, error) from error
-                if readings:
-                    readings.clear()
-                yield row
+        return self._built(self._table.records())
 
-    def __claim_check_sources__(self) -> Iterator[tuple[_Row_co, str, int, str]]:
-        """For ``tx.load``: each accepted row, its cells whatever the model, its line, and how they were read."""
+    def __claim_check_sources__(self) -> Iterator[tuple[_Row_co, str, int, str, object]]:
+        """For ``tx.load``: see `claim_check.consume.loads.items.RowSource`."""
         build, readings = self._reader()
         heading = self._table.heading
         source = self._table.source
@@ -98,9 +88,30 @@ class Rows(Generic[_Row_co]):
                     row = build(record)
                 except InvalidRow as error:
                     raise _no_longer_valid(line, error) from error
-                yield row, heading + source(record), line, "".join(readings)
+                yield row, heading + source(record), line, "".join(readings), record
                 readings.clear()
                 heading = ""
+
+    def __claim_check_rebuild__(self, records: list[tuple[int, object]]) -> list[_Row_co]:
+        """For ``tx.load``: likewise."""
+        return list(self._built(records))
+
+    def __claim_check_format__(self) -> str:
+        """For ``tx.load``: likewise."""
+        return "" if self._format == _NOTHING_STATED else repr(self._format)
+
+    def _built(self, records: Iterable[tuple[int, object]]) -> Iterator[_Row_co]:
+        build, readings = self._reader()
+        rejected_lines = self._rejected_lines
+        for line, record in records:
+            if line not in rejected_lines:
+                try:
+                    row = build(record)
+                except InvalidRow as error:
+                    raise _no_longer_valid(line, error) from error
+                if readings:
+                    readings.clear()
+                yield row
 
     def _reader(self) -> tuple[Callable[[Any], Any], list[str]]:
         if self._typed is not None:

@@ -141,22 +141,20 @@ class _Evidence:
     def add(self, line: int, clues: list[Clue], instance: object) -> None:
         for clue in clues:
             if clue.field.raw_notation is None or not _was_parsed_by_validator(clue, instance):
-                self._add(line, clue)
+                self._column(clue).add(line, clue)
 
     def add_rejected(self, line: int, clues: list[Clue]) -> None:
-        """A date with dots and the month first is always a reject, but it casts doubt on the others."""
         for clue in clues:
-            if clue.notation is DOTTED_DATES and DAY_FIRST not in clue.readings:
-                self._add(line, clue)
+            self._column(clue).add_rejected(line, clue)
 
-    def _add(self, line: int, clue: Clue) -> None:
+    def _column(self, clue: Clue) -> ColumnEvidence:
         key = (clue.field.name, clue.notation is DOTTED_DATES)
         if key not in self.columns:
             table = self._table
             self.columns[key] = ColumnEvidence(
                 clue.field, clue.notation, table.usual_for_numbers, is_json=table.is_json
             )
-        self.columns[key].add(line, clue)
+        return self.columns[key]
 
 
 def _was_parsed_by_validator(clue: Clue, instance: object) -> bool:

@@ -99,10 +99,11 @@ def test_a_row_that_does_not_fit_is_a_reject(model, row, reason):
     assert (len(rows), rejects) == (2, [(6, reason)])
 
 
-def test_an_index_column_needs_a_name_or_a_model():
+def test_the_index_column_of_pandas():
     content = ",article_name,cents\n0,tea,250\n"
     assert read(content, Sale) == [Sale("tea", "250")]
-    assert "line 2: column 1 has a value, but no name" in error_of(content, max_rejects=0)
+    assert read(content) == [{"column_1": "0", "article_name": "tea", "cents": "250"}]
+    assert "line 2: column 1 has a value, but no name" in error_of(content + ",jam,5\n", max_rejects=0)
 
 
 @pytest.mark.parametrize("model", [None, Sale])

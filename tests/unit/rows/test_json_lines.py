@@ -52,7 +52,7 @@ def test_json_values_keep_their_meaning(members, expected):
         (f'{{"order_id": {SECRET}}}', "is not valid JSON at character 14: Expecting value"),
         (f'["{SECRET}"]', "is not a JSON object"),
         ('{"order_id": 1, "order_id": 2}', "has the same key twice"),
-        ('{"order_id": 1, "orderId": 2}', "has column 'order_id' twice"),
+        ('{"Order ID": 1, "orderId": 2}', "has column 'order_id' twice"),
         ('{"order_id": NaN}', "has NaN or Infinity, which JSON does not allow"),
         ('{"order_id": true}', "column 'order_id' is not a whole number"),
         ('{"order_id": 1e999999}', "column 'order_id' is not a whole number"),

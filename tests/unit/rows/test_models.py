@@ -104,9 +104,9 @@ def test_a_cell_of_another_type_is_a_reject(model_of, kind, cell):
 )
 def test_another_row_settles_an_ambiguous_cell(model_of, kind, ambiguous, evidence, value):
     assert read(column(*[ambiguous] * 500, *[evidence] * 20), model_of(kind))[0].value == value
-    error = error_of(column(ambiguous), model_of(kind))
+    error = error_of(column(ambiguous.replace("234", "000")), model_of(kind))
     assert "line 2: column 'value' is ambiguous" in error
-    assert "in the handler, declare the field as str" in error
+    assert "Fix: pass format=FileFormat(" in error
     assert ambiguous not in error
 
 
@@ -118,9 +118,12 @@ def separated(separator, *cells):
     "kind, cells",
     [(Decimal, ["1.50", "2.25", "1,00"]), (date, ["13/01/2026", "14/01/2026", "01/15/2026"])],
 )
-def test_cells_that_disagree_make_the_file_invalid(model_of, kind, cells):
-    error = error_of(column(*cells), model_of(kind))
-    assert "line 4: column 'value' is written with" in error
+def test_a_stray_notation_is_a_reject_and_a_tie_makes_the_file_invalid(model_of, kind, cells):
+    rows, [(line, reason)] = read_with_rejects(column(*cells), model_of(kind))
+    assert (len(rows), line) == (2, 4)
+    assert reason.startswith("column 'value' is written with")
+    error = error_of(column(*cells[1:]), model_of(kind))
+    assert "line 3: column 'value' is written with" in error
     assert "on line 2" in error
 
 
@@ -144,8 +147,8 @@ def test_an_odd_cell_does_not_rescale_a_column(model_of, kind, separator, cells)
 @pytest.mark.parametrize(
     "separator, cells",
     [
-        (";", [*["1,250"] * 100, "2,5"]),
-        (",", [*["1.250"] * 100, "2.5"]),
+        (";", [*["1,250"] * 20, "2,5"]),
+        (",", [*["1.250"] * 20, "2.5"]),
         (",", ["1,250", "2,5", "3,75"]),
         ("\t", ["1.250", "2.5"]),
     ],
@@ -178,7 +181,7 @@ def test_a_column_with_a_default_can_be_missing_and_other_columns_are_ignored(mo
 
 
 def test_two_columns_for_one_field(model_of):
-    assert "columns 1 and 2 are both named 'id'" in error_of("id,I D,value\na,b,1\n", model_of(int))
+    assert "columns 1 and 2 are both named 'id'" in error_of("_id,I D,value\na,b,1\n", model_of(int))
 
 
 @pytest.mark.parametrize("decorate", [dataclass, pydantic.dataclasses.dataclass])
@@ -214,7 +217,7 @@ def test_aliases_constraints_and_validators_of_pydantic():
     content = "Order No,placed-on,price\n1,31.01.2020,$5\n0,31.01.2020,$5\n"
     [order], rejects = read_with_rejects(content, Order)
     assert (order.number, order.day, order.price) == (1, date(2020, 1, 31), 5)
-    assert rejects == [(3, "column 'No.': greater_than")]
+    assert rejects == [(3, "column 'No.': Input should be greater than 0")]
 
 
 def test_a_pydantic_model_decides_about_other_columns():
@@ -222,7 +225,9 @@ def test_a_pydantic_model_decides_about_other_columns():
         return pydantic.create_model("Row", __config__={"extra": extra}, id=(int, ...))
 
     assert read("id,Your Note\n1,x\n", model("allow"))[0].model_dump() == {"id": 1, "your_note": "x"}
-    assert "line 1: extra_forbidden" in error_of(f'{{"id": 1, "{SECRET}": 2}}', model("forbid"), max_rejects=0)
+    assert "line 1: Extra inputs are not permitted" in error_of(
+        f'{{"id": 1, "{SECRET}": 2}}', model("forbid"), max_rejects=0
+    )
 
 
 @pytest.mark.parametrize(

@@ -67,7 +67,7 @@ def test_a_tampered_payload_is_not_taken_for_a_malformed_one(world):
 
 def sources(content, model=None):
     with opened(content) as stream:
-        return [(source, line) for _, source, line, _ in stream.rows(model, 1).__claim_check_sources__()]
+        return [(source, line) for _, source, line, *_ in stream.rows(model, 1).__claim_check_sources__()]
 
 
 def test_a_source_depends_only_on_the_cells():
@@ -153,7 +153,7 @@ def test_the_deadline_ends_the_decompression_of_a_small_payload():
             raise DeadlineExceeded("time is up")
 
     stream = VerifiedStream(io.BytesIO(content), content_length=len(content), sha256=None, checkpoint=checkpoint)
-    with pytest.raises(DeadlineExceeded):
+    with pytest.raises(DeadlineExceeded, match=r"validating the file.*timeout, or its memory_size_mib"):
         stream.rows()
 
 

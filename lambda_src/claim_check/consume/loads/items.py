@@ -5,17 +5,18 @@ from __future__ import annotations
 import copy
 import pickle
 from collections.abc import Callable, Iterable, Iterator
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
+from functools import partial
 from itertools import islice
-from typing import Any, Final
+from typing import Any, Final, Protocol, TypeAlias, runtime_checkable
 
 from claim_check.consume.loads.digest import encode
 from claim_check.consume.loads.size import BATCH_SECONDS, MAX_ITEMS
 from claim_check.errors import InvalidSetting
 from claim_check.limits import MIB
 
-SOURCES: Final = "__claim_check_sources__"
-"""Method of ``message.rows()``. It yields each item with the text of its row, its line, and how it was read."""
+_Row: TypeAlias = tuple[Any, str, int, str, object]
+"""An item of ``message.rows()``, its cells whatever the model, its line, how they were read, and its record."""
 
 MAX_BYTES: Final = MIB
 """Encoded size at which a bounded batch ends."""
@@ -29,18 +30,32 @@ _SLICE_ITEMS: Final = 50
 """Items that are read between two checks of size and time."""
 
 
+@runtime_checkable
+class RowSource(Protocol):
+    """What ``message.rows()`` tells a load."""
+
+    def __claim_check_sources__(self) -> Iterator[_Row]:
+        """Each accepted row."""
+
+    def __claim_check_rebuild__(self, records: list[tuple[int, object]]) -> list[Any]:
+        """New items for these lines and records."""
+
+    def __claim_check_format__(self) -> str:
+        """The format that the handler has stated; empty if there is none."""
+
+
 @dataclass(slots=True)
 class Batch:
     """Consecutive items of a load.
 
     Attributes:
-        rows: For ``message.rows()``, the text, the line, and the readings of each item; otherwise empty.
+        rows: For ``message.rows()``, where each item comes from; otherwise empty.
         encoded: What the digest gets of them. It does not depend on where batches begin.
         seconds: Time that it took to read them.
     """
 
     items: list[Any] = field(default_factory=list)
-    rows: list[tuple[str, int, str]] = field(default_factory=list)
+    rows: list[_Row] = field(default_factory=list)
     encoded: bytes = b""
     seconds: float = 0.0
 
@@ -49,32 +64,41 @@ class Batch:
 
     @property
     def first_line(self) -> int | None:
-        return self.rows[0][1] if self.rows else None
+        return self.rows[0][2] if self.rows else None
 
     @property
     def readings(self) -> bytes:
         """The values that the ambiguous cells of the rows were given."""
-        return "".join([row[2] for row in self.rows]).encode()
+        return "".join([row[3] for row in self.rows]).encode()
 
-    def preserved(self) -> Callable[[], Batch]:
-        """Returns a function that returns the batch as it is now, because ``apply`` may change the items."""
-        try:
-            pickled = pickle.dumps(self.items, pickle.HIGHEST_PROTOCOL)  # ten times as fast as `deepcopy`
-        except (pickle.PicklingError, AttributeError, TypeError):  # such as instances of a local class
-            copies = [_copy_of(item) for item in self.items]
-            return lambda: replace(self, items=copies)
-        return lambda: replace(self, items=pickle.loads(pickled))  # noqa: S301 - our own bytes
+
+def _copies_of(items: list[Any]) -> Callable[[], list[Any]]:
+    try:
+        pickled = pickle.dumps(items, pickle.HIGHEST_PROTOCOL)  # ten times as fast as `deepcopy`
+    except (pickle.PicklingError, AttributeError, TypeError, RecursionError):  # such as instances of a local class
+        copies = [_copy_of(item) for item in items]
+        return lambda: copies
+    return lambda: pickle.loads(pickled)  # noqa: S301 - our own bytes
 
 
 def _copy_of(item: object) -> object:
     try:
         return copy.deepcopy(item)
-    except TypeError:  # a read-only view, such as `MappingProxyType`
+    except (TypeError, RecursionError):  # a read-only view such as `MappingProxyType`, or hundreds of levels
         return item
 
 
+def _rebuilt(source: RowSource, rows: list[_Row]) -> list[_Row]:
+    items = source.__claim_check_rebuild__([(line, record) for _, _, line, _, record in rows])
+    return [(item, *row[1:]) for item, row in zip(items, rows, strict=True)]
+
+
 class ItemSource:
-    """The items that a load has not committed or skipped yet."""
+    """The items that a load has not committed or skipped yet.
+
+    Attributes:
+        format: For ``message.rows()``, the format that the handler has stated; otherwise empty.
+    """
 
     def __init__(self, items: Iterable[Any], monotonic: Callable[[], float]) -> None:
         """Raises `InvalidSetting` if the items cannot be the same in each attempt."""
@@ -82,8 +106,10 @@ class ItemSource:
             raise InvalidSetting("items: a set's order differs between processes. Fix: pass sorted(items)")
         if hasattr(items, "itertuples"):
             raise InvalidSetting("items: a data frame yields its column names. Fix: pass frame.to_dict('records')")
-        self._has_rows = hasattr(items, SOURCES)
-        self._entries: Iterator[Any] = getattr(items, SOURCES)() if self._has_rows else iter(items)
+        rows = items if isinstance(items, RowSource) else None
+        self.format = "" if rows is None else rows.__claim_check_format__()
+        self._rows = rows
+        self._entries: Iterator[Any] = iter(items) if rows is None else rows.__claim_check_sources__()
         self._returned: list[Any] = []
         self._error: Exception | None = None
         self._monotonic = monotonic
@@ -110,12 +136,17 @@ class ItemSource:
         batch.seconds = self._monotonic() - began
         return batch
 
-    def put_back(self, batch: Batch) -> None:
-        """Let the next batches begin with these items."""
-        entries = batch.items
-        if self._has_rows:
-            entries = [(item, *row) for item, row in zip(batch.items, batch.rows, strict=True)]
-        self._returned[:0] = entries
+    def preserve(self, batch: Batch) -> Callable[[], None]:
+        """Returns a function that lets the next batches begin with these items as they are now.
+
+        ``apply`` may change them. Rows are built again, so that they cost nothing unless a batch is repeated.
+        """
+        originals = _copies_of(batch.items) if self._rows is None else partial(_rebuilt, self._rows, batch.rows)
+
+        def put_back() -> None:
+            self._returned[:0] = originals()
+
+        return put_back
 
     def _read(self, count: int) -> list[Any]:
         entries = self._returned[:count]
@@ -130,7 +161,7 @@ class ItemSource:
         first = None
         try:
             entries.extend(islice(self._entries, 1))
-            if entries and count > 1 and not self._has_rows:
+            if entries and count > 1 and self._rows is None:
                 first = encode(entries).text
             entries.extend(islice(self._entries, count - 1))  # keeps what came before an error
         except Exception as error:  # noqa: BLE001 - raised by `take`
@@ -142,9 +173,9 @@ class ItemSource:
 
     def _add(self, entries: list[Any], batch: Batch) -> bytes:
         """Add entries to a batch, and return their encoding."""
-        if self._has_rows:
+        if self._rows is not None:
             batch.items += [entry[0] for entry in entries]
-            batch.rows += [entry[1:] for entry in entries]
+            batch.rows += entries
             return encode([entry[1] for entry in entries]).text
         encoded = encode(entries)
         batch.items += entries[: encoded.count]

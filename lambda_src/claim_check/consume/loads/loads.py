@@ -2,7 +2,7 @@
 
 The position counts the items of all loads of a handler, and has a digest of them. A later attempt reads these items
 again without applying them, and compares the digest before it writes. If the file has changed since, the items must
-also carry their data, and their cells must have been read the same way.
+also carry their data. If the file or its stated format has changed, their cells must have been read the same way.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from collections.abc import Callable, Iterable
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from claim_check.consume.calling import synchronous
-from claim_check.consume.commit import TransactionConflict
+from claim_check.consume.commit import EmptyKey, TransactionConflict
 from claim_check.consume.inbox.rows import Position
 from claim_check.consume.loads.items import Batch, ItemSource
 from claim_check.consume.loads.records import are_lines_of_payload, carries_data
@@ -42,8 +42,8 @@ _IN_ITERATOR: Final = (
 _OTHER_ITEMS: Final = (
     "the items of tx.load() differ from the {:,} that an earlier attempt committed, so nothing more was written. Fix: "
     "pass the same items in the same order in each attempt, and create IDs and timestamps in apply(batch, tx). If "
-    "you have changed the iterator, or which rows a model rejects, undo that and deal with bad items in apply; "
-    f"{SKIP_FIX}"
+    "you have changed the iterator, the file's format, or which rows a model rejects, undo that and deal with bad "
+    f"items in apply; {SKIP_FIX}"
 )
 _WITHOUT_DATA: Final = (
     "the file has changed, and the {:,} committed items cannot show that their data is the same: tx.load() was given "
@@ -57,13 +57,18 @@ _READ_DIFFERENTLY: Final = (
     "decimal mark. If the committed values are the wrong ones, remove them from your tables, delete the message, and "
     "publish the file under a new ID"
 )
+_OTHER_FORMAT: Final = (
+    "the format that rows() is given has changed, and the {:,} committed rows would now have other values, so nothing "
+    "more was written. Fix: finish this load with the previous format. If the committed values are the wrong ones, "
+    "remove them from your tables, delete the message, and publish the file under a new ID"
+)
 _BEGUN_AS_LOOP: Final = (
     "this load was started with tx.resumable(), whose position tx.load() cannot verify. Fix: finish it with the "
     f"previous version of the handler, {SKIP_FIX}"
 )
 _NO_PROGRESS: Final = (
-    "time ran out before tx.load() committed any item in this attempt. Fix: raise the timeout if one batch, or "
-    "reading past the committed items, takes that long; or lower size"
+    "time ran out before tx.load() committed any item in this attempt. Fix: raise the timeout or memory_size_mib if "
+    "validating the file, reading past the committed items, or one batch takes that long; or lower size"
 )
 _AT_THE_SAME_TIME: Final = "tx.load() was called while another load was running. Fix: run them one after the other"
 _STILL_RUNNING: Final = "the handler returned while tx.load() was running. Fix: wait for threads and tasks"
@@ -76,14 +81,16 @@ class _Digest(NamedTuple):
         items: Of the committed items. For ``message.rows()`` it does not depend on the model, which may be corrected.
         readings: Of the values that their ambiguous dates and numbers were given.
         file: Of the payload from which the last of them was committed.
+        formats: Of the formats that were stated for ``message.rows()``. Without any, this part is left out.
     """
 
     items: str
     readings: str = ""
     file: str = ""
+    formats: str = ""
 
     def __str__(self) -> str:
-        return ".".join(self)
+        return ".".join(self).removesuffix(".")
 
 
 class Loads:
@@ -95,6 +102,7 @@ class Loads:
         self._digest = hashlib.sha256()
         self._readings = hashlib.sha256()
         self._file = ""
+        self._formats = ""
         self._loads = 0
         self._items = 0
         self._items_before = 0
@@ -140,8 +148,10 @@ class Loads:
         batch_size = BatchSize(size, begins_small=progress.has_failed_before)
         self._check_only_read(_BEFORE_LOAD)
         progress.verify()
-        self._file = hashlib.sha256(progress.content_id().encode()).hexdigest()[:_SHORT_LENGTH]
+        self._file = _short_hash(progress.content_id())
         source = ItemSource(items, progress.runtime.monotonic)
+        if source.format:
+            self._formats = _short_hash(self._formats + source.format)
         self._loads += 1
         self._items_before = self._items
         self._digest.update(_NEXT_LOAD)
@@ -170,8 +180,12 @@ class Loads:
         found = self._digest_after(Batch())
         if self._items > start.items or (is_last and (self._items, found.items) != (start.items, committed.items)):
             raise self._progress.other_items(_OTHER_ITEMS.format(start.items))
-        if is_last and is_other_file and found.readings != committed.readings:
-            raise self._rejection(_READ_DIFFERENTLY)
+        if is_last and found.readings != committed.readings:  # a changed model alone may read other columns
+            if is_other_file:
+                raise self._rejection(_READ_DIFFERENTLY)
+            if found.formats != committed.formats:
+                self._progress.place = None
+                raise InvalidSetting(_OTHER_FORMAT.format(start.items))
 
     def _rejection(self, text: str) -> InvalidPayload:
         self._progress.place = None
@@ -205,18 +219,22 @@ class Loads:
     ) -> bool:
         """False if the batch is back in the source. A race or a conflict also puts it back, but is raised."""
         progress = self._progress
-        original = batch.preserved()
+        put_back = source.preserve(batch)
         try:
             if self._commit_unless_duplicate(batch, apply, size):
                 return True
-            source.put_back(original())
+            put_back()
         except Exception as error:
+            if isinstance(error, EmptyKey) and len(batch.rows) == 1:  # no further attempt can fill the cell
+                place = progress.place
+                progress.place = None
+                raise InvalidPayload(f"{place}: {error}") from error
             is_conflict = isinstance(error, TransactionConflict) or _is_race(error, items=len(batch))
             can_split = len(batch) > 1 and _may_be_split(error) and progress.failure is None
             if not (is_conflict or can_split):
                 raise
             progress.verify()
-            source.put_back(original())
+            put_back()
             size.shrink(len(batch))
             if is_conflict:
                 raise
@@ -268,7 +286,9 @@ class Loads:
         items.update(batch.encoded)
         readings = self._readings.copy()
         readings.update(batch.readings)
-        return _Digest(items.hexdigest()[:_DIGEST_LENGTH], readings.hexdigest()[:_SHORT_LENGTH], self._file)
+        return _Digest(
+            items.hexdigest()[:_DIGEST_LENGTH], readings.hexdigest()[:_SHORT_LENGTH], self._file, self._formats
+        )
 
     def _place(self, count: int, *, line: int | None = None) -> str:
         """Names the next items of the current load, such as ``item 7 (line 9)``."""
@@ -277,6 +297,10 @@ class Loads:
         if line is not None and count == 1:
             place += f" (line {line})"
         return place if self._loads == 1 else f"load {self._loads}, {place}"
+
+
+def _short_hash(text: str) -> str:
+    return hashlib.sha256(text.encode()).hexdigest()[:_SHORT_LENGTH]
 
 
 def _is_race(error: Exception, *, items: int) -> bool:

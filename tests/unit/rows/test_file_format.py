@@ -1,0 +1,208 @@
+"""What a format states is never guessed, and a row that contradicts it is a reject."""
+
+import csv
+import gzip
+import io
+import subprocess
+import sys
+from dataclasses import FrozenInstanceError, dataclass, make_dataclass
+from datetime import UTC, date, datetime
+from decimal import Decimal
+
+import pydantic
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+
+from claim_check import FileFormat, InvalidSetting
+from claim_check.testing import run
+from tests.support.rows import SECRET, error_of, read, read_with_rejects
+
+
+@dataclass
+class Order:
+    """A row with each kind of value that a format affects."""
+
+    id: str
+    day: date
+    price: Decimal
+    note: str | None = None
+
+
+@pytest.fixture(params=["dataclass", "pydantic"])
+def order(request):
+    if request.param == "dataclass":
+        return Order
+    return pydantic.create_model("Order", id=(str, ...), day=(date, ...), price=(Decimal, ...), note=(str | None, None))
+
+
+def values(rows):
+    return [(row.id, row.day, row.price, row.note) for row in rows]
+
+
+EXPECTED = [("a", date(2026, 3, 4), Decimal(1250), None)]
+HEADER = "id,day,price,note\n"
+ROW = "a,2026-03-04,1250,\n"
+STATED = {
+    "German": ("id;day;price\na;04.03.2026;1.250\n", FileFormat(decimal=",", date_format="%d.%m.%Y")),
+    "US": (HEADER + 'a,3/4/26,"1,250",\n', FileFormat(decimal=".", date_format="%m/%d/%y")),
+    "month names": (HEADER + "a,04-MAR-26,1250,\n", FileFormat(date_format="%d-%b-%y")),
+    "midnight": (HEADER + "a,03/04/2026 12:00 AM,1250,\n", FileFormat(date_format="%m/%d/%Y")),
+    "nulls": (HEADER + "a,2026-03-04,1250,NULL\n", FileFormat(nulls=["NA", "NULL"])),
+    "MySQL": (
+        "a\t2026-03-04\t1250\t\\N\n",
+        FileFormat(columns=list(Order.__annotations__), escape="\\", nulls=["\\N"]),
+    ),
+    "Hive": ((HEADER + ROW).replace(",", "\x01"), FileFormat(separator="\x01")),
+    "spaces": ("id note day price\na  2026-03-04 1250\n", FileFormat(separator=" ")),
+    "apostrophes": ("'id';'day';'price'\n'a';2026-03-04;1250\n", FileFormat(quote="'")),
+    "ignored column": ("7,a,2026-03-04,1250,\n", FileFormat(columns=[None, "id", "day", "price", None])),
+    "replaced header": ("x,x,x\na,2026-03-04,1250\n", FileFormat(title_rows=1, columns=["id", "day", "price"])),
+    "renamed": (
+        "ORDER #,day,Price (USD),id\na,2026-03-04,1250,7\n",
+        FileFormat(columns={"Order #": "id", "Price (USD)": "price", "id": None}),
+    ),
+    "title": ('"Orders; all\n\nid,day,price\n' + HEADER + ROW, FileFormat(title_rows=3)),
+    "footer": (HEADER + ROW + "\n" + ROW + "End\n\n,,\n", FileFormat(footer_rows=3)),
+    "JSON Lines": (
+        '{"no": "a", "day": 20260304, "price": "1.250", "note": "-"}\n{"count": 1}\n',
+        FileFormat(columns={"no": "id"}, decimal=",", date_format="%Y%m%d", nulls=["-"], footer_rows=1),
+    ),
+}
+
+
+@pytest.mark.parametrize("name", STATED)
+def test_each_stated_form_gives_the_same_row_without_a_warning(order, name, caplog):
+    content, stated = STATED[name]
+    assert values(read(content, order, format=stated)) == EXPECTED
+    assert values(read(gzip.compress(content.encode()), order, format=stated)) == EXPECTED
+    assert not caplog.records
+
+
+@pytest.mark.parametrize(
+    "row, reason",
+    [
+        ("b;21/03/2026;1", "column 'day' is not a date in the form %m/%d/%Y"),
+        ("b;2026-03-21;1", "column 'day' is not a date in the form %m/%d/%Y"),
+        ("b;12/03/2026;1.50", "column 'price' is written with a decimal point, unlike the rest of the file"),
+        ("b;12/03/2026;NULL", "column 'price' is empty"),
+        ("NULL;12/03/2026;1", "column 'id' is empty"),
+        ("b,12/03/2026,1", "has 1 cell, but the header on line 1 has 3"),
+    ],
+)
+def test_a_row_that_contradicts_the_format_is_a_reject(order, row, reason):
+    stated = FileFormat(separator=";", decimal=",", date_format="%m/%d/%Y", nulls=["NULL"])
+    rows, rejects = read_with_rejects("id;day;price\n" + "a;12/03/2026;1,250\n" * 1000 + row, order, format=stated)
+    assert values(rows) == [("a", date(2026, 12, 3), Decimal("1.25"), None)] * 1000
+    assert rejects == [(1002, reason)]
+
+
+def test_one_date_format_serves_the_timestamps_too():
+    model = make_dataclass("Row", [("at", datetime)])
+    content = "at\n03/04/2026\n03/04/2026 2:05 PM\n2026-03-04T14:05:00Z\n"
+    expected = [datetime.fromisoformat("2026-03-04"), datetime.fromisoformat("2026-03-04T14:05")]
+    expected.append(datetime(2026, 3, 4, 14, 5, tzinfo=UTC))
+    assert [row.at for row in read(content, model, format=FileFormat(date_format="%m/%d/%Y"))] == expected
+    rows, rejects = read_with_rejects(content, model, format=FileFormat(date_format="%m/%d/%Y %I:%M %p"))
+    assert ([row.at for row in rows], [line for line, _ in rejects]) == (expected[1:2], [2, 4])
+
+
+@pytest.mark.parametrize(
+    "content, stated, rows",
+    [
+        ('a,b\n"50\\"",C:\\temp\\, D:\\\\\n', FileFormat(escape="\\"), [{"a": '50"', "b": "C:\\temp, D:\\"}]),
+        ('a\tb\n"Blue" mug\t"\n', FileFormat(quote=""), [{"a": '"Blue" mug', "b": '"'}]),
+        ('a\tb\n1\t"x\n2\ty"\n', FileFormat(quote='"'), [{"a": "1", "b": "x\n2\ty"}]),
+        ("a,b\nNULL,null\n", FileFormat(nulls=["NULL"]), [{"a": None, "b": "null"}]),
+        ('{"a": "NA", "b": [1]}', FileFormat(nulls=["NA"], columns={"b": "c"}), [{"a": None, "c": [1]}]),
+        ("{7},[1]\n", FileFormat(columns=["Key", "Tags"]), [{"Key": "{7}", "Tags": "[1]"}]),
+        ("", FileFormat(columns=["a"]), []),
+        (",a,b\n0,1,2\n", FileFormat(columns={"": "row", "b": None}), [{"row": "0", "a": "1"}]),
+        ("1,2\n3,4\n", FileFormat(title_rows=0), [{"1": "3", "2": "4"}]),
+        ("a,b\nTotal,5\n", FileFormat(footer_rows=0), [{"a": "Total", "b": "5"}]),
+    ],
+)
+def test_a_format_without_a_model(content, stated, rows):
+    assert read(content, format=stated) == rows
+
+
+CELLS = st.text("ab ,;'\"\\\n", max_size=6).map(str.strip)
+
+
+@given(
+    st.lists(st.tuples(CELLS, CELLS).filter(any), max_size=6), st.sampled_from(",;^"), st.sampled_from(["'", '"', ""])
+)
+def test_what_the_csv_module_writes_with_escapes_is_read_back(rows, separator, quote):
+    file = io.StringIO()
+    quoting = csv.QUOTE_MINIMAL if quote else csv.QUOTE_NONE
+    dialect = {"delimiter": separator, "quotechar": quote or None, "quoting": quoting, "lineterminator": "\n"}
+    csv.writer(file, escapechar="\\", doublequote=False, **dialect).writerows(rows)
+    stated = FileFormat(separator=separator, quote=quote, escape="\\", columns=["x", "y"])
+    assert read(file.getvalue(), format=stated) == [{"x": x, "y": y} for x, y in rows]
+
+
+@pytest.mark.parametrize(
+    "content, stated, cause",
+    [
+        ("Orders\n" + HEADER + ROW, FileFormat(title_rows=0), "has no header"),
+        (HEADER + ROW, FileFormat(title_rows=2), "is empty below title_rows=2"),
+        (HEADER + ROW, FileFormat(columns={"Remark": "note", "note": None}), "the header lacks the columns 'Remark'"),
+        (HEADER + ROW, FileFormat(columns=["id", "price", "day", "note"]), "line 1 is a header, but the format lists"),
+        (f"<Error>{SECRET}</Error>", FileFormat(title_rows=1, columns=["id", "day", "price"]), "is an HTML or XML"),
+    ],
+)
+def test_a_file_that_contradicts_the_format_is_invalid(content, stated, cause):
+    assert cause in error_of(content, Order, format=stated)
+
+
+@pytest.mark.parametrize(
+    "stated, cause",
+    [
+        (FileFormat(columns={"Remark": "notes"}), "renames a column to 'notes', which is not a field"),
+        (FileFormat(columns=["id", "day"]), "columns lack price"),
+        ("csv", "format is of type str"),
+    ],
+)
+def test_a_format_that_does_not_fit_the_model_is_a_mistake_of_the_handler(stated, cause):
+    with pytest.raises(InvalidSetting, match=cause):
+        read(HEADER + ROW, Order, format=stated)
+
+
+@pytest.mark.parametrize(
+    "name, value",
+    [
+        *[("separator", value) for value in ("", "||", "\n", '"', 9)],
+        *[("quote", value) for value in ("''", " ", False)],
+        *[("escape", value) for value in ("", '"')],
+        *[("columns", value) for value in ("id,day", [], ["a", "a"], [1], {"a": 1}, {"a"})],
+        *[(name, value) for name in ("title_rows", "footer_rows") for value in (-1, True, "1")],
+        ("decimal", "comma"),
+        *[("date_format", value) for value in ("DD.MM.YYYY", "%d.%M.%Y", "%d.%m", "%d%d%m%Y", 1)],
+        *[("nulls", value) for value in ("NULL", [None])],
+    ],
+)
+def test_an_invalid_value_names_its_field(name, value):
+    with pytest.raises(InvalidSetting, match=rf"FileFormat: {name} is .*\. Fix: pass "):
+        FileFormat(**{name: value})
+
+
+def test_a_format_is_a_frozen_value():
+    nulls = ["NULL"]
+    stated = FileFormat(columns={"A": "a"}, footer_rows=0, nulls=nulls)
+    nulls.append("NA")
+    assert {stated} == {FileFormat(columns={"A": "a"}, footer_rows=0, nulls=("NULL",))}
+    assert repr(stated) == "FileFormat(columns={'A': 'a'}, footer_rows=0, nulls=['NULL'])"
+    with pytest.raises(FrozenInstanceError):
+        stated.decimal = ","
+
+
+def test_a_handler_passes_the_format_to_its_message():
+    content, stated = STATED["German"]
+    seen = []
+    run(lambda message, _: seen.extend(message.rows(Order, format=stated)), content.encode())
+    assert values(seen) == EXPECTED
+
+
+def test_a_format_does_not_import_the_reader():
+    program = "import sys, claim_check; claim_check.FileFormat(decimal=','); print('claim_check.rows' in sys.modules)"
+    assert subprocess.check_output([sys.executable, "-c", program], text=True) == "False\n"  # noqa: S603 - our own program

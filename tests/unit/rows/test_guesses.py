@@ -1,0 +1,274 @@
+"""An unsafe guess is an error that shows the format to state, and any other guess logs that format."""
+
+import ast
+import gzip
+import re
+from dataclasses import dataclass, make_dataclass
+from datetime import UTC, date, datetime
+from decimal import Decimal
+from typing import Annotated
+
+import pydantic
+import pytest
+
+from claim_check import FileFormat
+from claim_check.limits import MAX_ROW_CHARACTERS
+from claim_check.rows import csv_records
+from claim_check.testing import run
+from tests.support.rows import SECRET, error_of, read, read_with_rejects
+
+
+def formats_in(text):
+    """The formats that an error or a warning spells out."""
+    calls = re.findall(r"format=(FileFormat\((?:[^()']|'[^']*')*\))", text)
+    keywords = [ast.parse(call, mode="eval").body.keywords for call in calls if "..." not in call]
+    return [FileFormat(**{keyword.arg: ast.literal_eval(keyword.value) for keyword in call}) for call in keywords]
+
+
+def model_of(kind, *default):
+    return make_dataclass("Row", [("id", str), ("value", kind, *default)])
+
+
+def column(*cells):
+    return "id;value\n" + "".join(f"a;{cell}\n" for cell in cells)
+
+
+MARCH_4 = date(2026, 3, 4)
+REFUSED = {
+    "one day": (column("03/04/2026"), date, 1, [MARCH_4]),
+    "one typo": (column(*["03/04/2026"] * 21, "13/04/2026"), date, 1, [MARCH_4] * 21),
+    "two sources": (
+        column("03-04-2026", "03-14-2026", "03-14-2026", "15-03-2026"),
+        date,
+        1,
+        [MARCH_4, *[date(2026, 3, 14)] * 2],
+    ),
+    "US dots": (column("03.04.2026", "03.16.2026"), date, 0, [MARCH_4, date(2026, 3, 16)]),
+    "short year": (column("3/4/26"), date, 1, [MARCH_4]),
+    "month name": (column("04-MAR-26"), date, 0, [MARCH_4]),
+    "three decimals": (column("1.250"), Decimal, 0, [Decimal("1.25")]),
+    "one price": (column(*["1,250"] * 21, "2,5"), Decimal, 1, [*[Decimal("1.25")] * 21, Decimal("2.5")]),
+    "null": (column("\\N"), int | None, 0, [None]),
+    "carets": ("id^value\na^1\n", int, 0, [1]),
+    "colons": ("id:value\na:1\n", int, 0, [1]),
+    "unit in the name": ("id,Value (%)\na,1\n", int, 0, [1]),
+    "punctuation": ("ID #,Value [kg]\na,1\n", int, 0, [1]),
+    "backslash": ('id,value\na,"50\\""\n', str, 0, ['50"']),
+    "literal quote": ('id\tvalue\na\t"Blue" mug\n', str, 1, ['"Blue" mug']),
+    "footer": ("id,value\na,1\n\nExported today\nby Ann\n", int, 0, [1]),
+    "total": ("id,value\na,1\nb,2\nTotal,3\n", int, 0, [1, 2]),
+    "a supplier named Total": ("id,value\na,1\nb,2\nTotal,80\n", int, 1, [1, 2, 80]),
+    "data above the header": ("Orders,7\nid,value\na,1\n", int, 0, [1]),
+    "comments in JSON Lines": ('// a\n// b\n{"id": "a", "value": 1}\n', int, 0, [1]),
+}
+"""A file, the type of its values, which of the formats in the error is right, and the values."""
+
+
+@pytest.mark.parametrize("name", REFUSED)
+def test_a_refused_file_is_read_with_the_format_that_the_error_shows(name):
+    content, kind, choice, expected = REFUSED[name]
+    stated = formats_in(error_of(content, model_of(kind), max_rejects=0))[choice]
+    rows, _ = read_with_rejects(content, model_of(kind), format=stated)
+    assert [row.value for row in rows] == expected
+
+
+@pytest.mark.parametrize(
+    "content, choice, rows",
+    [
+        ("Customers,March\n\nname,city\nAnn,Rome\n", 1, [{"name": "Ann", "city": "Rome"}]),
+        ("# exported, March\nname,city\nAnn,Rome\n", 1, [{"name": "Ann", "city": "Rome"}]),
+        ("Report,Sales\nOwner,Bo\nid,city,age\na,Rome,7\n", 0, [{"id": "a", "city": "Rome", "age": "7"}]),
+        ("id~city\na~Rome\n", 0, [{"id": "a", "city": "Rome"}]),
+        ("x^2\ny^2\n", 1, [{"x^2": "y^2"}]),
+    ],
+)
+def test_an_unclear_layout_without_a_model(content, choice, rows):
+    assert read(content, format=formats_in(error_of(content))[choice]) == rows
+
+
+def test_rows_that_become_wider_are_not_a_new_header():
+    assert "line 3 has 3 cells, but line 1 has 2" in error_of("id,city\na,Rome\nb,Oslo,north\nc,Bern,41\nd,Riga,17\n")
+
+
+@pytest.mark.parametrize(
+    "content",
+    ["name,city\n\nAnn,Rome\n\nBo,Oslo\n", "<NAME>,<CITY>\nAnn,Rome\nBo,Oslo\n", "#,city\nAnn,Rome\nBo,Oslo\n"],
+)
+def test_a_header_that_only_resembles_a_title_or_xml(content):
+    assert [list(row.values()) for row in read(content)] == [["Ann", "Rome"], ["Bo", "Oslo"]]
+
+
+@pytest.mark.parametrize(
+    "content", [f"<Error><Code>{SECRET}</Code></Error>", '<Error id="1">\n  <Code>1</Code>\n</Error>']
+)
+def test_an_error_response_is_not_a_table(content):
+    assert "is an HTML or XML page" in error_of(content)
+
+
+@pytest.mark.parametrize("ambiguous, proofs", [(20, 1), (21, 2), (380, 19), (381, 20), (2000, 20)])
+def test_how_many_proofs_settle_a_column(ambiguous, proofs):
+    cells = ["03/04/2026"] * ambiguous + ["03/14/2026"] * proofs
+    assert read(column(*cells), model_of(date))[0].value == MARCH_4
+    assert "is ambiguous" in error_of(column(*cells[:-1]), model_of(date))
+
+
+@pytest.mark.parametrize("clear, stray", [("03/14/2026", "14/03/2026"), ("14.03.2026", "03.14.2026")])
+def test_a_stray_among_many_clear_cells_changes_no_other_value(clear, stray):
+    ambiguous = clear.replace("14", "04")
+    rows, rejects = read_with_rejects(column(stray, ambiguous, *[clear] * 10), model_of(date))
+    assert (rows[0].value, len(rows), [reject.line for reject in rejects]) == (MARCH_4, 11, [2])
+
+
+@pytest.mark.parametrize(
+    "content, kind, stated",
+    [
+        (column("03/04/2026", "03/14/2026"), date, FileFormat(date_format="%m/%d/%Y")),
+        (column("04.03.2026"), date, FileFormat(date_format="%d.%m.%Y")),
+        ("Sales\n\n" + column("1,250", "2,5"), Decimal, FileFormat(title_rows=2, decimal=",")),
+        ('{"id": "a", "value": "1.250"}', Decimal, FileFormat(decimal=".")),
+        (column("1", "2") + "Total;3\n", int, FileFormat(footer_rows=1)),
+    ],
+)
+def test_a_guess_logs_one_warning_with_the_format_that_silences_it(content, kind, stated, caplog):
+    model = model_of(kind)
+    guessed, _ = read_with_rejects(content, model)
+    assert read(content, model, format=stated) == guessed
+    [warning] = caplog.records
+    assert (warning.levelname, formats_in(warning.getMessage())) == ("WARNING", [stated])
+
+
+def test_the_warning_names_the_message_and_keeps_what_is_stated(caplog):
+    stated = FileFormat(nulls=["-"])
+    run(lambda message, _: message.rows(model_of(date), format=stated), column("04.03.2026").encode(), message_id="m-1")
+    [warning] = [record for record in caplog.records if record.levelname == "WARNING"]
+    assert (warning.messageId, formats_in(warning.getMessage())) == (
+        "m-1",
+        [FileFormat(date_format="%d.%m.%Y", nulls=["-"])],
+    )
+
+
+def test_clear_cells_log_nothing(caplog):
+    assert len(read(column("2026-03-04", "14/03/2026", "14.03.2026"), model_of(date))) == 3
+    assert not caplog.records
+
+
+def without_null(cell):
+    return None if cell == "NULL" else cell
+
+
+class WithModelValidator(pydantic.BaseModel):
+    """Gets all cells before pydantic parses them."""
+
+    value: Decimal
+
+    @pydantic.model_validator(mode="before")
+    @classmethod
+    def unchanged(cls, cells):
+        """Parses nothing itself."""
+        return cells
+
+
+def pydantic_model_of(kind):
+    return pydantic.create_model("Row", value=(kind, ...))
+
+
+@pytest.mark.parametrize(
+    "model",
+    [
+        pydantic_model_of(Annotated[Decimal | None, pydantic.BeforeValidator(without_null)]),
+        pydantic_model_of(int | float),
+        WithModelValidator,
+    ],
+    ids=["field validator", "union", "model validator"],
+)
+def test_pydantic_does_not_settle_an_ambiguous_number(model):
+    content = column("1.250", "980")
+    assert "column 'value' is ambiguous" in error_of(content, model)
+    assert [row.value for row in read(content, model, format=FileFormat(decimal="."))] == [Decimal("1.25"), 980]
+    rows, rejects = read_with_rejects(content + "a;2.5\n", model, format=FileFormat(decimal=","))
+    assert ([row.value for row in rows], [reject.line for reject in rejects]) == ([1250, 980], [4])
+    assert read(content + "a;2.5\n" * 2, model)[0].value == Decimal("1.25")
+
+
+@pytest.mark.parametrize(
+    "parse, cells, expected",
+    [
+        (lambda cell: cell.replace(".", "").replace(",", "."), ["1.250", "2,500"], [1250, 2.5]),
+        (lambda cell: cell.replace(",", "."), ["1.5", "2,5"], [1.5, 2.5]),
+    ],
+)
+def test_a_validator_with_its_own_convention_needs_no_format(parse, cells, expected):
+    model = pydantic_model_of(Annotated[float, pydantic.BeforeValidator(parse)])
+    assert [row.value for row in read(column(*cells), model)] == expected
+
+
+def test_a_stated_date_reaches_a_field_with_a_validator():
+    model = pydantic_model_of(Annotated[date | None, pydantic.BeforeValidator(without_null)])
+    rows = read(column("3/4/26", "NULL"), model, format=FileFormat(date_format="%m/%d/%y"))
+    assert [row.value for row in rows] == [MARCH_4, None]
+
+
+def test_a_whole_number_has_only_its_whole_reading():
+    assert [row.value for row in read('id,value\na,"1,250"\nb,"2,000"\n', model_of(int))] == [1250, 2000]
+    rows, rejects = read_with_rejects(column("1,250", "2,0"), model_of(int))
+    assert ([row.value for row in rows], [reject.line for reject in rejects]) == ([2], [2])
+    assert "is ambiguous" in error_of(column("1.250", "2.375", "0.125"), model_of(int))
+
+
+def test_a_number_that_a_spreadsheet_has_shortened_is_no_whole_number():
+    rows, rejects = read_with_rejects(column("4.00638E+12", "1e+05", "4.006381333931E+12"), model_of(int))
+    assert [row.value for row in rows] == [100_000, 4006381333931]
+    assert rejects == [(2, "column 'value' is not a whole number: its exponent stands for missing digits")]
+
+
+def test_pydantic_reads_a_timestamp_only_from_a_json_number():
+    model = pydantic_model_of(datetime)
+    assert read('{"value": 86400}', model)[0].value == datetime(1970, 1, 2, tzinfo=UTC)
+    assert "is not a date" in error_of(column("86400"), model, max_rejects=0)
+
+
+@pytest.mark.parametrize("content", ["id,Value (%)\na,15\n", '{"id": "a", "Value (%)": 15}'])
+def test_a_default_does_not_hide_a_column_with_a_similar_name(content):
+    model = model_of(int, 0)
+    [stated] = formats_in(error_of(content, model))
+    assert read(content, model, format=stated)[0].value == 15
+    assert read(content, model, format=FileFormat(columns={"Value (%)": None}))[0].value == 0
+
+
+def test_defaults_do_not_hide_that_no_key_matches():
+    @dataclass
+    class Stock:
+        sku: str = ""
+
+    assert "no line has any of the keys sku" in error_of(f'{{"{SECRET}": {{"sku": "a"}}}}', Stock)
+    assert read('{"other": 1}\n{"sku": "a"}', Stock) == [Stock(), Stock("a")]
+
+
+@pytest.mark.parametrize("content", ["_id,id,x,value,x\n7,a,,1,y\n", '{"_id": "7", "id": "a", "value": 1}'])
+def test_the_exact_name_wins_and_unused_columns_can_share_a_name(content):
+    assert [(row.id, row.value) for row in read(content, model_of(int))] == [("a", 1)]
+
+
+def test_a_missing_column_is_shown_with_the_unused_ones():
+    model = make_dataclass("Row", [("id", str), ("city", str), ("value", int)])
+    assert "lacks the columns value, and has the unused 'Amount'" in error_of("id,city,Amount\na,b,1\n", model)
+
+
+@pytest.mark.parametrize("count", [1, MAX_ROW_CHARACTERS // 8])
+def test_a_json_array_of_any_length_is_recognized(count):
+    assert "is a JSON array, not JSON Lines" in error_of("[" + '{"a": 1},' * count + "{}]")
+
+
+def test_empty_lines_are_counted_but_not_parsed(monkeypatch):
+    parsed = []
+    lines_of = csv_records.lines_of
+    monkeypatch.setattr(csv_records, "lines_of", lambda block: parsed.append(len(block)) or lines_of(block))
+    empty = 10_000_000
+    rows, rejects = read_with_rejects(gzip.compress(b"a,b\n" + b"\n" * empty + b"1,2\n3\n"))
+    assert (rows, [reject.line for reject in rejects]) == ([{"a": "1", "b": "2"}], [empty + 3])
+    assert sum(parsed) < empty / 20
+
+
+def test_empty_lines_in_a_quoted_cell_are_kept():
+    cell = "x" + "\n" * 200_000 + "y"
+    assert read(f'a,b\n1,"{cell}"\n2,z\n') == [{"a": "1", "b": cell}, {"a": "2", "b": "z"}]

@@ -1,0 +1,74 @@
+"""A reject has what a partner needs to correct the row, and shows no value in logs."""
+
+import json
+import pickle
+from dataclasses import dataclass
+from typing import Annotated, Literal
+from uuid import UUID
+
+import pydantic
+import pytest
+from pydantic_core import PydanticCustomError
+
+from claim_check import InvalidPayload
+from claim_check.testing import run
+from tests.support.rows import SECRET, read_with_rejects
+
+
+@dataclass
+class Sale:
+    """A row with a number."""
+
+    article: str
+    cents: int
+
+
+CONTENT = f'article,cents\ntea,1\n"a, b",{SECRET}\n{SECRET}\njam,2\nTotal,3\n'
+CELLS = [["a, b", SECRET], [SECRET], ["Total", "3"]]
+
+
+def test_each_kind_of_reject_has_its_cells():
+    _, rejects = read_with_rejects(CONTENT, Sale)
+    assert [reject.cells for reject in rejects] == CELLS
+    lines = ['{"article": "tea", "cents": "free"}', "[1]"]
+    assert [reject.cells for reject in read_with_rejects("\n".join(lines), Sale)[1]] == [lines[:1], lines[1:]]
+
+
+def test_a_reject_is_still_a_pair():
+    reject = read_with_rejects(CONTENT, Sale)[1][0]
+    line, reason = reject
+    assert (line, reason) == (3, "column 'cents' is not a whole number")
+    assert repr(reject) == f"Reject(line=3, reason={reason!r})"
+    assert reject._asdict() == {"line": line, "reason": reason}
+    assert json.loads(json.dumps(reject)) == [line, reason]
+    assert pickle.loads(pickle.dumps(reject)).cells == CELLS[0]  # noqa: S301 - our own bytes
+
+
+def test_the_error_for_too_many_carries_them():
+    error = run(lambda message, _: message.rows(Sale, max_rejects=2), CONTENT.encode()).error
+    assert [reject.cells for reject in error.rejects] == CELLS
+    assert SECRET not in f"{error!r} {vars(error)}"
+    assert not InvalidPayload("another problem").rejects
+
+
+def raising(kind):
+    def validate(value):
+        raise PydanticCustomError(kind, f"{value} is wrong")
+
+    return Annotated[str, pydantic.AfterValidator(validate)]
+
+
+@pytest.mark.parametrize(
+    "kind, reason",
+    [
+        (Annotated[str, pydantic.Field(max_length=3)], "String should have at most 3 characters"),
+        (Annotated[str, pydantic.Field(pattern=r"^\d+$")], r"String should match pattern '^\d+$'"),
+        (Annotated[Literal["a", "b"], pydantic.BeforeValidator(str)], "Input should be 'a' or 'b'"),
+        (Annotated[UUID, pydantic.BeforeValidator(str)], "Input should be a valid UUID"),
+        (raising("unknown_article"), "is not valid (unknown article)"),
+        (raising("string_type"), "Input should be a valid string"),
+    ],
+)
+def test_pydantic_reasons_are_words_without_values(kind, reason):
+    _, rejects = read_with_rejects(f"value\n{SECRET}\n", pydantic.create_model("Row", value=(kind, ...)))
+    assert rejects == [(2, f"column 'value': {reason}")]
