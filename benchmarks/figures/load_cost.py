@@ -3,17 +3,16 @@
 from __future__ import annotations
 
 import math
-import runpy
 import threading
 import time
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
-from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
 from benchmarks.far_services import DYNAMODB_SECONDS
 from benchmarks.figure import BenchmarkError, Figure
 from benchmarks.page_rows import Row, Section, Topic, Unit
+from benchmarks.sales import example
 from claim_check import Event, Unavailable
 from claim_check.aws.inbox_table import inbox_item
 from claim_check.consume.batch import Consumer
@@ -36,7 +35,6 @@ if TYPE_CHECKING:
 FILES: Final = 10
 ROWS: Final = 5000
 
-_EXAMPLE: Final = Path(__file__).resolve().parents[2] / "docs/examples/loads/test_load_orders.py"
 _INDEX_UNITS: Final = 2
 """A commit moves the inbox row in the index of open rows: one entry is deleted, and one is written."""
 
@@ -76,7 +74,7 @@ class _BilledInbox(InMemoryInbox):
 def measure(stand: Stand) -> Iterator[Figure]:
     """The example as it is, and with one total that all files share."""
     stand.say(f"loading {FILES} files at once")
-    handle = runpy.run_path(str(_EXAMPLE))["handle"]
+    handle = example("test_load_orders.py")["handle"]
 
     def with_a_shared_total(message: Message, tx: Transaction) -> None:
         message.message_id = "all"

@@ -6,10 +6,13 @@ import csv
 import hashlib
 import time
 from collections.abc import Callable, Iterable, Iterator
+from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
-from benchmarks import child
+import pydantic
+
+from benchmarks import child, sales
 from benchmarks.figure import BenchmarkError, Figure
 from benchmarks.figures.peak_memory import peak_bytes
 from benchmarks.page_rows import Row, Section, Topic, Unit
@@ -20,23 +23,43 @@ if TYPE_CHECKING:
     from benchmarks.stand import Stand
 
 ROUNDS: Final = 7
-CPU_ROWS: Final = 200_000
+CPU_ROWS: Final = 100_000
 MEMORY_ROWS: Final = (50_000, 500_000)
 
 
+class _Case(NamedTuple):
+    label: str
+    model: str | None
+    is_stated: bool
+    goal: float
+
+
+_CASES: Final = (
+    _Case("dataclasses with a stated format", "dataclass", is_stated=True, goal=3),
+    _Case("pydantic models with a stated format", "pydantic", is_stated=True, goal=3),
+    _Case("dataclasses without a format", "dataclass", is_stated=False, goal=5),
+    _Case("pydantic models without a format", "pydantic", is_stated=False, goal=5),
+    _Case("dicts without a format", None, is_stated=False, goal=3),
+)
+_ON_PAGE: Final = _CASES[:3]
+
+
 def measure(stand: Stand) -> Iterator[Figure]:
-    """CPU time as a ratio, then memory."""
-    stand.say("checking and reading rows")
-    ours, plain = _run(stand, "cpu_seconds", CPU_ROWS)
+    """CPU time as ratios, then memory."""
     how = (
-        f"The file has {CPU_ROWS:,} rows and five columns, and is read without a model. `rows()` does more work: it "
-        "verifies the payload, copies it to a temporary file, and validates it before returning any rows, while "
-        f"`csv.DictReader` makes a single pass over `open_text()`. Each result is the best of {ROUNDS} alternating "
-        "rounds."
+        f"The file has {CPU_ROWS:,} rows, each with {sales.COLUMNS}. Both sides build the same objects. `rows()` does "
+        "more work: it verifies the payload, copies it to a temporary file, and validates it before returning any "
+        "rows, while `csv.DictReader` makes a single pass over `open_text()` and converts the cells without checking "
+        f"them. Each result is the best of {ROUNDS} alternating rounds."
     )
-    figure = Figure.at_most("CPU of `rows()` : `csv.DictReader`", round(ours / plain, 2), 3, unit="x", how=how)
     topic = Topic(Section.LARGE_PAYLOADS, "`rows()` vs. `csv.DictReader`", "`csv.DictReader`")
-    yield figure.on_page(topic, Row("CPU time to read a CSV file", Unit.SECONDS, ours, plain))
+    for case in _CASES:
+        stand.say(f"reading {case.label}")
+        ours, plain = _run(stand, "cpu_seconds", CPU_ROWS, model=case.model, is_stated=case.is_stated)
+        name = f"CPU of `rows()` : `csv.DictReader`, {case.label}"
+        figure = Figure.at_most(name, round(ours / plain, 2), case.goal, unit="x", how=how).as_goal()
+        row = Row(f"CPU time for {case.label}", Unit.SECONDS, ours, plain)
+        yield figure.on_page(topic, row) if case in _ON_PAGE else figure
 
     stand.say("memory at ten times the rows")
     few, many = (_run(stand, "peak_of_reading", rows) for rows in MEMORY_ROWS)
@@ -47,31 +70,32 @@ def measure(stand: Stand) -> Iterator[Figure]:
     yield Figure.at_most(name, round(many / few, 2), 1.1, unit="x", how=how)
 
 
-def cpu_seconds(path: str, rows: int) -> list[float]:
+def cpu_seconds(path: str, rows: int, model: str | None, *, is_stated: bool) -> list[float]:
     """CPU seconds to read the file: with `rows()`, and with `csv.DictReader`."""
-    ours = []
-    plain = []
-    for _ in range(ROUNDS):
-        ours.append(_read(Path(path), rows, lambda stream: stream.rows()))
-        plain.append(_read(Path(path), rows, lambda stream: csv.DictReader(stream.open_text())))
-    return [min(ours), min(plain)]
+    guide = sales.example("load_sql.py")
+    fields: Any = {name: (kind, ...) for name, kind in guide["Sale"].__annotations__.items()}
+    create = {"dataclass": guide["Sale"], "pydantic": pydantic.create_model("Sale", **fields), None: None}[model]
+    with_rows = partial(VerifiedStream.rows, model=create, format=guide["SALES"] if is_stated else None)
+
+    def by_hand(stream: VerifiedStream) -> Iterable[object]:
+        reader = csv.DictReader(stream.open_text())
+        return reader if create is None else sales.by_hand(reader, create)
+
+    rounds = [[_read(Path(path), rows, reader) for reader in (with_rows, by_hand)] for _ in range(ROUNDS)]
+    return [min(side) for side in zip(*rounds, strict=True)]
 
 
 def peak_of_reading(path: str, rows: int) -> int:
     """Bytes of memory of a process that reads the file."""
-    _read(Path(path), rows, lambda stream: stream.rows())
+    _read(Path(path), rows, lambda stream: stream.rows(sales.example("load_sql.py")["Sale"]))
     return peak_bytes()
 
 
-def _run(stand: Stand, function: str, rows: int) -> Any:  # noqa: ANN401 - JSON
-    path = stand.folder / "orders.csv"
-    with path.open("w", encoding="utf-8") as file:
-        file.write("id,customer,placed_on,price,note\n")
-        for number in range(rows):
-            file.write(
-                f'{number},Customer {number % 997},2026-07-{number % 28 + 1:02},{number % 500}.50,"tea, green"\n'
-            )
-    return child.run(f"{__name__}:{function}", environment=stand.bare_environment(), path=str(path), rows=rows)
+def _run(stand: Stand, function: str, rows: int, **arguments: Any) -> Any:  # noqa: ANN401 - JSON
+    path = stand.folder / "sales.csv"
+    sales.write_sales(path, rows)
+    environment = stand.bare_environment()
+    return child.run(f"{__name__}:{function}", environment=environment, path=str(path), rows=rows, **arguments)
 
 
 def _read(path: Path, rows: int, reader: Callable[[VerifiedStream], Iterable[object]]) -> float:

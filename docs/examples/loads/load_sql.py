@@ -1,23 +1,30 @@
 """Loads a CSV file of any size into PostgreSQL in batches, then records the file."""
 
 from dataclasses import dataclass
+from datetime import date
+from decimal import Decimal
 
-from claim_check import Message
+from claim_check import FileFormat, Message
 from claim_check.sql import Transaction
+
+SALES = FileFormat(separator=",", decimal=".", date_format="%Y-%m-%d", footer_rows=0)
 
 
 @dataclass
 class Sale:
-    article: str
-    cents: int
+    id: str
+    sold_on: date
+    price: Decimal
+    quantity: int
+    note: str
 
 
 def save(sales: list[Sale], tx: Transaction) -> None:
-    with tx.connection.cursor().copy("COPY sale (article, cents) FROM STDIN") as copy:
+    with tx.connection.cursor().copy("COPY sale (id, sold_on, price, quantity, note) FROM STDIN") as copy:
         for sale in sales:
-            copy.write_row((sale.article, sale.cents))
+            copy.write_row((sale.id, sale.sold_on, sale.price, sale.quantity, sale.note))
 
 
 def handle(message: Message, tx: Transaction) -> None:
-    count = tx.load(message.rows(Sale), save)
+    count = tx.load(message.rows(Sale, format=SALES), save)
     tx.connection.execute("INSERT INTO loaded_file VALUES (%s, %s)", [message.message_id, count])

@@ -2,11 +2,12 @@
 
 from dataclasses import dataclass
 
-from claim_check import Message, Table, Transaction
+from claim_check import FileFormat, Message, Table, Transaction
 from claim_check.testing import run
 
 ORDERS = Table("orders", partition_key="id")
 FILES = Table("files", partition_key="id")
+EXPORT = FileFormat(separator=",", decimal=".", footer_rows=0)
 
 
 @dataclass
@@ -24,7 +25,7 @@ def handle(message: Message, tx: Transaction) -> None:
         cents = sum(order.cents for order in orders)
         tx.update(FILES, file, "ADD cents :cents", values={":cents": cents})
 
-    orders = message.rows(Order, max_rejects=100)
+    orders = message.rows(Order, format=EXPORT, max_rejects=100)
     loaded = tx.load(orders, save)
     counts = {":loaded": loaded, ":rejected": len(orders.rejects)}
     tx.update(FILES, file, "SET loaded = :loaded, rejected = :rejected", values=counts)

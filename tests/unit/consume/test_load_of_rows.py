@@ -69,10 +69,8 @@ def test_a_format_with_other_readings_writes_nothing(tmp_path, before, change, c
 
 def test_without_a_format_the_position_is_the_one_that_release_0_4_stores(tmp_path):
     world = ReplacementWorld(tmp_path, loading(None, fails=True))
-    assert (
-        world.row(world.fail(SALES)).position.digest
-        == "872579ec196c8326fb4cb40cf564bc61.021775dcfc6a2c9d.338e5fba5f4c8cc5"
-    )
+    stored = "872579ec196c8326fb4cb40cf564bc61.021775dcfc6a2c9d.338e5fba5f4c8cc5"
+    assert world.row(world.fail(SALES)).position.digest == stored
 
 
 @pytest.mark.parametrize("content", [b"id,n\na,1\n,2\nb,3\n", b'{"id": "a", "n": "1"}\n\n{"id": null}\n'])

@@ -1,0 +1,44 @@
+"""The file that the guide's PostgreSQL handler loads, and how a plain loop converts its rows."""
+
+from __future__ import annotations
+
+import runpy
+from collections.abc import Callable, Iterable, Iterator
+from datetime import date, timedelta
+from decimal import Decimal
+from pathlib import Path
+from typing import Any, Final, TypeVar
+
+_Sale = TypeVar("_Sale")
+
+COLUMNS: Final = "a string, an ISO date, a `Decimal`, an `int`, and a note"
+
+_EXAMPLES: Final = Path(__file__).resolve().parents[1] / "docs/examples/loads"
+_DAYS: Final = 3650
+
+
+def example(name: str) -> dict[str, Any]:
+    """The names in an example of the guide to large loads."""
+    return runpy.run_path(str(_EXAMPLES / name))
+
+
+def write_sales(path: Path, rows: int) -> None:
+    """Write a file with ten years of dates, in which hardly any price recurs."""
+    with path.open("w", encoding="utf-8") as file:
+        file.write("id,sold_on,price,quantity,note\n")
+        for number in range(rows):
+            day = date(2016, 1, 1) + timedelta(number * 37 % _DAYS)
+            price = Decimal(number * 7919 % 1_000_000).scaleb(-2)
+            file.write(f'S-{number:07},{day},{price},{number % 40 + 1},"tea, batch {number % 997}"\n')
+
+
+def by_hand(rows: Iterable[dict[str, str]], create: Callable[..., _Sale]) -> Iterator[_Sale]:
+    """Convert the rows of a `csv.DictReader`, without any check."""
+    for row in rows:
+        yield create(
+            id=row["id"],
+            sold_on=date.fromisoformat(row["sold_on"]),
+            price=Decimal(row["price"]),
+            quantity=int(row["quantity"]),
+            note=row["note"],
+        )
