@@ -22,7 +22,7 @@ from claim_check.limits import MIB
 if TYPE_CHECKING:
     from benchmarks.stand import Stand
 
-ROUNDS: Final = 7
+ROUNDS: Final = 5
 CPU_ROWS: Final = 100_000
 MEMORY_ROWS: Final = (50_000, 500_000)
 

@@ -75,8 +75,9 @@ class CellReaders:
     """The readers for one pass over a file. They add to two lists, which the caller empties after each row.
 
     Attributes:
-        clues: Filled only if the pass collects evidence.
+        clues: Filled only by the pass that checks the file.
         readings: The values that depend on a convention or on the format.
+        irregular_fields: The fields that have had a cell in another than the plain form.
     """
 
     def __init__(
@@ -86,16 +87,21 @@ class CellReaders:
         assumed: Container[str],
         *,
         is_json: bool,
-        collects_clues: bool,
+        checked_by: CellReaders | None,
     ) -> None:
-        """``conventions`` are those that are settled, by field. Other fields are read with the ``assumed`` ones."""
+        """``conventions`` are those that are settled, by field. Other fields are read with the ``assumed`` ones.
+
+        ``checked_by`` has the readers of the pass that checked the file, or is None for that pass.
+        """
         self.clues: list[Clue] = []
         self.readings: list[str] = []
+        self.irregular_fields: set[str] = set()
         self._format = file_format
         self._conventions = conventions
         self._assumed = assumed
         self._is_json = is_json
-        self._collects_clues = collects_clues
+        self._checked_by = checked_by
+        self._collects_clues = checked_by is None
 
     def for_field(self, field: Field) -> CellReader:
         """The reader of a field's cells that are not empty."""
@@ -123,6 +129,7 @@ class CellReaders:
         interpret = lru_cache(_CACHED_CELLS)(partial(self._interpret, field))
 
         def read(cell: str) -> object:
+            self.irregular_fields.add(field.name)
             cell = cell.strip()
             if len(cell) > LONGEST_VALUE:
                 raise ValueError
@@ -144,8 +151,13 @@ class CellReaders:
         if field.type is DATE and self._format.date_format in {None, ISO_DATE_FORMAT}:
             is_plain = _PLAIN_DATE.fullmatch
             parse = date.fromisoformat
+            if self._is_all_plain(field):
+                return parse
             return lambda cell: parse(cell) if is_plain(cell) else read(cell)
         return read
+
+    def _is_all_plain(self, field: Field) -> bool:
+        return self._checked_by is not None and field.name not in self._checked_by.irregular_fields
 
     def _with_plain_numbers(self, field: Field, read: CellReader) -> CellReader:
         stated = DECIMAL_MARKS.get(self._format.decimal or "")
@@ -153,7 +165,9 @@ class CellReaders:
         convention = stated or self._conventions.get(field.name, assumed)
         match_plain = (_PLAIN_INTEGER if field.type is INTEGER else _PLAIN_NUMBERS[convention]).fullmatch
         parse = _PLAIN_NUMBER_TYPES[field.type]
-        has_comma = convention == DECIMAL_COMMA
+        has_comma = convention == DECIMAL_COMMA and field.type is not INTEGER
+        if self._is_all_plain(field) and not has_comma:
+            return parse
         proof = Clue(field, NUMBERS, "", {convention: None}) if self._collects_clues and not stated else None
 
         def read_number(cell: str) -> object:

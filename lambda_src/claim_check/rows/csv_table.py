@@ -79,38 +79,10 @@ class CsvTable:
         records = dropwhile(lambda record: record[0] <= header_line, self._all_records(self._require_one_row))
         return without_footer(records, self._format.footer_rows)
 
-    def check(self, rejects: Rejects) -> int:
-        """Reject each row that does not fit the columns or is not data, and count all rows."""
-        finds_totals = self._format.footer_rows is None
-        total_lines: list[int] = []
-        totals = Totals(self.records(), partial(self._reject_total, rejects, total_lines))
-        names = self._name_spellings()
-        width = self._width
-        has_unnamed = bool(self._unnamed)
-        well_formed = malformed = 0
-        above = None
-        for record in self.records():
-            line, cells = record
-            first = (cells[0] or next(filter(None, cells))).lower()
-            try:
-                # These conditions only spare ordinary rows the slower checks.
-                if first in names or BYTE_ORDER_MARK in first or not names.isdisjoint(cells):
-                    self._require_no_header(line, cells)
-                if len(cells) != width or has_unnamed:
-                    self._require_fit(line, cells)
-            except InvalidRow as error:
-                rejects.add(line, cells, error)
-                malformed += 1
-                continue
-            if finds_totals and (first in LABELS or (TOTAL in first and TOTAL in first.removesuffix(":").split())):
-                totals.add(LabeledRow(well_formed, record, above))
-            well_formed += 1
-            above = record
-        if finds_totals:
-            totals.finish(well_formed, above)
-        if total_lines and above and total_lines == [*range(total_lines[0], above[0] + 1)]:
-            self.guesses.append(FileFormat(footer_rows=line - total_lines[0] + 1))
-        return well_formed + malformed
+    def checked_records(self, rejects: Rejects) -> Iterator[Record]:
+        """The rows that fit the columns and are data. One that may be a total comes later, once that is known."""
+        records = self._fitting_records(rejects)
+        return self._without_totals(records, rejects) if self._format.footer_rows is None else records
 
     def builder(self, plan: Planner) -> Callable[[list[str]], Any]:
         """All rows have the same columns."""
@@ -123,6 +95,51 @@ class CsvTable:
     def source(self, cells: list[str]) -> str:
         """The cells as one string. No cell contains a null character."""
         return "\0".join(cells[: len(self._keys)])
+
+    def record_of(self, source: str) -> list[str]:
+        """The reverse of `source`."""
+        return source.split("\0")
+
+    def _fitting_records(self, rejects: Rejects) -> Iterator[Record]:
+        names = self._name_spellings()
+        width = self._width
+        has_unnamed = bool(self._unnamed)
+        for record in self.records():
+            cells = record[1]
+            first = (cells[0] or next(filter(None, cells))).lower()
+            try:
+                # These conditions only spare ordinary rows the slower checks.
+                if first in names or BYTE_ORDER_MARK in first or not names.isdisjoint(cells):
+                    self._require_no_header(*record)
+                if len(cells) != width or has_unnamed:
+                    self._require_fit(*record)
+            except InvalidRow as error:
+                rejects.add(*record, error)
+            else:
+                yield record
+
+    def _without_totals(self, records: Iterator[Record], rejects: Rejects) -> Iterator[Record]:
+        total_lines: list[int] = []
+        totals = Totals(self.records(), partial(self._reject_total, rejects, total_lines))
+        position = -1
+        above = last_unlabeled = None
+        for position, record in enumerate(records):
+            cells = record[1]
+            first = (cells[0] or next(filter(None, cells))).lower()
+            if first in LABELS or (TOTAL in first and TOTAL in first.removesuffix(":").split()):
+                totals.add(LabeledRow(position, record, above))
+                yield from totals.data
+                totals.data.clear()
+            else:
+                if last_unlabeled:
+                    yield last_unlabeled
+                last_unlabeled = record
+            above = record
+        totals.finish(position + 1, last_unlabeled)
+        yield from totals.data
+        is_footer = total_lines and above and total_lines == [*range(total_lines[0], above[0] + 1)]
+        if is_footer and (footer := footer_from(total_lines[0], self._all_records())):
+            self.guesses.append(footer)
 
     def _all_records(self, check_multiline: Callable[[int, list[str]], None] | None = None) -> Iterator[Record]:
         return read_records(self._file.blocks(self._format.title_rows or 0), self._dialect, check_multiline)

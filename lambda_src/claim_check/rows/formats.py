@@ -53,8 +53,8 @@ class Table(Protocol):
     def records(self) -> Iterator[tuple[int, Any]]:
         """The line and the record of each row, from the start of the file."""
 
-    def check(self, rejects: Rejects) -> int:
-        """Reject each row that is malformed or not data, and count all rows."""
+    def checked_records(self, rejects: Rejects) -> Iterator[tuple[int, Any]]:
+        """The same, but a row that is malformed or not data is rejected instead. They may be out of order."""
 
     def builder(self, plan: Planner) -> Callable[[Any], Any]:
         """The function that builds a row from a checked record."""
@@ -64,6 +64,9 @@ class Table(Protocol):
 
     def source(self, record: Any, /) -> str:  # noqa: ANN401 - depends on the format
         """A string that differs whenever the values differ."""
+
+    def record_of(self, source: str, /) -> object:
+        """The reverse of `source`."""
 
 
 def open_table(file: TextFile, model: Model | None, file_format: FileFormat) -> Table:

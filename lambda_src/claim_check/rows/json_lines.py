@@ -49,23 +49,25 @@ class JsonLinesTable:
             if stripped := line.removeprefix(BYTE_ORDER_MARK).strip():
                 yield number, stripped
 
-    def check(self, rejects: Rejects) -> int:
-        """Reject each line that is not a JSON object, and count all lines that are not empty."""
-        count = 0
+    def checked_records(self, rejects: Rejects) -> Iterator[tuple[int, str]]:
+        """The lines that are JSON objects. The keys of all of them are checked first, which explains more errors."""
+        self._check(rejects)
+        rejected_lines = rejects.lines()
+        return (record for record in self.records() if record[0] not in rejected_lines)
+
+    def _check(self, rejects: Rejects) -> None:
         keys: set[str] = set()
-        for line, text in self.records():
-            count += 1
+        for position, (line, text) in enumerate(self.records()):
             try:
                 row = self._values(text)
             except InvalidRow as error:
-                error.advice = partial(self._layout_advice, line, is_first=count == 1)
+                error.advice = partial(self._layout_advice, line, is_first=position == 0)
                 rejects.add(line, [text], error)
                 continue
             if len(keys) < _MAX_KEYS and not keys.issuperset(row):
                 keys.update(key[: 4 * NAME_CHARACTERS_SHOWN] for key in row)
         if 0 < len(keys) < _MAX_KEYS:
             self._require_fields(sorted(keys))
-        return count
 
     def builder(self, plan: Planner) -> Callable[[str], Any]:
         """Lines can have different keys, but most have the same."""
@@ -89,6 +91,10 @@ class JsonLinesTable:
     def source(self, text: str) -> str:
         """The line itself."""
         return text
+
+    def record_of(self, source: str) -> str:
+        """The line itself."""
+        return source
 
     def _names(self, keys: Iterable[str]) -> tuple[str, ...]:
         return tuple(self._columns.new_name(key, key) for key in keys)

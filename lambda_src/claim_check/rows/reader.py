@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import dataclasses
 from collections.abc import Callable, Iterable, Iterator
-from functools import partial
+from functools import cached_property, partial
 from typing import TYPE_CHECKING, Any, Final, Generic, TypeVar
 
 from claim_check.errors import DeadlineExceeded, InvalidPayload, InvalidSetting
@@ -54,17 +54,17 @@ class Rows(Generic[_Row_co]):
         rejects = Rejects(max_rejects)
         try:
             self._table = open_table(open_file(), description, self._format)
-            row_count = self._table.check(rejects)
             self._typed = None if description is None else TypedRows(self._table, description, self._format)
-            if self._typed is not None:
-                self._typed.check(rejects)
+            if self._typed is None:
+                self._length = sum(1 for _ in self._table.checked_records(rejects))
+            else:
+                self._length = self._typed.check(rejects)
         except DeadlineExceeded as error:
             if type(error) is DeadlineExceeded:
                 error.args = (_NO_TIME,)  # the payload keeps this error, and raises it again
             raise
         self.rejects: list[Reject] = rejects.in_order()
         self._rejected_lines = rejects.lines()
-        self._length = row_count - len(self.rejects)
         if guesses := [*self._table.guesses, *(self._typed.guesses if self._typed else ())]:
             warn(_warning(self._format, guesses))
 
@@ -76,7 +76,7 @@ class Rows(Generic[_Row_co]):
         """Each accepted row, in the order of the file."""
         return self._built(self._table.records())
 
-    def __claim_check_sources__(self) -> Iterator[tuple[_Row_co, str, int, str, object]]:
+    def __claim_check_sources__(self) -> Iterator[tuple[_Row_co, str, int, str]]:
         """For ``tx.load``: see `claim_check.consume.loads.items.RowSource`."""
         build, readings = self._reader()
         heading = self._table.heading
@@ -88,13 +88,21 @@ class Rows(Generic[_Row_co]):
                     row = build(record)
                 except InvalidRow as error:
                     raise _no_longer_valid(line, error) from error
-                yield row, heading + source(record), line, "".join(readings), record
+                yield row, heading + source(record), line, "".join(readings)
                 readings.clear()
                 heading = ""
 
-    def __claim_check_rebuild__(self, records: list[tuple[int, object]]) -> list[_Row_co]:
+    def __claim_check_rebuild__(self, sources: list[str], lines: list[int]) -> list[_Row_co]:
         """For ``tx.load``: likewise."""
+        records = []
+        for source, line in zip(sources, lines, strict=True):
+            start = len(self._table.heading) if line == self._first_line else 0
+            records.append((line, self._table.record_of(source[start:])))
         return list(self._built(records))
+
+    @cached_property
+    def _first_line(self) -> int:
+        return next(line for line, _ in self._table.records() if line not in self._rejected_lines)
 
     def __claim_check_format__(self) -> str:
         """For ``tx.load``: likewise."""

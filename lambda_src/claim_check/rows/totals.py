@@ -44,9 +44,14 @@ class LabeledRow(NamedTuple):
 
 
 class Totals:
-    """Judges the labeled rows of one file, in order, and passes each total to ``reject``."""
+    """Judges the labeled rows of one file, in order, and passes each total to ``reject``.
+
+    Attributes:
+        data: The rows that turned out to be data, which the caller takes out.
+    """
 
     def __init__(self, records: Iterator[Record], reject: Callable[[Record], None]) -> None:
+        self.data: list[Record] = []
         self._sums = _ColumnSums(records)
         self._reject = reject
         self._adjacent_rows: list[LabeledRow] = []
@@ -59,23 +64,26 @@ class Totals:
             self._judge_held_rows(in_footer=False)
         held.append(row)
 
-    def finish(self, count: int, last: Record | None) -> None:
-        """Judge the end of a file that has ``count`` well-formed rows."""
+    def finish(self, count: int, last_unlabeled: Record | None) -> None:
+        """Judge the end of a file that has ``count`` well-formed rows, including the last one without a label."""
         held = self._adjacent_rows
         if held and held[-1].position + 1 < count:
             self._judge_held_rows(in_footer=False)
-        last_unlabeled = held[0].above if held else last
-        if last_unlabeled and last_unlabeled[0] > self._last_total_line and self._is_unlabeled_sum(last_unlabeled):
-            self._mark(last_unlabeled)
+        if last_unlabeled:
+            is_above_footer = not held or held[0].above is last_unlabeled
+            is_total = is_above_footer and self._is_unlabeled_sum(last_unlabeled)
+            self._decide(last_unlabeled, is_total=is_total)
         self._judge_held_rows(in_footer=True)
 
     def _judge_held_rows(self, *, in_footer: bool) -> None:
         for row in self._adjacent_rows:
-            if self._is_total(row, in_footer=in_footer):
-                self._mark(row.record)
+            self._decide(row.record, is_total=self._is_total(row, in_footer=in_footer))
         self._adjacent_rows.clear()
 
-    def _mark(self, record: Record) -> None:
+    def _decide(self, record: Record, *, is_total: bool) -> None:
+        if not is_total:
+            self.data.append(record)
+            return
         self._last_total_line = record[0]
         self._sums.exclude(record[0])
         self._reject(record)

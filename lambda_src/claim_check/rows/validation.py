@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from functools import cache
 from typing import Any
 
@@ -36,44 +36,53 @@ class TypedRows:
         self._model = model
         self._format = file_format
         self._conventions: dict[str, str] = {}
+        self._checked_by: CellReaders | None = None
         marks = [DECIMAL_POINT, DECIMAL_COMMA]
         if table.usual_for_numbers == DECIMAL_COMMA:
             marks.reverse()
         self._assumptions = [(mark, order) for mark in marks for order in (DAY_FIRST, MONTH_FIRST)]
 
-    def check(self, rejects: Rejects) -> None:
-        """Reject the rows that do not fit. A convention can reject more, which then no longer count as evidence.
+    def check(self, rejects: Rejects) -> int:
+        """Reject the rows that do not fit, and count the others.
+
+        Once a convention is settled, it can reject more rows, which then no longer count as evidence.
 
         Raises:
             InvalidPayload: A column is ambiguous. Rejecting its rows would drop data that is valid.
         """
-        while self._settle(self._check_rows(rejects)):
-            pass
+        evidence = self._check_rows(self._table.checked_records(rejects), rejects)
+        while self._settle(evidence):
+            rejected_lines = rejects.lines()
+            records = (record for record in self._table.records() if record[0] not in rejected_lines)
+            evidence = self._check_rows(records, rejects)
+        return evidence.accepted_rows
 
     def reader(self) -> tuple[Callable[[Any], Any], list[str]]:
         """For one pass over the checked rows: what builds each instance, and the list to which it adds readings."""
-        build, readers = self._builder(self._assumptions[0], collects_clues=False)
+        build, readers = self._builder(self._assumptions[0], checked_by=self._checked_by)
         return build, readers.readings
 
-    def _builder(self, assumed: tuple[str, str], *, collects_clues: bool) -> tuple[Callable[[Any], Any], CellReaders]:
+    def _builder(
+        self, assumed: tuple[str, str], *, checked_by: CellReaders | None
+    ) -> tuple[Callable[[Any], Any], CellReaders]:
         is_json = self._table.is_json
-        readers = CellReaders(self._format, self._conventions, assumed, is_json=is_json, collects_clues=collects_clues)
+        readers = CellReaders(self._format, self._conventions, assumed, is_json=is_json, checked_by=checked_by)
         return self._table.builder(InstancePlanner(self._model, self._format, readers, is_json=is_json)), readers
 
-    def _check_rows(self, rejects: Rejects) -> _Evidence:
+    def _check_rows(self, records: Iterable[tuple[int, Any]], rejects: Rejects) -> _Evidence:
         evidence = _Evidence(self._table)
-        builder_for = cache(lambda assumed: self._builder(assumed, collects_clues=True))
+        builder_for = cache(lambda assumed: self._builder(assumed, checked_by=None))
         build, readers = builder_for(self._assumptions[0])
+        self._checked_by = readers
         clues = readers.clues
         readings = readers.readings
-        rejected_lines = rejects.lines()
-        for line, record in self._table.records():
-            if line in rejected_lines:
-                continue
+        for line, record in records:
+            evidence.accepted_rows += 1
             try:
                 instance = build(record)
             except InvalidRow as error:
                 if not self._fits_otherwise(line, record, clues, builder_for, evidence):
+                    evidence.accepted_rows -= 1
                     evidence.add_rejected(line, clues)
                     rejects.add(line, self._table.cells(record), error)
                 clues.clear()
@@ -136,6 +145,7 @@ class _Evidence:
 
     def __init__(self, table: Table) -> None:
         self.columns: dict[tuple[str, bool], ColumnEvidence] = {}
+        self.accepted_rows = 0
         self._table = table
 
     def add(self, line: int, clues: list[Clue], instance: object) -> None:

@@ -91,7 +91,8 @@ def test_a_deeply_nested_row_is_loaded(wrap):
     assert (result.dead_lettered, result.rows(ROWS)) == (None, [{"id": 1}])
 
 
-def test_a_repeated_batch_gets_its_rows_unchanged():
+@pytest.mark.parametrize("size", [None, 50])
+def test_a_repeated_batch_gets_its_rows_unchanged(size):
     def save(sales, tx):
         for sale in sales:
             sale.amount *= 2
@@ -100,5 +101,5 @@ def test_a_repeated_batch_gets_its_rows_unchanged():
             raise OverflowError
 
     lines = ["day,amount,note", *(f"2026-03-04,1,n{number}" for number in range(50))]
-    result = run(lambda message, tx: tx.load(message.rows(Sale), save), "\n".join(lines).encode())
+    result = run(lambda message, tx: tx.load(message.rows(Sale), save, size), "\n".join(lines).encode())
     assert [row["amount"] for row in result.rows(ROWS)] == [2] * 50

@@ -67,7 +67,7 @@ def test_a_tampered_payload_is_not_taken_for_a_malformed_one(world):
 
 def sources(content, model=None):
     with opened(content) as stream:
-        return [(source, line) for _, source, line, *_ in stream.rows(model, 1).__claim_check_sources__()]
+        return [(source, line) for _, source, line, _ in stream.rows(model, 1).__claim_check_sources__()]
 
 
 def test_a_source_depends_only_on_the_cells():

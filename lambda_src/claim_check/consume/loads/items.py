@@ -15,8 +15,8 @@ from claim_check.consume.loads.size import BATCH_SECONDS, MAX_ITEMS
 from claim_check.errors import InvalidSetting
 from claim_check.limits import MIB
 
-_Row: TypeAlias = tuple[Any, str, int, str, object]
-"""An item of ``message.rows()``, its cells whatever the model, its line, how they were read, and its record."""
+_Row: TypeAlias = tuple[Any, str, int, str]
+"""An item of ``message.rows()``, its cells whatever the model, its line, and how they were read."""
 
 MAX_BYTES: Final = MIB
 """Encoded size at which a bounded batch ends."""
@@ -37,8 +37,8 @@ class RowSource(Protocol):
     def __claim_check_sources__(self) -> Iterator[_Row]:
         """Each accepted row."""
 
-    def __claim_check_rebuild__(self, records: list[tuple[int, object]]) -> list[Any]:
-        """New items for these lines and records."""
+    def __claim_check_rebuild__(self, sources: list[str], lines: list[int]) -> list[Any]:
+        """New items for the cells on these lines."""
 
     def __claim_check_format__(self) -> str:
         """The format that the handler has stated; empty if there is none."""
@@ -49,13 +49,17 @@ class Batch:
     """Consecutive items of a load.
 
     Attributes:
-        rows: For ``message.rows()``, where each item comes from; otherwise empty.
+        sources: For ``message.rows()``, the cells of each item; otherwise empty.
+        lines: Likewise, its line.
+        row_readings: Likewise, how its cells were read. A tuple for each item would keep the garbage collector busy.
         encoded: What the digest gets of them. It does not depend on where batches begin.
         seconds: Time that it took to read them.
     """
 
     items: list[Any] = field(default_factory=list)
-    rows: list[_Row] = field(default_factory=list)
+    sources: list[str] = field(default_factory=list)
+    lines: list[int] = field(default_factory=list)
+    row_readings: list[str] = field(default_factory=list)
     encoded: bytes = b""
     seconds: float = 0.0
 
@@ -64,12 +68,12 @@ class Batch:
 
     @property
     def first_line(self) -> int | None:
-        return self.rows[0][2] if self.rows else None
+        return self.lines[0] if self.lines else None
 
     @property
     def readings(self) -> bytes:
         """The values that the ambiguous cells of the rows were given."""
-        return "".join([row[3] for row in self.rows]).encode()
+        return "".join(self.row_readings).encode()
 
 
 def _copies_of(items: list[Any]) -> Callable[[], list[Any]]:
@@ -88,9 +92,9 @@ def _copy_of(item: object) -> object:
         return item
 
 
-def _rebuilt(source: RowSource, rows: list[_Row]) -> list[_Row]:
-    items = source.__claim_check_rebuild__([(line, record) for _, _, line, _, record in rows])
-    return [(item, *row[1:]) for item, row in zip(items, rows, strict=True)]
+def _rebuilt(rows: RowSource, batch: Batch) -> list[_Row]:
+    items = rows.__claim_check_rebuild__(batch.sources, batch.lines)
+    return list(zip(items, batch.sources, batch.lines, batch.row_readings, strict=True))
 
 
 class ItemSource:
@@ -141,7 +145,7 @@ class ItemSource:
 
         ``apply`` may change them. Rows are built again, so that they cost nothing unless a batch is repeated.
         """
-        originals = _copies_of(batch.items) if self._rows is None else partial(_rebuilt, self._rows, batch.rows)
+        originals = _copies_of(batch.items) if self._rows is None else partial(_rebuilt, self._rows, batch)
 
         def put_back() -> None:
             self._returned[:0] = originals()
@@ -174,9 +178,12 @@ class ItemSource:
     def _add(self, entries: list[Any], batch: Batch) -> bytes:
         """Add entries to a batch, and return their encoding."""
         if self._rows is not None:
-            batch.items += [entry[0] for entry in entries]
-            batch.rows += entries
-            return encode([entry[1] for entry in entries]).text
+            items, sources, lines, readings = zip(*entries, strict=True)
+            batch.items += items
+            batch.sources += sources
+            batch.lines += lines
+            batch.row_readings += readings
+            return encode(list(sources)).text
         encoded = encode(entries)
         batch.items += entries[: encoded.count]
         if encoded.error is not None:

@@ -173,7 +173,7 @@ class Loads:
         is_last = self._loads == start.loops
         most = start.items if is_last else start.items + 1  # one more shows that a finished load has grown
         while self._items < most and (batch := self._take(source, most - self._items, bounded=True)):
-            if is_other_file and not (are_lines or batch.rows or all(map(carries_data, batch.items))):
+            if is_other_file and not (are_lines or batch.lines or all(map(carries_data, batch.items))):
                 raise self._rejection(_WITHOUT_DATA)
             self._count(batch)
             self._progress.deadline.check()
@@ -225,7 +225,7 @@ class Loads:
                 return True
             put_back()
         except Exception as error:
-            if isinstance(error, EmptyKey) and len(batch.rows) == 1:  # no further attempt can fill the cell
+            if isinstance(error, EmptyKey) and len(batch.lines) == 1:  # no further attempt can fill the cell
                 place = progress.place
                 progress.place = None
                 raise InvalidPayload(f"{place}: {error}") from error
