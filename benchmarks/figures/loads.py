@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import csv
+import gc
 import hashlib
 import io
 import os
@@ -197,5 +198,6 @@ def _best_in_turn(*loads: Callable[[], None], after_each: Callable[[], None] = l
         after_each()
         return elapsed
 
+    gc.freeze()  # as Lambda's entry point does once it has started
     rounds = [[seconds(load) for load in loads] for _ in range(ROUNDS)]
     return [min(side) for side in zip(*rounds, strict=True)]

@@ -34,8 +34,8 @@ CellReader: TypeAlias = Callable[[Any], Any]
 _CACHED_CELLS: Final = 4096
 """For each field. Dates recur, and are slow to parse."""
 
-_PLAIN_NUMBER_TYPES: Final = {INTEGER: int, DECIMAL: Decimal, FLOAT: float}
-_PLAIN_INTEGER: Final = re.compile(r"-?\d{1,30}()", re.ASCII)
+_PLAIN_DIGITS: Final = 30
+_PLAIN_NUMBER_TYPES: Final = {DECIMAL: Decimal, FLOAT: float}
 _PLAIN_NUMBERS: Final = {
     convention: re.compile(rf"-?\d{{1,30}}([{mark}](?:\d\d?|\d{{4,30}}))?", re.ASCII)
     for mark, convention in DECIMAL_MARKS.items()
@@ -148,12 +148,10 @@ class CellReaders:
         """Most cells are in a form that Python parses by itself, several times as fast."""
         if field.type in _PLAIN_NUMBER_TYPES:
             return self._with_plain_numbers(field, read)
+        if field.type is INTEGER:
+            return int if self._is_all_plain(field) else _with_plain_integers(read)
         if field.type is DATE and self._format.date_format in {None, ISO_DATE_FORMAT}:
-            is_plain = _PLAIN_DATE.fullmatch
-            parse = date.fromisoformat
-            if self._is_all_plain(field):
-                return parse
-            return lambda cell: parse(cell) if is_plain(cell) else read(cell)
+            return date.fromisoformat if self._is_all_plain(field) else _with_plain_dates(read)
         return read
 
     def _is_all_plain(self, field: Field) -> bool:
@@ -163,9 +161,9 @@ class CellReaders:
         stated = DECIMAL_MARKS.get(self._format.decimal or "")
         assumed = DECIMAL_POINT if DECIMAL_POINT in self._assumed else DECIMAL_COMMA
         convention = stated or self._conventions.get(field.name, assumed)
-        match_plain = (_PLAIN_INTEGER if field.type is INTEGER else _PLAIN_NUMBERS[convention]).fullmatch
+        match_plain = _PLAIN_NUMBERS[convention].fullmatch
         parse = _PLAIN_NUMBER_TYPES[field.type]
-        has_comma = convention == DECIMAL_COMMA and field.type is not INTEGER
+        has_comma = convention == DECIMAL_COMMA
         if self._is_all_plain(field) and not has_comma:
             return parse
         proof = Clue(field, NUMBERS, "", {convention: None}) if self._collects_clues and not stated else None
@@ -238,6 +236,20 @@ class CellReaders:
         if self._is_stated(notation):
             return read_stated
         return read_guessed if notation is NUMBERS and self._collects_clues else str
+
+
+def _with_plain_integers(read: CellReader) -> CellReader:
+    def read_integer(cell: str) -> object:
+        digits = cell.removeprefix("-")
+        return int(cell) if digits.isdigit() and digits.isascii() and len(digits) <= _PLAIN_DIGITS else read(cell)
+
+    return read_integer
+
+
+def _with_plain_dates(read: CellReader) -> CellReader:
+    is_plain = _PLAIN_DATE.fullmatch
+    parse = date.fromisoformat
+    return lambda cell: parse(cell) if is_plain(cell) else read(cell)
 
 
 def _clue(field: Field, notation: Notation, cell: str, readings: dict[str, Any]) -> Clue | None:

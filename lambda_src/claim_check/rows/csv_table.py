@@ -88,6 +88,14 @@ class CsvTable:
         """All rows have the same columns."""
         return plan(tuple(self._keys))
 
+    def layout_advice(self, line: int, cells: list[str]) -> str:
+        """A row without any number or date can be a note at the end, or the units below the header."""
+        if any(map(is_value, cells)) or self._width == 1:
+            return ""
+        if self._has_header and line == self._header_line + 1:
+            return f"skip the header and this line with format=FileFormat(title_rows={line}, columns=[...])"
+        return self._footer_advice(line)
+
     def cells(self, cells: list[str]) -> list[str]:
         """The record itself."""
         return cells

@@ -59,6 +59,9 @@ class Table(Protocol):
     def builder(self, plan: Planner) -> Callable[[Any], Any]:
         """The function that builds a row from a checked record."""
 
+    def layout_advice(self, line: int, record: Any, /) -> str:  # noqa: ANN401 - depends on the format
+        """How to skip an invalid row whose place suggests that it is not data; otherwise empty."""
+
     def cells(self, record: Any, /) -> list[str]:  # noqa: ANN401 - depends on the format
         """What a reject shows of a record."""
 

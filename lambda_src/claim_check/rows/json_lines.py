@@ -57,11 +57,11 @@ class JsonLinesTable:
 
     def _check(self, rejects: Rejects) -> None:
         keys: set[str] = set()
-        for position, (line, text) in enumerate(self.records()):
+        for line, text in self.records():
             try:
                 row = self._values(text)
             except InvalidRow as error:
-                error.advice = partial(self._layout_advice, line, is_first=position == 0)
+                error.advice = partial(self.layout_advice, line, text)
                 rejects.add(line, [text], error)
                 continue
             if len(keys) < _MAX_KEYS and not keys.issuperset(row):
@@ -83,6 +83,14 @@ class JsonLinesTable:
             return builder_for(tuple(row))([*row.values()])
 
         return build
+
+    def layout_advice(self, line: int, text: str) -> str:
+        """Lines that are no objects can come before or after the data."""
+        if text.startswith("{"):
+            return ""
+        first_object = next((number for number, other in self._lines() if other.startswith("{")), line)
+        layout = FileFormat(title_rows=first_object - 1) if first_object > line else footer_from(line, self._lines())
+        return f"pass format={layout} to skip such lines" if layout else ""
 
     def cells(self, text: str) -> list[str]:
         """The line itself."""
@@ -114,14 +122,6 @@ class JsonLinesTable:
         names = [name for name in self._names(row) if name]
         if len(set(names)) < len(names):
             raise InvalidRow("has the same key twice after renaming")
-
-    def _layout_advice(self, line: int, *, is_first: bool) -> str:
-        if is_first:
-            first_object = next((number for number, text in self._lines() if text.startswith("{")), line)
-            layout = FileFormat(title_rows=first_object - 1) if first_object > line else None
-        else:
-            layout = footer_from(line, self._lines())
-        return f"pass format={layout} to skip such lines" if layout else ""
 
     def _values(self, text: str) -> dict[str, Any]:
         """The object on a line."""

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
-from functools import cache
+from functools import cache, partial
 from typing import Any
 
 from claim_check.payloads.file_format import FileFormat
@@ -84,6 +84,7 @@ class TypedRows:
                 if not self._fits_otherwise(line, record, clues, builder_for, evidence):
                     evidence.accepted_rows -= 1
                     evidence.add_rejected(line, clues)
+                    error.advice = partial(self._advice, error.advice, line, record)
                     rejects.add(line, self._table.cells(record), error)
                 clues.clear()
             else:
@@ -116,6 +117,9 @@ class TypedRows:
             evidence.add(line, readers.clues, instance)
             return True
         return False
+
+    def _advice(self, for_cell: Callable[[], str], line: int, record: object) -> str:
+        return for_cell() or self._table.layout_advice(line, record)
 
     def _is_open(self, clue: Clue) -> bool:
         return clue.field.name not in self._conventions and is_ambiguous(clue.readings)

@@ -56,6 +56,7 @@ REFUSED = {
     "backslash": ('id,value\na,"50\\""\n', str, 0, ['50"']),
     "literal quote": ('id\tvalue\na\t"Blue" mug\n', str, 1, ['"Blue" mug']),
     "footer": ("id,value\na,1\n\nExported today\nby Ann\n", int, 0, [1]),
+    "padded footer": ("id,value\na,1\nb,2\nExported today,\n", int, 0, [1, 2]),
     "total": ("id,value\na,1\nb,2\nTotal,3\n", int, 0, [1, 2]),
     "a supplier named Total": ("id,value\na,1\nb,2\nTotal,80\n", int, 1, [1, 2, 80]),
     "data above the header": ("Orders,7\nid,value\na,1\n", int, 0, [1]),
@@ -84,6 +85,12 @@ def test_a_refused_file_is_read_with_the_format_that_the_error_shows(name):
 )
 def test_an_unclear_layout_without_a_model(content, choice, rows):
     assert read(content, format=formats_in(error_of(content))[choice]) == rows
+
+
+def test_a_row_of_units_can_be_skipped_with_the_header():
+    content = "id,value\n,kg\na,1\n"
+    assert "FileFormat(title_rows=2, columns=[...])" in error_of(content, model_of(int), max_rejects=0)
+    assert read(content, model_of(int), format=FileFormat(title_rows=2, columns=["id", "value"]))[0].value == 1
 
 
 def test_rows_that_become_wider_are_not_a_new_header():
