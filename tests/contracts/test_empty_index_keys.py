@@ -3,9 +3,7 @@
 import runpy
 from pathlib import Path
 
-import boto3
 import pytest
-from moto import mock_aws
 
 from claim_check.testing import run
 
@@ -14,18 +12,17 @@ CONTENT = b"id,email\nc-1,ann@example.com\nc-2,\nc-3,bo@example.com\n"
 
 
 @pytest.fixture
-def dynamodb():
-    with mock_aws():
-        client = boto3.client("dynamodb", region_name="us-east-1")
-        index = {"IndexName": "by-email", "KeySchema": [{"AttributeName": "email", "KeyType": "HASH"}]}
-        client.create_table(
-            TableName="customers",
-            BillingMode="PAY_PER_REQUEST",
-            KeySchema=[{"AttributeName": "id", "KeyType": "HASH"}],
-            AttributeDefinitions=[{"AttributeName": name, "AttributeType": "S"} for name in ("id", "email")],
-            GlobalSecondaryIndexes=[index | {"Projection": {"ProjectionType": "ALL"}}],
-        )
-        yield client
+def dynamodb(clients):
+    index = {"IndexName": "by-email", "KeySchema": [{"AttributeName": "email", "KeyType": "HASH"}]}
+    clients.dynamodb.create_table(
+        TableName="customers",
+        BillingMode="PAY_PER_REQUEST",
+        KeySchema=[{"AttributeName": "id", "KeyType": "HASH"}],
+        AttributeDefinitions=[{"AttributeName": name, "AttributeType": "S"} for name in ("id", "email")],
+        GlobalSecondaryIndexes=[index | {"Projection": {"ProjectionType": "ALL"}}],
+    )
+    yield clients.dynamodb
+    clients.dynamodb.delete_table(TableName="customers")
 
 
 def test_the_error_has_the_line_and_the_fix(dynamodb):

@@ -132,7 +132,7 @@ class VerifiedStream(io.BufferedReader):
         encoding: str | None = None,
         format: FileFormat | None = None,  # noqa: A002 - the natural name
     ) -> Rows[Any]:
-        """Read the rows of a CSV or JSON Lines file. See `Message.rows`."""
+        """Read the rows of a CSV or JSON Lines file, in the given ``format`` if there is one. See `Message.rows`."""
         return read_rows(self._payload, model, max_rejects, encoding, format, warn=_log_warning)
 
     def finish(self) -> None:
