@@ -153,7 +153,7 @@ def test_the_deadline_ends_the_decompression_of_a_small_payload():
             raise DeadlineExceeded("time is up")
 
     stream = VerifiedStream(io.BytesIO(content), content_length=len(content), sha256=None, checkpoint=checkpoint)
-    with pytest.raises(DeadlineExceeded):
+    with pytest.raises(DeadlineExceeded, match=r"validating the file.*timeout, or its memory_size_mib"):
         stream.rows()
 
 
