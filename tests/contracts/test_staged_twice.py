@@ -176,13 +176,20 @@ def test_a_load_never_writes_for_a_duplicate(store, catches):
     assert store.staged() == store.rows() == ["0", "1", "2"]
 
 
-def test_a_load_that_only_stages_sends_each_event_once(store):
+@pytest.mark.parametrize("catches", [False, True])
+def test_a_duplicate_in_a_load_does_not_let_a_write_after_it_be_repeated(store, catches):
     def announce(numbers, tx):
         for number in numbers:
-            store.outbox.stage(event(str(number // 3)), tx)
+            with suppress(AlreadyStaged) if catches else nullcontext():
+                store.outbox.stage(event(str(number)), tx)
 
-    assert store.deliver(lambda _, tx: tx.load(range(20), announce, size=10)) == []
-    assert store.staged() == list("0123456")
+    def handle(_, tx):
+        tx.load(range(3), announce)
+        store.write(tx, "total")
+
+    assert store.deliver(handle) == []
+    assert (store.deliver(handle), store.rows()) == (([], ["total"] * 2) if catches else (["AlreadyStaged"], ["total"]))
+    assert store.staged() == list("012")
 
 
 def test_a_thread_of_the_handler(store):

@@ -9,7 +9,7 @@ from typing import Any, Final
 from claim_check.errors import AlreadyStaged, Unavailable
 
 _WITH_OTHER_WRITES: Final = (
-    "an event of type {} was staged before, and the handler also makes other writes, which could be applied twice. "
+    "an event of type {} was staged before, and the handler also writes or loads, which could be applied twice. "
     "Fix: catch AlreadyStaged around outbox.stage(). Put the writes that belong to the event after stage() in the try "
     "block, and those that must be committed in any case outside of it"
 )

@@ -113,7 +113,7 @@ class BaseTransaction(ABC):
             raise batch._overflow
         if batch._has_done_work and count > 1:  # likewise, and it may have left out the other items
             raise AlreadyStaged
-        check_commit(batch)
+        check_commit(batch, has_loaded=True)
         batch._check_flushed()
         self._check_flushed()
         if progress.failure is not None:  # in another thread, or `apply` has caught it

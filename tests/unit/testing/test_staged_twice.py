@@ -50,7 +50,7 @@ def test_an_ingest_sees_what_it_has_staged():
 
 
 @pytest.mark.parametrize("in_load", [False, True])
-def test_a_duplicate_in_a_task_group_is_no_failure(in_load):
+def test_a_duplicate_in_a_task_group_is_recognized(in_load):
     outbox = InMemoryOutbox()
 
     async def book(_names, tx):
@@ -61,4 +61,4 @@ def test_a_duplicate_in_a_task_group_is_no_failure(in_load):
         return tx.load([message.message_id], book) if in_load else book([message.message_id], tx)
 
     result = twice(handle)
-    assert (len(result.staged), result.dead_lettered) == (1, None)
+    assert (len(result.staged), result.dead_lettered) == (1, "AlreadyStaged" if in_load else None)

@@ -22,7 +22,7 @@ from claim_check.consume.loads.variables import watching_variables
 from claim_check.consume.progress import SKIP_FIX
 from claim_check.consume.races import LostRace, error_of_refusal, errors_of_consistent_reads, is_interruption
 from claim_check.consume.repeats import Repeats
-from claim_check.errors import AlreadyStaged, CommitFailed, DeadlineExceeded, InvalidPayload, InvalidSetting
+from claim_check.errors import CommitFailed, DeadlineExceeded, InvalidPayload, InvalidSetting
 
 if TYPE_CHECKING:
     from claim_check.consume.handler_transaction import BaseTransaction
@@ -222,9 +222,7 @@ class Loads:
         progress = self._progress
         put_back = source.preserve(batch)
         try:
-            if self._commit_unless_duplicate(batch, apply, size):
-                return True
-            put_back()
+            self._commit(batch, apply, size)
         except Exception as error:
             if isinstance(error, EmptyKey) and len(batch.lines) == 1:  # no further attempt can fill the cell
                 place = progress.place
@@ -240,19 +238,9 @@ class Loads:
             if is_conflict:
                 raise
             progress.log.step(f"{progress.place}: split after {type(error).__qualname__}")
+            return False
         finally:
             self._slowest_seconds = max(self._slowest_seconds, progress.runtime.monotonic() - began)
-        return False
-
-    def _commit_unless_duplicate(self, batch: Batch, apply: Callable[..., object], size: BatchSize) -> bool:
-        """False if the batch must be applied again, because ``apply`` has not caught `AlreadyStaged`."""
-        duplicates = self._progress.duplicates
-        try:
-            self._commit(batch, apply, size)
-        except (AlreadyStaged, ExceptionGroup) as error:
-            if duplicates is None or not duplicates.calls_again(error):
-                raise
-            return False
         return True
 
     def _take(self, source: ItemSource, count: int, *, bounded: bool) -> Batch:
