@@ -430,7 +430,11 @@ def test_an_item_can_be_read_and_put_again(bank, in_load):
             tx.put(bank.table, {**account, "balance": float(account["balance"] - amount)})
 
     def handle(_, tx):
-        return tx.load([1, 2, 3], withdraw_each, 3) if in_load else withdraw_each([1, 2, 3], tx)
+        return (
+            tx.load([[1, 2, 3]], lambda orders, tx: withdraw_each(*orders, tx))
+            if in_load
+            else withdraw_each([1, 2, 3], tx)
+        )
 
     assert bank.run(handle, interruptions=0) == [{**A, "balance": 994}]
     assert len(bank.result.writes) == 1
@@ -442,6 +446,27 @@ def test_an_item_that_is_put_twice_is_still_compared_with_what_was_read(bank):
         bank.withdraw(message, tx)
 
     assert bank.run(withdraw_twice, lambda: bank.put(A, balance=500)) == [{**A, "balance": 480}]
+
+
+def test_a_read_by_another_thread_does_not_let_a_stale_put_through(bank):
+    def withdraw_twice(_, tx):
+        account = tx.get(bank.table, A)
+        with ThreadPoolExecutor(1) as pool:
+            pool.submit(lambda: (bank.withdraw(None, tx), tx.get(bank.table, A))).result()
+        tx.put(bank.table, {**account, "balance": account["balance"] - 10})
+
+    assert (bank.run(withdraw_twice), bank.result.dead_lettered) == ([{**A, "balance": 1000}], "HandlerFailed")
+
+
+def test_a_batch_that_reads_again_only_to_log_is_split_as_before(bank):
+    def withdraw_each(amounts, tx):
+        account = tx.get(bank.table, A)
+        for index, amount in enumerate(amounts):
+            if index:
+                tx.get(bank.table, A)
+            tx.put(bank.table, {**account, "balance": account["balance"] - amount})
+
+    assert bank.run(lambda _, tx: tx.load([1, 2], withdraw_each, 2), interruptions=0) == [{**A, "balance": 997}]
 
 
 def test_a_read_sees_a_delete(bank):

@@ -34,7 +34,9 @@ class BaseTransaction(ABC):
     _progress: Progress | None = None
     """That of the handler's call; None outside of a consumer."""
 
-    _is_batch = False
+    _batch_items = 0
+    """If it is that of a batch of a load, the number of its items."""
+
     _is_suspended = False
     """Whether a load is applying a batch in another transaction."""
 
@@ -87,7 +89,7 @@ class BaseTransaction(ABC):
 
         if self._progress is None:
             raise InvalidSetting(NO_INBOX_ROW)
-        if self._is_batch:
+        if self._batch_items:
             raise InvalidSetting(_NESTED)
         return self._progress.loader(Loads, self).run(items, apply, size)
 
@@ -100,9 +102,8 @@ class BaseTransaction(ABC):
         progress = self._progress
         assert progress is not None  # noqa: S101 - `load` has checked it
         progress.attach(batch)
-        batch._is_batch = True
+        batch._batch_items = len(items)
         self._is_suspended = True
-        count = len(items)  # `apply` may change the list
         try:
             apply(items, batch)
         finally:
@@ -111,7 +112,7 @@ class BaseTransaction(ABC):
             batch.end()
         if batch._overflow is not None:  # `apply` has caught the error, and left the write out
             raise batch._overflow
-        if batch._has_done_work and count > 1:  # likewise, and it may have left out the other items
+        if batch._has_done_work and batch._batch_items > 1:  # likewise, and it may have left out the other items
             raise AlreadyStaged
         check_commit(batch, has_loaded=True)
         batch._check_flushed()

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import sys
 import threading
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any, Final, NoReturn
 
@@ -41,6 +43,14 @@ _CHANGED: Final = (
 _TWICE: Final = "table {}: cannot write one item twice in a transaction. Fix: {}"
 
 
+def _caller() -> object:
+    """The running task, or else the thread."""
+    if asyncio := sys.modules.get("asyncio"):
+        with suppress(RuntimeError):  # there is no event loop
+            return asyncio.current_task()
+    return threading.current_thread()
+
+
 class PendingWrites:
     """The writes that a handler has added, with what a transaction must know of them.
 
@@ -49,7 +59,7 @@ class PendingWrites:
         identities: The items of the writes, in the same order.
         size: Bytes of the writes.
         reads: What `Transaction.get` has read, by item.
-        read_again: The items that it has returned since their last write, which another write may thus replace.
+        read_again: Who has read each item since its last write, and may thus replace that write.
     """
 
     def __init__(self) -> None:
@@ -61,7 +71,7 @@ class PendingWrites:
         self.writes: list[TableWrite] = []
         self.refusals: list[ConsumeError | None] = []
         self.identities: dict[object, None] = {}
-        self.read_again: set[object] = set()
+        self.read_again: dict[object, set[object]] = {}
         self.size = 0
 
 
@@ -151,7 +161,7 @@ class Transaction(BaseTransaction, RacingTransaction):
         identity = lookup.identity
         with self._lock:
             if (own := self._own_version(identity)) is not None:
-                self._pending.read_again.add(identity)
+                self._pending.read_again.setdefault(identity, set()).add(_caller())
                 return self._pending.reads[identity].copy_of(own.item)
             self._check_not_written(lookup)
         if identity not in self._pending.reads:
@@ -362,8 +372,8 @@ class Transaction(BaseTransaction, RacingTransaction):
         return self._reader.holds(list(checks.values()))
 
     def _own_version(self, identity: object) -> TableWrite | None:
-        """The put or the delete of an item that was read before it."""
-        if identity not in self._pending.reads or identity not in self._pending.identities:
+        """The put or the delete of an item that was read before it. A batch is split instead, which cannot go wrong."""
+        if self._batch_items > 1 or identity not in self._pending.reads or identity not in self._pending.identities:
             return None
         write = self._pending.writes[self._index_of(identity)]
         return write if write.action in {"Put", "Delete"} else None
@@ -400,12 +410,14 @@ class Transaction(BaseTransaction, RacingTransaction):
         """Let a write take the place of an earlier one of its item, whose condition still applies."""
         pending = self._pending
         earlier = self._own_version(write.identity)
-        if earlier is None or write.action not in {"Put", "Delete"} or write.condition:
+        if earlier is None or write.action not in {"Put", "Delete"}:
             self._reject(_TWICE.format(write.table, "merge the two writes"))
-        if write.identity not in pending.read_again:  # it may be computed from what the first write has changed
+        if write.condition:  # DynamoDB would evaluate it without the first write
+            self._reject(_TWICE.format(write.table, "leave out the condition, since tx.get() guards the item"))
+        if _caller() not in pending.read_again.get(write.identity, ()):  # it may be computed from an older read
             self._reject(_TWICE.format(write.table, "call tx.get() again before the second write, or merge the two"))
         self._grow(size_of(write) - size_of(replace(earlier, values={})))
-        pending.read_again.remove(write.identity)
+        del pending.read_again[write.identity]
         pending.writes[self._index_of(write.identity)] = replace(earlier, action=write.action, item=write.item)
 
     def _check_count(self, identity: object) -> None:
@@ -432,7 +444,7 @@ class Transaction(BaseTransaction, RacingTransaction):
     def _reject_excess(self, problem: str) -> NoReturn:
         if self._progress is None:
             fix = "write less; to load the files in a bucket row by row, use pipeline.load_from() and tx.load()"
-        elif self._is_batch:
+        elif self._batch_items:
             fix = "pass smaller items to tx.load(); the writes of one item must fit into a transaction"
         else:
             fix = (

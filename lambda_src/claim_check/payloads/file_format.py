@@ -63,6 +63,11 @@ class FileFormat:
             'a strptime format with a day, a month, and a year, such as "%d.%m.%Y"',
             is_valid=_keeps_the_date(self.date_format),
         )
+        self._require(
+            "date_format",
+            "a format that keeps the time: %I together with %p, and %z rather than %Z, which strptime ignores",
+            is_valid=_keeps_the_time(str(self.date_format)),
+        )
         are_strings = _is_list(self.nulls) and all(isinstance(marker, str) for marker in self.nulls or ())
         self._require("nulls", 'a list of strings, such as ["NULL"]', is_valid=are_strings)
         if self.nulls is not None:
@@ -118,6 +123,12 @@ def _is_list(value: object) -> bool:
 
 def _is_name(value: object) -> bool:
     return value is None or (isinstance(value, str) and value != "")
+
+
+def _keeps_the_time(date_format: str) -> bool:
+    directives = set(re.findall("%.", date_format))
+    loses_zone = "%Z" in directives and "%z" not in directives
+    return ("%I" in directives) == ("%p" in directives) and not loses_zone
 
 
 def _keeps_the_date(date_format: object) -> bool:

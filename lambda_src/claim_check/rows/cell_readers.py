@@ -42,6 +42,7 @@ _PLAIN_NUMBERS: Final = {
 }
 """Numbers that have one value at most: exactly three decimals could be thousands."""
 
+_NUMBER_WITH_UNIT: Final = re.compile(r"(?P<before>\D*)(?P<number>\d(?:[\d.,]*\d)?)(?P<after>\D*)")
 _PLAIN_DATE: Final = re.compile(r"\d{4}-\d\d-\d\d", re.ASCII)
 
 
@@ -209,6 +210,14 @@ class CellReaders:
         assumed = [value for convention, value in readings.items() if convention in self._assumed]
         return next(iter(assumed or readings.values()), None)
 
+    def _without_thousands_marks(self, cell: str) -> str:
+        """A validator that only strips the currency from ``1.250 €`` would otherwise return 1.25."""
+        match = _NUMBER_WITH_UNIT.fullmatch(cell)
+        if match is None or DECIMAL_MARKS[self._format.decimal or ""] not in number_readings(match["number"]):
+            return cell
+        mark = "." if self._format.decimal == "," else ","
+        return match["before"] + match["number"].replace(mark, "") + match["after"]
+
     def _raw_reader(self, field: Field) -> CellReader:
         """The model parses this field itself, so a cell is converted only if the format says how."""
         notation = field.raw_notation
@@ -220,7 +229,7 @@ class CellReaders:
             if meant is None:
                 if readings:
                     raise ValueError
-                return cell
+                return self._without_thousands_marks(cell) if notation is NUMBERS else cell
             self.readings.append(_reading(meant, readings))
             if isinstance(meant, datetime) and field.declared_type is DATE:
                 with suppress(ValueError):

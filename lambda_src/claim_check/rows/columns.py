@@ -89,6 +89,13 @@ class StatedColumns:
             raise InvalidSetting(
                 f"rows(): the format's columns lack {', '.join(missing)}. Fix: add them, or give these fields a default"
             )
+        unused = [name for name in self.listed if name and not model.field_for(name)]
+        unfilled = [field.name for field in model.fields if field.name not in filled]
+        if unused and unfilled and not model.sees_extras:
+            raise InvalidSetting(
+                f"rows(): the format's column {unused[0]!r} is not a field of the model, and no column fills "
+                f"{unfilled[0]!r}. Fix: correct the name, or write None for a column that you don't need"
+            )
 
 
 def fields_of(columns: Sequence[str], model: Model) -> list[Field | None]:

@@ -212,7 +212,7 @@ class CsvTable:
 
     def _footer_advice(self, line: int) -> str:
         footer = footer_from(line, self._all_records())
-        return f"pass format={footer} to skip its last lines" if footer else ""
+        return f"pass format={footer} to skip that many lines at the end of every file" if footer else ""
 
     def _name_spellings(self) -> set[str]:
         spellings = {key.replace("_", gap) for key in map(column_key, self._header) for gap in ("_", " ", "-", "")}

@@ -206,3 +206,33 @@ def test_a_handler_passes_the_format_to_its_message():
 def test_a_format_does_not_import_the_reader():
     program = "import sys, claim_check; claim_check.FileFormat(decimal=','); print('claim_check.rows' in sys.modules)"
     assert subprocess.check_output([sys.executable, "-c", program], text=True) == "False\n"  # noqa: S603 - our own program
+
+
+class Priced(pydantic.BaseModel):
+    """Its validator knows the currency, but not the notation."""
+
+    price: Decimal
+
+    @pydantic.field_validator("price", mode="before")
+    @classmethod
+    def without_currency(cls, cell):
+        """Strip the sign."""
+        return str(cell).strip("€$ ")
+
+
+@pytest.mark.parametrize("decimal, cell", [(",", "1.250 €"), (",", "€1.250"), (".", "$1,250")])
+def test_a_number_with_a_currency_reaches_its_validator_without_thousands_marks(decimal, cell):
+    assert read(f"id;price\n1;{cell}\n", Priced, format=FileFormat(decimal=decimal)) == [Priced(price=1250)]
+
+
+def test_a_listed_column_that_is_no_field_does_not_leave_a_field_at_its_default():
+    model = make_dataclass("Noted", [("id", int), ("note", str, "")])
+    with pytest.raises(InvalidSetting, match=r"'notes'.*'note'"):
+        read("1,a\n", model, format=FileFormat(columns=["id", "notes"]))
+    assert read("1,a\n", model, format=FileFormat(columns=["id", None])) == [model(1)]
+
+
+@pytest.mark.parametrize("date_format", ["%m/%d/%Y %H:%M %p", "%m/%d/%Y %I:%M", "%m/%d/%Y %H:%M %Z"])
+def test_a_format_that_would_lose_the_afternoon_or_the_zone_is_rejected(date_format):
+    with pytest.raises(InvalidSetting, match="date_format"):
+        FileFormat(date_format=date_format)
