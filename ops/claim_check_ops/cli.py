@@ -44,7 +44,7 @@ _SECTIONS: Final = {
     },
     "Operate": {
         "status": "Show what needs attention, and what to run next.",
-        "find": "Find events by tenant, time, type, or ID.",
+        "find": "Find events by tenant, time, type, ID, or file name.",
         "dlq": "Inspect, repair, and redrive failed messages.",
         "ui": "Open the web console.",
         "inbox": "Inspect, skip, or rerun a consumer's events.",

@@ -174,7 +174,7 @@ def test_an_incident_is_solved_in_the_browser(shop: Shop, operator: Operator) ->
 
         operator.choose("Tenant", "Dead-lettered 9", typed="globex")
         operator.choose("Status", "Account")
-        operator.choose("Event or message ID", "1 event", typed="order-77")
+        operator.choose("Event ID", "1 event", typed="order-77")
         assert re.search(r"log\s+Cancelled\s+shop.Cancelled at", operator.choose("order-77", "History"))
         operator.choose("Reason", "Its copy and your reason", typed=HOSTILE)
         (copy,) = (json.loads(one.read_text()) for one in Path().glob("deleted-*.jsonl"))

@@ -14,8 +14,9 @@ from rich.console import Console
 from rich.filesize import decimal
 
 from claim_check_ops import terminal
+from claim_check_ops.dlq.views import load_advice
 from claim_check_ops.find.search import MAX_ROWS, search
-from claim_check_ops.inbox.loads import LOADED_TWICE, SENT_AGAIN
+from claim_check_ops.inbox.loads import OTHER_NAME, SENT_AGAIN
 from claim_check_ops.inventory import current_inventory
 from claim_check_ops.options import Consumer, Function, Tenants, Types, moment, parse_duration
 from claim_check_ops.signals import exit_on_sigterm
@@ -56,7 +57,11 @@ def find(
     ] = None,
     event_type: Types = None,
     identity: Annotated[
-        list[str] | None, typer.Option("--id", help="Event ID, idempotency key, or SQS message ID. Repeatable.")
+        list[str] | None,
+        typer.Option(
+            "--id",
+            help="Event ID, idempotency key, or SQS message ID, or a file's name, key, or s3:// address. Repeatable.",
+        ),
     ] = None,
     show_keys: Annotated[bool, typer.Option("--show-keys", help="Print the object keys of dropped files.")] = False,
     limit: Annotated[int, typer.Option(min=1, help="Maximum number of lines. Unfinished events have priority.")] = 50,
@@ -70,7 +75,8 @@ def find(
     """Find events in all consumers, outboxes, and dead-letter queues, including completed events.
 
     Prints one line for each event in each consumer or outbox, the next command for unfinished events, and what was not
-    searched. Files of load_from that a consumer has never received are listed too.
+    searched. Files of load_from that a consumer has never received are listed too. A file that you name with --id is
+    also looked for in the rest of its bucket.
 
     The command scans the inbox and outbox tables, and reads up to 1,000 messages of each dead-letter queue as `dlq
     list` does. Messages that wait in a consumer's queue are only counted.
@@ -114,7 +120,8 @@ def find(
 
 
 def _document(event: FoundEvent, *, show_keys: bool) -> dict[str, Any]:
-    return terminal.camel_case(asdict(event)) | {
+    values = {name: value for name, value in asdict(event).items() if name != "once_per_name"}
+    return terminal.camel_case(values) | {
         "time": iso(event.time),
         "firstSeenAt": iso(event.first_seen_at),
         "file": event.file if show_keys else None,
@@ -168,13 +175,22 @@ def _summary(result: SearchResult, shown: Sequence[FoundEvent], *, show_keys: bo
         yield "The search is incomplete: events may exist that are not listed. See below."
     if len(shown) < len(result.events):
         yield f"Showing {len(shown):,}, unfinished and recent ones first. To see more, raise --limit."
-    if partial := [event for event in result.events if event.committed_items]:
-        advice = LOADED_TWICE if any(event.state == "DEAD_LETTERED" for event in partial) else SENT_AGAIN
-        yield f"{counted(len(partial), 'event is', 'events are')} partly loaded, with items committed. {advice}"
+    yield from partial_loads(result.events)
     if not show_keys and any(event.file for event in shown):
         yield "To see the names of files, add --show-keys."
     if result.other_tenants:
         yield f"Check the spelling of the tenant. Known tenants include {', '.join(result.other_tenants)}."
+
+
+def partial_loads(events: Sequence[FoundEvent]) -> Iterator[str]:
+    """What to do about events with committed items. It depends on what another upload of their files would mean."""
+    for by_name, warning in ((False, SENT_AGAIN), (True, OTHER_NAME)):
+        if partial := [event for event in events if event.committed_items and event.once_per_name == by_name]:
+            is_dead_lettered = any(event.state == "DEAD_LETTERED" for event in partial)
+            advice = load_advice(by_name=by_name) if is_dead_lettered else warning
+            subject = "file" if by_name else "event"
+            count = counted(len(partial), f"{subject} is", f"{subject}s are")
+            yield f"{count} partly loaded, with items committed. {advice}"
 
 
 def _next_steps(events: Sequence[FoundEvent]) -> Iterator[str]:

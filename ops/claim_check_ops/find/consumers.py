@@ -6,33 +6,41 @@ import json
 import shlex
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
+from functools import cached_property
 from typing import TYPE_CHECKING, Final, cast
 
 from claim_check.aws.session import shared
 from claim_check.consume.inbox import ERASED, SKIPPED, is_paused, message_of
 from claim_check.consume.inbox.rows import DELETED, awaits_replacement
 from claim_check.errors import ErrorCode
-from claim_check.object_keys import PAYLOAD_PREFIX
+from claim_check.foreign.file_rows import row_key
 from claim_check.tables import dead_letter_keys
 from claim_check_ops.aws import get_queue
 from claim_check_ops.dlq.ingests import NoRows
 from claim_check_ops.dlq.queue import DeadLetterQueue
+from claim_check_ops.dlq.uploads import SUPERSEDED, once_per_of, verdict_on
 from claim_check_ops.dlq.views import WHY_UNSEEN
-from claim_check_ops.find.copies import NOT_RECEIVED_YET, OTHER_CONTENT, note_about_copy
+from claim_check_ops.find.copies import NOT_RECEIVED_YET, OBSOLETE, OTHER_CONTENT, note_about_copy
+from claim_check_ops.find.names import is_named
 from claim_check_ops.find.results import FoundEvent, Gap
 from claim_check_ops.inbox.loads import committed_items, shown_state
 from claim_check_ops.inbox.lookup import tenant_of
-from claim_check_ops.inbox.originals import object_of_message, object_of_row
+from claim_check_ops.inbox.originals import address_of, location_with, object_of_message, object_of_row
 from claim_check_ops.terminal import counted
 
 if TYPE_CHECKING:
     from claim_check.consume.inbox import InboxRow, InboxStore
+    from claim_check.foreign.file_rows import KnownFile
     from claim_check.settings import ConsumerSettings
     from claim_check_ops.dlq.messages import DeadLetteredMessage
     from claim_check_ops.find.reading import Reading
+    from claim_check_ops.selection import Selection
 
 DEAD_LETTERS: Final = 1000
 """Messages that are read from one dead-letter queue, as by ``dlq list``: each is hidden while the others are read."""
+
+_ONCE: Final = frozenset({"name", "content"})
+"""Values of ``once_per`` with which one upload can take the place of another, and rows don't expire."""
 
 _DECISIONS: Final = {
     ("COMPLETED", SKIPPED): "SKIPPED",
@@ -54,6 +62,8 @@ class ConsumerSearch:
     settings: ConsumerSettings
     option: str
     _events: dict[str, FoundEvent] = field(default_factory=dict)
+    _dead_contents: set[tuple[str | None, str]] = field(default_factory=set)
+    """The row key and the fingerprint of each dead-lettered message that was found."""
 
     @property
     def name(self) -> str:
@@ -70,12 +80,19 @@ class ConsumerSearch:
             return
         if row.tenant_id:
             self.reading.tenants_seen.add(row.tenant_id)
-        if self.reading.selection.has_row(row):
+        if self._selection_for(*object_of_row(row)).has_row(row):
             self._events[row.key] = self._of_row(row)
 
-    def add_file(self, key: str, event: FoundEvent) -> None:
-        """Take a dropped file that has no row under this key, unless its message was found."""
-        self._events.setdefault(key, event)
+    def add_file(self, file: KnownFile, event: FoundEvent) -> None:
+        """Take a dropped file whose content has no row, unless its message was found."""
+        key = row_key(self.settings.consumer, file.event)
+        if (key, file.event.fingerprint) not in self._dead_contents:
+            self._events.setdefault(f"{key} {file.event.fingerprint}", event)
+
+    def add_row_of_file(self, row: InboxRow, *, bucket: str, key: str) -> None:
+        """Take the row of a file that was asked for. After `dlq replace`, the row may not have the file's name."""
+        event = self._events.get(row.key) or self._of_row(row)
+        self._events[row.key] = self._with_file(event, bucket, key)
 
     def count_waiting(self) -> None:
         """Record the messages in the queue. Receiving them would delay them and use up their attempts."""
@@ -103,8 +120,8 @@ class ConsumerSearch:
         for message in sample.messages:
             if message.known_tenant:
                 self.reading.tenants_seen.add(message.known_tenant)
-            if selection.matches(message, now=self.reading.now):
-                self._add_message(message)
+            if self._selection_for(*object_of_message(message)).matches(message, now=self.reading.now):
+                self._add_message(message, superseded=self._why_superseded(dlq, message))
         if selection.tenants and (count := sum(message.known_tenant is None for message in sample.messages)):
             text = f"{counted(count, 'dead-lettered message names', 'dead-lettered messages name')} no tenant."
             self._gap(Gap(kind="no tenant", place=self.name, text=text, count=count), "dlq", "list", "--messages")
@@ -127,11 +144,33 @@ class ConsumerSearch:
         if foreign is not None and foreign.tenant_id and tenants and foreign.tenant_id not in tenants:
             text = f"Messages of other producers that name no tenant belong to the tenant {foreign.tenant_id}."
             self._gap(Gap(kind="elsewhere", place=self.name, text=text), "find", "--tenant", foreign.tenant_id)
-        self.reading.note_expiry(self.name, self.settings.inbox_ttl_seconds)
+        has_lasting_rows = any(location.once_per in _ONCE for location in self.settings.load_from)
+        exception = "Files that are loaded once per name or content keep their rows." if has_lasting_rows else ""
+        self.reading.note_expiry(self.name, self.settings.inbox_ttl_seconds, exception=exception)
         return self.reading.in_range(self.name, self._events.values(), command=self.command(*self.reading.any_time))
 
     def _gap(self, gap: Gap, *command: str) -> None:
         self.reading.gaps.append(replace(gap, command=self.command(*command)))
+
+    def _selection_for(self, bucket: str | None, key: str | None) -> Selection:
+        """The criteria that the event of an object must meet: its name counts as its ID."""
+        selection = self.reading.selection
+        return self._any_id if is_named(address_of(self.settings, bucket, key), selection.ids) else selection
+
+    @cached_property
+    def _any_id(self) -> Selection:
+        return replace(self.reading.selection, ids=())
+
+    def _with_file(self, event: FoundEvent, bucket: str | None, key: str | None) -> FoundEvent:
+        location = location_with(self.settings, bucket, key)
+        once_per_name = location is not None and location.once_per == "name"
+        return replace(event, file=address_of(self.settings, bucket, key), once_per_name=once_per_name)
+
+    def _why_superseded(self, dlq: DeadLetterQueue, message: DeadLetteredMessage) -> str | None:
+        if message.replaced or once_per_of(self.settings, message) not in _ONCE:
+            return None
+        verdict = verdict_on(dlq, message)
+        return verdict.text if verdict is not None and verdict.code == SUPERSEDED else None
 
     def _of_row(self, row: InboxRow) -> FoundEvent:
         decision = _DECISIONS.get((row.state, row.last_code or ""))
@@ -151,20 +190,23 @@ class ConsumerSearch:
             sqs_message_id=row.sqs_message_id,
             row_key=row.key,
             committed_items=committed_items(row),
-            file=_file(*object_of_row(row)),
         )
+        event = self._with_file(event, *object_of_row(row))
         if event.finished:
             return event
         tenant = ["--tenant", row.tenant_id] if row.tenant_id else []
         return replace(event, command=self.command("inbox", "show", *tenant, as_argument(row.message_id, row.key)))
 
-    def _add_message(self, message: DeadLetteredMessage) -> None:
+    def _add_message(self, message: DeadLetteredMessage, *, superseded: str | None) -> None:
         row = message.row
         key = message.inbox_key
         if message.dead_lettered is not None:  # a message without an identity has a row of its own
             for own_key in dead_letter_keys(message.dead_lettered.original_message_id):
                 self._events.pop(own_key, None)
-        if row is not None and (note := note_about_copy(message)):
+        if message.envelope is not None:
+            self._dead_contents.add((key, message.envelope.fingerprint))
+        note = OBSOLETE if superseded and message.is_conflict else note_about_copy(message)
+        if row is not None and note:
             self._add_copy(message, row, note)
             return
         if row is not None and (message.is_conflict or row.state == "COMPLETED"):  # the row is another message's
@@ -172,7 +214,7 @@ class ConsumerSearch:
             key = None
         if message.reason == ErrorCode.CONFLICT and self._is_dead_lettered(key):  # its content is the event's by now
             return
-        self._events[key or message.id] = FoundEvent(
+        event = FoundEvent(
             place=self.name,
             time=max(message.dead_lettered_at, row.updated_at if row else 0.0),
             first_seen_at=row.first_seen_at if row else message.dead_lettered_at,
@@ -182,15 +224,15 @@ class ConsumerSearch:
             event_id=message.event_id,
             size=message.payload_bytes if message.envelope else None,
             reason=message.reason,
-            note=OTHER_CONTENT if message.is_conflict else None,
+            note=OTHER_CONTENT if message.is_conflict else superseded,
             domain_ref=dict(message.envelope.domain_ref) if message.envelope else None,
             sqs_message_id=message.delivery.first_message_id,
             row_key=row.key if row else None,
             dlq_message_id=message.id,
             committed_items=committed_items(row),
-            file=_file(*object_of_message(message)),
             command=self.command("dlq", "show", message.id),
         )
+        self._events[key or message.id] = self._with_file(event, *object_of_message(message))
 
     def _add_copy(self, message: DeadLetteredMessage, row: InboxRow, note: str) -> None:
         if self._is_dead_lettered(row.key):
@@ -217,10 +259,3 @@ def domain_ref_in(body: str | None) -> Mapping[str, str | int] | None:
         return dict(json.loads(body or "").get("domainRef", {}))
     except (AttributeError, TypeError, ValueError):
         return None
-
-
-def _file(bucket: str | None, key: str | None) -> str | None:
-    """The keys that our producers choose mean nothing to a person."""
-    if key is None or key.startswith(PAYLOAD_PREFIX):
-        return None
-    return f"s3://{bucket}/{key}"

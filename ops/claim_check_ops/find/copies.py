@@ -12,7 +12,7 @@ if TYPE_CHECKING:
 
 NOT_RECEIVED_YET: Final = "the new file has not been received yet"
 OTHER_CONTENT: Final = "other content under the same ID"
-_OBSOLETE: Final = "an obsolete copy is in the DLQ"
+OBSOLETE: Final = "an obsolete copy is in the DLQ"
 
 
 def note_about_copy(message: DeadLetteredMessage) -> str | None:
@@ -21,11 +21,11 @@ def note_about_copy(message: DeadLetteredMessage) -> str | None:
     if row is None:
         return None
     if message.replaced and message.origin == "own":
-        return f"{NOT_RECEIVED_YET}; the old message is in the DLQ" if awaits_replacement(row) else _OBSOLETE
+        return f"{NOT_RECEIVED_YET}; the old message is in the DLQ" if awaits_replacement(row) else OBSOLETE
     if message.is_conflict:
         return None
     if row.state == "COMPLETED":
-        return _OBSOLETE if message.origin == "own" or message.reason == COMPLETED else None
+        return OBSOLETE if message.origin == "own" or message.reason == COMPLETED else None
     is_retried = row.state in {"IN_PROGRESS", "FAILED"} and row.sqs_message_id not in message.ids
     if message.origin == "own" and (is_retried or awaits_replacement(row)):
         return "another copy is in the DLQ"

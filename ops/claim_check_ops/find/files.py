@@ -1,4 +1,4 @@
-"""Searches the locations of ``load_from`` for files that their consumer has never received."""
+"""Searches the locations of ``load_from`` for files that their consumer has never received, and for names."""
 
 from __future__ import annotations
 
@@ -6,12 +6,12 @@ from collections.abc import Sequence
 from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
-from claim_check import tables
 from claim_check.aws.session import shared
 from claim_check.aws.sqs import SqsQueue
 from claim_check.runtime import Runtime
 from claim_check_ops.catch_up.missed_files import CatchUp, File
-from claim_check_ops.find.results import IGNORED, NOT_RECEIVED, FoundEvent, Gap
+from claim_check_ops.find.names import is_named
+from claim_check_ops.find.results import CHANGED, IGNORED, NOT_RECEIVED, OVERWRITTEN, TOO_OLD, FoundEvent, Gap
 from claim_check_ops.terminal import iso
 
 if TYPE_CHECKING:
@@ -21,6 +21,17 @@ if TYPE_CHECKING:
 
 _PAGE_KEYS: Final = 1000
 """Keys that S3 lists with one request."""
+
+_STATES: Final = {
+    "missed": (NOT_RECEIVED, None),
+    "changed": (CHANGED, "other content than was loaded under this name"),
+    "overwritten": (OVERWRITTEN, "this version was never received"),
+    "tooOld": (TOO_OLD, "the inbox does not remember whether it was loaded"),
+}
+"""The state and the note of a file whose content has no row, by the state that `catch-up` gives it."""
+
+_ONLY_BY_NAME: Final = frozenset({"overwritten", "tooOld"})
+"""A bucket can have any number of such files, and they are rarely a problem."""
 
 
 def read_files(consumer: ConsumerSearch, inbox: InboxReader, *, all_locations: Sequence[DropLocation]) -> None:
@@ -37,13 +48,12 @@ def read_files(consumer: ConsumerSearch, inbox: InboxReader, *, all_locations: S
             inbox=inbox,
             queue=SqsQueue(shared().sqs),
             runtime=Runtime(),
-            after=reading.since,
+            after=None if reading.selection.ids else reading.since,  # an old file can have a recent event
         )
         with reading.part(consumer.name, where) as meter:
             for number, files in enumerate(comparison.pages()):
                 for file in files:
-                    if file.state == "missed":
-                        _add(consumer, file, location, all_locations)
+                    _add(consumer, file, location, all_locations)
                 meter.add(_PAGE_KEYS if number else 0)
         text = f"Files of {location.tenant_id} are loaded only from {where}*{location.suffix}."
         reading.gaps.append(Gap(kind="elsewhere", place=consumer.name, text=text))
@@ -51,28 +61,34 @@ def read_files(consumer: ConsumerSearch, inbox: InboxReader, *, all_locations: S
 
 def _add(consumer: ConsumerSearch, file: File, location: DropLocation, all_locations: Sequence[DropLocation]) -> None:
     claim = file.claim
+    address = f"s3://{claim.bucket}/{claim.key}"
     ids = consumer.reading.selection.ids
-    if ids and file.event.message_id not in ids:
+    has_name = is_named(address, ids)
+    if has_name and file.known.row is not None:
+        consumer.add_row_of_file(file.known.row, bucket=claim.bucket, key=claim.key)
+    if file.state not in _STATES:
         return
-    dropped_at = file.event.occurred_at.timestamp() if file.event.occurred_at else consumer.reading.now
+    if not has_name and (file.state in _ONLY_BY_NAME or (ids and file.event.message_id not in ids)):
+        return
+    state, note = _STATES[file.state]
+    if state == NOT_RECEIVED and file.known.row is not None:
+        note = "a newer upload of this name"
     event = FoundEvent(
         place=consumer.name,
-        time=dropped_at,
-        first_seen_at=dropped_at,
-        state=NOT_RECEIVED,
+        time=file.written_at,
+        first_seen_at=file.written_at,
+        state=state,
         tenant_id=location.tenant_id,
         event_type=location.event_type,
         event_id=file.event.message_id,
         size=claim.content_length,
-        file=f"s3://{claim.bucket}/{claim.key}",
-    )
-    key = tables.inbox_key(
-        consumer=consumer.settings.consumer, tenant_id=location.tenant_id, idempotency_key=file.event.idempotency_key
+        file=address,
     )
     if location.contains(claim.bucket, claim.key):
-        consumer.add_file(key, replace(event, command=_catch_up(consumer, location)))
-    elif not any(other.contains(claim.bucket, claim.key) for other in all_locations):
-        consumer.add_file(key, replace(event, state=IGNORED, reason=f"its name does not end with {location.suffix}"))
+        consumer.add_file(file.known, replace(event, note=note, command=_catch_up(consumer, location)))
+    elif file.is_current and not any(other.contains(claim.bucket, claim.key) for other in all_locations):
+        reason = f"its name does not end with {location.suffix}"
+        consumer.add_file(file.known, replace(event, state=IGNORED, reason=reason))
 
 
 def _catch_up(consumer: ConsumerSearch, location: DropLocation) -> str:

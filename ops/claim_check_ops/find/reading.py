@@ -80,17 +80,20 @@ class Reading:
         return ["find", *(word for option, values in options.items() for value in values for word in (option, value))]
 
     @contextmanager
-    def part(self, place: str, store: str) -> Iterator[Meter]:
-        """Read one store. If that fails or reaches the bound, the gap is recorded and the search continues."""
+    def part(self, place: str, store: str, *, optional: bool = False) -> Iterator[Meter]:
+        """Read one store. If that fails or reaches the bound, the gap is recorded and the search continues.
+
+        An ``optional`` store holds no events, so the search is complete without it.
+        """
         self.on_progress(f"{place}: searching {store}")
         try:
             yield Meter(self.max_rows, lambda read: self.on_progress(f"{place}: searching {store}, {read:,} read"))
         except _BoundReached:
             text = f"The search of {store} stopped at its limit of {counted(self.max_rows, 'row')}."
-            self.gaps.append(Gap(kind="cut", place=place, text=text))
+            self.gaps.append(Gap(kind="elsewhere" if optional else "cut", place=place, text=text))
         except (ClaimCheckError, ClientError, BotoCoreError, ImportError) as error:  # psycopg is optional
             text = f"Could not search {store}: {explained(error).rstrip('.')}."
-            self.gaps.append(Gap(kind="failed", place=place, text=text))
+            self.gaps.append(Gap(kind="elsewhere" if optional else "failed", place=place, text=text))
 
     def in_range(self, place: str, events: Iterable[FoundEvent], *, command: str) -> list[FoundEvent]:
         """The events that were active in the time range. Unfinished older ones, which ``command`` lists, are a gap."""
@@ -101,11 +104,11 @@ class Reading:
             self.gaps.append(Gap(kind="older", place=place, text=text, count=older, command=command))
         return [event for event in begun if event.time >= since]
 
-    def note_expiry(self, place: str, ttl_seconds: int) -> None:
+    def note_expiry(self, place: str, ttl_seconds: int, *, exception: str = "") -> None:
         """Record a gap if the time range begins before the oldest row that a store must still have."""
         if (self.since or 0.0) < self.now - ttl_seconds:
             text = (
                 f"Rows expire after {format_duration(ttl_seconds)}, so events that finished before "
-                f"{iso(self.now - ttl_seconds)} may be missing."
+                f"{iso(self.now - ttl_seconds)} may be missing. {exception}"
             )
-            self.gaps.append(Gap(kind="expired", place=place, text=text))
+            self.gaps.append(Gap(kind="expired", place=place, text=text.rstrip()))

@@ -10,9 +10,18 @@ NOT_RECEIVED: Final = "NOT_RECEIVED"
 """State of a dropped file that has no inbox row: its notification is still in the queue, or was lost."""
 
 IGNORED: Final = "IGNORED"
-"""State of a file under a prefix of ``load_from`` that lacks its suffix."""
+"""State of a file in a bucket of ``load_from`` that lacks its suffix or its prefix."""
 
-_FINISHED: Final = frozenset({"COMPLETED", "SKIPPED", "ERASED", "DELETED", "SENT", "DISCARDED"})
+CHANGED: Final = "CHANGED"
+"""State of a file whose name is loaded only once, and has been with other content."""
+
+OVERWRITTEN: Final = "OVERWRITTEN"
+"""State of a version that was overwritten or deleted, and never received."""
+
+TOO_OLD: Final = "TOO_OLD"
+"""State of a file that has no inbox row, and is so old that one may have expired."""
+
+_FINISHED: Final = frozenset({"COMPLETED", "SKIPPED", "ERASED", "DELETED", "SENT", "DISCARDED", TOO_OLD})
 
 GapKind = Literal["failed", "cut", "waiting", "expired", "older", "no tenant", "elsewhere"]
 """``failed``: a store denied a read or did not respond. ``cut``: it was read only in part. ``waiting``: messages in a
@@ -36,6 +45,7 @@ class FoundEvent:
         dlq_message_id: SQS's ID of its message in the dead-letter queue, if it was seen there.
         committed_items: Position of an unfinished load.
         file: ``s3://bucket/key`` of a dropped file. Show it only on request, like every object key.
+        once_per_name: Whether another upload of the file belongs to the same event.
         command: The next step, if there is one.
     """
 
@@ -56,6 +66,7 @@ class FoundEvent:
     dlq_message_id: str | None = None
     committed_items: int | None = None
     file: str | None = None
+    once_per_name: bool = False
     command: str | None = None
 
     @property

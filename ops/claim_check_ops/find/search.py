@@ -21,6 +21,7 @@ from claim_check_ops.find.files import read_files
 from claim_check_ops.find.outboxes import search_outbox
 from claim_check_ops.find.reading import Reading
 from claim_check_ops.find.results import FoundEvent, Gap, SearchResult
+from claim_check_ops.find.strays import stray_files
 from claim_check_ops.inventory import Inventory, WorkersUnknown
 from claim_check_ops.selection import Selection
 
@@ -49,6 +50,8 @@ def search(
     receive: Callable[..., Sample] = DeadLetterQueue.sample,
 ) -> SearchResult:
     """Find the events that meet all given criteria and were active between two times, in epoch seconds.
+
+    One of the ``ids`` can also be the name, the key, or the ``s3://`` address of a file.
 
     A store that cannot be read, or has more than ``max_rows`` rows, is a gap in the result. A caller that also
     receives from dead-letter queues passes ``receive``, so that it can take turns.
@@ -82,12 +85,21 @@ def search(
     if consumer is None and function is None and ConsumerSettings.variable("consumer") not in environment:
         _check_workers(reading, inventory)
     events += _search_consumers(reading, consumers, inventory, {} if function else environment)
+    events += stray_files(reading, consumers, _possible_names(ids, events))
     return SearchResult(
         events=sorted(_with_domain_refs(events), key=lambda event: event.time, reverse=True),
         gaps=reading.gaps,
         searched=sorted([*(one.name for one in consumers), *searched]),
         other_tenants=_other_tenants(reading, consumers),
     )
+
+
+def _possible_names(ids: Collection[str], events: Iterable[FoundEvent]) -> list[str]:
+    """An ID that has turned out to be an event's is not worth the listing of a whole bucket."""
+    known = {
+        one for event in events for one in (event.event_id, event.row_key, event.sqs_message_id, event.dlq_message_id)
+    }
+    return [identity for identity in ids if identity not in known]
 
 
 def _ingest_gap(settings: IngestSettings, option: str) -> Gap:
@@ -149,7 +161,7 @@ def _with_domain_refs(events: Sequence[FoundEvent]) -> Iterable[FoundEvent]:
     """A row that lacks the ``domainRef`` gets it from the same event in another place."""
     known = {(event.tenant_id, event.event_id): event.domain_ref for event in events if event.domain_ref is not None}
     for event in events:
-        if event.domain_ref is None:
+        if event.domain_ref is None and event.event_id is not None:
             yield replace(event, domain_ref=known.get((event.tenant_id, event.event_id)))
         else:
             yield event

@@ -26,6 +26,9 @@ UPLOAD_AGAIN: Final = (
 )
 """In place of `LOADED_TWICE`, for a file that is loaded once per name."""
 
+OTHER_NAME: Final = "Uploading the file under another name would load them twice."
+"""In place of `SENT_AGAIN`, for a file that is loaded once per name."""
+
 _START_OVER: Final = (
     "To start over instead, undo the committed items, and upload the file under another name: under the same name, its "
     "load could resume after them."

@@ -8,7 +8,7 @@ from itertools import islice, product
 from typing import TYPE_CHECKING, Final
 
 from claim_check import tables
-from claim_check.consume.inbox.rows import ERASED, SKIPPED, event_key, is_rejection, is_withdrawn
+from claim_check.consume.inbox.rows import ERASED, SKIPPED, event_key, is_rejection, is_withdrawn, linked_id
 from claim_check.object_keys import id_hash
 from claim_check.states.lookup import idempotency_keys as idempotency_keys  # noqa: PLC0414 - for other commands
 
@@ -66,7 +66,7 @@ class EventIds:
         keys = self.row_keys(consumers, tenants)
         keys += [identity for identity in self._ids if "#" in identity]
         keys += [key for identity in self._ids for key in tables.dead_letter_keys(identity)]
-        return [row for row in reader.rows(keys).values() if not is_withdrawn(row)]
+        return [row for row in reader.rows(keys).values() if not is_withdrawn(row) and linked_id(row) is None]
 
 
 def find(

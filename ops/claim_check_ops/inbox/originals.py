@@ -7,9 +7,11 @@ from typing import TYPE_CHECKING
 
 from claim_check.consume.inbox.message_copies import copy_in
 from claim_check.consume.replacement import ORIGINAL, REPLACEMENT
+from claim_check.object_keys import PAYLOAD_PREFIX
 
 if TYPE_CHECKING:
     from claim_check.consume.inbox import InboxRow
+    from claim_check.settings import ConsumerSettings, DropLocation
     from claim_check_ops.dlq.messages import DeadLetteredMessage
 
 
@@ -23,6 +25,18 @@ def object_of_message(message: DeadLetteredMessage) -> tuple[str | None, str | N
     """Like `object_of_row`, for a dead-lettered message."""
     claim = message.claim
     return _original(message.delivery.body) or ((claim.bucket, claim.key) if claim else (None, None))
+
+
+def address_of(settings: ConsumerSettings, bucket: str | None, key: str | None) -> str | None:
+    """``s3://bucket/key`` of a sender's object. None for a key that our producers chose: it means nothing to people."""
+    if key is None or (key.startswith(PAYLOAD_PREFIX) and location_with(settings, bucket, key) is None):
+        return None
+    return f"s3://{bucket}/{key}"
+
+
+def location_with(settings: ConsumerSettings, bucket: str | None, key: str | None) -> DropLocation | None:
+    """The location of ``load_from`` that an object is in, if any."""
+    return next((location for location in settings.load_from if location.contains(bucket or "", key or "")), None)
 
 
 def _original(body: str | None) -> tuple[str, str] | None:

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 from botocore.exceptions import BotoCoreError, ClientError
 
-from claim_check.consume.inbox.rows import is_withdrawn
+from claim_check.consume.inbox.rows import is_withdrawn, linked_id
 from claim_check.errors import ClaimCheckError
 from claim_check_ops.inbox.lookup import MAX_ROWS, EventIds, tenant_of
 
@@ -33,7 +33,7 @@ def some_completed_rows(store: InboxStore, consumer: str, *, after: float, max_r
     with suppress(_LimitReached, ClaimCheckError, ClientError, BotoCoreError):
         for row in store.changed_rows(after=after, tenants=(), on_skipped=count):
             count(1)
-            if row.consumer == consumer and row.state == "COMPLETED":
+            if row.consumer == consumer and row.state == "COMPLETED" and linked_id(row) is None:
                 found.append(row)
     return found
 

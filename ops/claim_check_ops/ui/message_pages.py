@@ -21,6 +21,7 @@ from claim_check_ops.dlq.uploads import is_by_name
 from claim_check_ops.inbox.deadlines import copy_notice, deadlines_of
 from claim_check_ops.inbox.loads import what_stays
 from claim_check_ops.inbox.lookup import find
+from claim_check_ops.inbox.originals import address_of, object_of_message, object_of_row
 from claim_check_ops.inbox.skip import can_be_skipped, skip_event
 from claim_check_ops.inbox.views import after_skip, row_table
 from claim_check_ops.inventory import current_inventory
@@ -66,8 +67,11 @@ class MessagePages:
         event_ids = [row.message_id for row in rows.values()] + [step.message.event_id for step in dead]
         retention = settings.inbox_ttl_seconds
         by_name = {step.message.id for step in dead if is_by_name(settings, step.message)}
+        objects = [*map(object_of_row, rows.values()), *(object_of_message(step.message) for step in dead)]
         return render_template(
             "message.html",
+            files=sorted({address for one in objects if (address := address_of(settings, *one))}),
+            reveal=optional("reveal"),
             settings=settings,
             identity=next(filter(None, event_ids), identity),
             busy=busy,

@@ -14,7 +14,7 @@ from flask import redirect, render_template, request, url_for
 
 from claim_check.errors import InvalidSetting
 from claim_check_ops.deployments import COMPONENT_KINDS, deployed
-from claim_check_ops.find.command import age_or_time
+from claim_check_ops.find.command import age_or_time, partial_loads
 from claim_check_ops.find.search import search
 from claim_check_ops.inventory import current_inventory
 from claim_check_ops.ui.addresses import optional
@@ -59,7 +59,8 @@ class SearchPages:
                 return _show(kept)
         new = self._search(criteria)
         self._searches.append(new)
-        return redirect(url_for("search", **criteria, result=new.id), HTTPStatus.SEE_OTHER)  # type: ignore[arg-type]  # no name begins with _
+        address = url_for("search", **criteria, result=new.id, reveal=optional("reveal"))  # type: ignore[arg-type]  # no name begins with _
+        return redirect(address, HTTPStatus.SEE_OTHER)
 
     def _search(self, criteria: Mapping[str, str]) -> _Search:
         times = {name: age_or_time(criteria[name]) for name in ("since", "before") if name in criteria}
@@ -89,6 +90,8 @@ def _show(kept: _Search) -> str:
         search=kept,
         states=Counter(event.state for event in events).most_common(),
         state=state,
+        reveal=optional("reveal"),
+        partial_loads=list(partial_loads(events)),
         page=Page([event for event in events if state in {None, event.state}]),
     )
 

@@ -5,7 +5,9 @@ from __future__ import annotations
 from dataclasses import replace
 
 from claim_check.consume.inbox import InboxRow
+from claim_check.consume.inbox.rows import REPLACING
 from claim_check_ops.inbox.lookup import find
+from claim_check_ops.inbox.scan import find_completed
 from tests.support.status_world import (
     reader,
     row,
@@ -39,6 +41,13 @@ def test_another_tenants_event_is_not_found() -> None:
     assert found(row("FAILED", "a").key, row("FAILED", "a"), tenant="t-2") == []
     assert found("a", row("FAILED", "a"), tenant="t-2") == []
     assert found("a", row("COMPLETED", "a")) == []
+
+
+def test_a_link_to_the_event_of_a_file_is_no_event() -> None:
+    event = row("COMPLETED", "upload")
+    link = replace(row("COMPLETED", "name"), owner=REPLACING, message_id="upload")
+    assert find_completed(reader(event, link), "upload", consumer="documents", tenant=None) == [event]
+    assert found("name", event, link, tenant="t-1") == []
 
 
 def test_no_more_is_read_than_keys_when_a_key_is_known() -> None:
