@@ -50,7 +50,7 @@ def reconcile(
             help="Skip objects newer than this, such as 600, 10m, or 1h.",
         ),
     ] = None,
-    show_keys: Annotated[bool, typer.Option("--show-keys", help="Print the object key of each difference.")] = False,
+    reveal: Annotated[bool, typer.Option("--reveal", help="Print the object key of each difference.")] = False,
     as_json: terminal.AsJson = False,
 ) -> None:
     """Find new, changed, and deleted objects that the ledger has missed.
@@ -63,7 +63,7 @@ def reconcile(
     """
 
     def print_key(difference: Difference) -> None:
-        if show_keys:
+        if reveal:
             terminal.echo(f"{difference.kind}\t{difference.key}", err=True)
 
     with (

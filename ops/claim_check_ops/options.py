@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import math
 import re
+import time
 from collections.abc import Sequence
+from contextlib import suppress
 from datetime import UTC, datetime
 from decimal import Decimal
 from itertools import pairwise, takewhile
@@ -139,6 +141,22 @@ def moment(text: str) -> float:
     if parsed.tzinfo is None:
         parsed = parsed.replace(tzinfo=UTC)
     return parsed.timestamp()
+
+
+def parse_since(text: str) -> float | datetime:
+    """Parse an age such as ``2h``, which is returned in seconds, or a time such as ``2026-07-06T10:00Z``."""
+    with suppress(typer.BadParameter):
+        return parse_duration(text)
+    try:
+        return datetime.fromtimestamp(moment(text), UTC)
+    except (typer.BadParameter, OverflowError, ValueError):
+        raise typer.BadParameter(f"{text!r} is not an age or a time; write 2h, 3d or 2026-07-06T10:00Z") from None
+
+
+def age_or_time(text: str) -> float:
+    """Parse ``2h`` or ``2026-07-06T10:00Z``; returns epoch seconds."""
+    since = parse_since(text)
+    return since.timestamp() if isinstance(since, datetime) else max(0.0, time.time() - since)
 
 
 def parse_size(text: str) -> float:

@@ -61,7 +61,7 @@ def reconcile(
     checkpoint: Annotated[
         Path | None, typer.Option(help="Save progress to this file, so that running the command again resumes.")
     ] = None,
-    reveal_keys: Annotated[bool, typer.Option("--reveal-keys", help="Show object keys instead of hashes.")] = False,
+    reveal: Annotated[bool, typer.Option("--reveal", help="Show object keys instead of hashes.")] = False,
     reconciler: Annotated[str | None, typer.Option(help="Reconciler to use if you have several.")] = None,
     function: Annotated[str | None, typer.Option(help="Select the reconciler by its Lambda function.")] = None,
     bucket: Annotated[str | None, typer.Option(help="Payload bucket to check if you have several.")] = None,
@@ -105,11 +105,11 @@ def reconcile(
         terminal.echo(f"Interrupted. {resume}", err=True)
         raise typer.Exit(terminal.INTERRUPTED) from None
     findings = [finding for of_one_kind in samples.values() for finding in of_one_kind]
-    documents = [_document(finding, reveal=reveal_keys) for finding in findings]
+    documents = [_document(finding, reveal=reveal) for finding in findings]
     terminal.show(
         {"bucket": settings.bucket, **counts, "samples": documents},
         _payloads_table(counts),
-        _samples_table(findings, reveal=reveal_keys),
+        _samples_table(findings, reveal=reveal),
         _summary(counts),
         as_json=as_json,
     )

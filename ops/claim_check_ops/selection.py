@@ -6,6 +6,7 @@ import re
 from collections import Counter, defaultdict
 from collections.abc import Collection, Iterable
 from dataclasses import dataclass
+from datetime import datetime
 from functools import cached_property
 from typing import TYPE_CHECKING
 
@@ -36,7 +37,7 @@ class Selection:
         errors: Parts of the text of an error that consist of whole words: line 4 is not line 42.
         causes: Groups of `claim-check dlq list`.
         older_than: Seconds since a message was dead-lettered.
-        newer_than: Seconds within which a message was dead-lettered.
+        since: The seconds within which, or the time since which, a message was dead-lettered.
     """
 
     consumers: Collection[str] = ()
@@ -48,7 +49,7 @@ class Selection:
     errors: Collection[str] = ()
     causes: Collection[str] = ()
     older_than: float | None = None
-    newer_than: float | None = None
+    since: float | datetime | None = None
 
     @cached_property
     def event_ids(self) -> EventIds:
@@ -104,8 +105,13 @@ class Selection:
             and (not self.errors or any(_has_words(message.error, part) for part in self.errors))
             and (not self.causes or message.cause in self.causes)
             and (self.older_than is None or age > self.older_than)
-            and (self.newer_than is None or age <= self.newer_than)
+            and self._is_recent(message, now)
         )
+
+    def _is_recent(self, message: DeadLetteredMessage, now: float) -> bool:
+        if isinstance(self.since, datetime):
+            return message.dead_lettered_at >= self.since.timestamp()
+        return self.since is None or now - message.dead_lettered_at <= self.since
 
     @property
     def can_be_ambiguous(self) -> bool:

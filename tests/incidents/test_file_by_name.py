@@ -60,7 +60,7 @@ def run(shop: Shop, line: str, *, code: int = 0) -> str:
 
 
 def find(shop: Shop, name: str, options: str = "", *, code: int = 0) -> list[dict]:
-    found = json.loads(run(shop, f"find --id {shlex.quote(name)} {options} --show-keys --json", code=code))
+    found = json.loads(run(shop, f"find --id {shlex.quote(name)} {options} --reveal --json", code=code))
     assert found["complete"]
     return found["events"]
 

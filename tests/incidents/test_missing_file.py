@@ -50,7 +50,7 @@ def run(shop: Shop, line: str) -> str:
 
 def events(shop: Shop) -> dict[str, Any]:
     """Each event by the name of its file, or by its ID."""
-    found = json.loads(run(shop, f"{FIND} --show-keys --json"))["events"]
+    found = json.loads(run(shop, f"{FIND} --reveal --json"))["events"]
     by_name = {(event["file"] or event["eventId"]).rpartition("/")[2]: event for event in found}
     assert len(by_name) == len(found)
     return by_name

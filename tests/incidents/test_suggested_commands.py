@@ -193,7 +193,7 @@ def test_the_commands_of_the_runbook(broken_shop):
         "UNDELIVERED": broken_shop.variables("OrdersPipeline")["CLAIM_CHECK_DLQ_URL"],
         "QUEUE_NAME": ingest.queue_url.rpartition("/")[2],
         "--before [^ ]+": "--before 2020-01-02T00:00Z",
-        "--after [^ ]+": "--after 2020-01-01T00:00Z",
+        "--since 20[^ ]+": "--since 2020-01-01T00:00Z",
         " (--go|--watch)": "",
     }
     tasks = (

@@ -1,1 +1,1 @@
-"""Commands, options, JSON keys and variables of version 0.1. Nothing in here appears in the help or the reference."""
+"""Commands, options, JSON keys and variables of earlier versions. The help and the reference omit them."""

@@ -16,7 +16,7 @@ from claim_check_ops._compat.call import Document, notify
 from claim_check_ops._compat.variables import notify_of_former_names
 from claim_check_ops.dlq import views
 from claim_check_ops.dlq.messages import DeadLetteredMessage, PayloadCheck
-from claim_check_ops.dlq.options import Archive, ArchiveBucket, Count, DlqUrl, Everything, Ids, Newer, Older, Reasons
+from claim_check_ops.dlq.options import Archive, ArchiveBucket, Count, DlqUrl, Everything, Ids, Older, Reasons, Since
 from claim_check_ops.dlq.queue import DeadLetterQueue, find_dlq
 from claim_check_ops.options import Consumer, Function, Tenants, Types
 from claim_check_ops.selection import Selection
@@ -33,7 +33,7 @@ def check(
     event_type: Types = None,
     identity: Ids = None,
     older_than: Older = None,
-    newer_than: Newer = None,
+    since: Since = None,
     limit: Count = 1000,
     everything: Everything = False,
     function: Function = None,
@@ -55,7 +55,7 @@ def check(
         types=event_type or (),
         ids=identity or (),
         older_than=older_than,
-        newer_than=newer_than,
+        since=since,
     )
     with _exit_codes():
         dlq = find_dlq(function, consumer, dlq_url, archive_bucket, archive=archive)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import copy
 import functools
 import importlib
 import os
@@ -47,6 +48,9 @@ class FormerOptions(TyperGroup):
             command = self._command(words)
             command.params += map(_hidden_parameter, options.OPTIONS.get(words, ()))
             command.callback = _compatible(words, command.callback)
+        for words, spellings in options.SPELLINGS.items():
+            command = self._command(words)
+            command.params += [_spelled(command, former, today) for former, today in spellings.items()]
 
     def resolve_command(self, ctx: Any, args: list[str]) -> Any:  # noqa: ANN401 - their types depend on typer's version
         """Replace former values of ``--state`` before typer checks them."""
@@ -72,6 +76,14 @@ def _with_state(words: list[str], former: str, today: str) -> list[str]:
         elif word == former and words[index - 1] == _STATE:
             replaced[index] = today
     return replaced
+
+
+def _spelled(command: Any, former: str, today: str) -> Any:  # noqa: ANN401 - their types depend on typer's version
+    """A hidden option that sets the same argument as one of today's."""
+    parameter = copy.copy(next(parameter for parameter in command.params if today in parameter.opts))
+    parameter.opts = [former]
+    parameter.hidden = True
+    return parameter
 
 
 def _hidden_parameter(option: options.FormerOption) -> Any:  # noqa: ANN401 - its type depends on typer's version

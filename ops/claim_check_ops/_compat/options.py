@@ -1,4 +1,4 @@
-"""Options and choices of version 0.1, by command."""
+"""Options and choices of earlier versions, by command."""
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
@@ -66,6 +66,20 @@ OPTIONS: Final[Mapping[str, Sequence[FormerOption]]] = {
         )
     ],
 }
+
+SPELLINGS: Final[Mapping[str, Mapping[str, str]]] = {
+    "catch-up": {"--after": "--since", "--show-keys": "--reveal"},
+    "dlq check": {"--newer-than": "--since"},
+    "dlq delete": {"--newer-than": "--since"},
+    "dlq list": {"--newer-than": "--since"},
+    "dlq redrive": {"--newer-than": "--since"},
+    "find": {"--show-keys": "--reveal"},
+    "inbox list": {"--code": "--reason"},
+    "inbox rerun": {"--after": "--since"},
+    "ingest reconcile": {"--show-keys": "--reveal"},
+    "reconcile": {"--reveal-keys": "--reveal"},
+}
+"""Other spellings of today's options, from versions up to 0.4. They work without a notice, and the help omits them."""
 
 STATES: Final[Mapping[str, Mapping[str, str]]] = {
     "inbox list": FORMER_INBOX_STATES,

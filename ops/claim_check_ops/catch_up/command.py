@@ -18,7 +18,7 @@ from claim_check_ops.catch_up.findings import Findings
 from claim_check_ops.catch_up.missed_files import CatchUp, File
 from claim_check_ops.deployments import consumer_settings
 from claim_check_ops.inventory import current_inventory
-from claim_check_ops.options import Consumer, Function, Go, moment
+from claim_check_ops.options import Consumer, Function, Go, age_or_time, moment
 from claim_check_ops.signals import exit_on_sigterm
 from claim_check_ops.terminal import counted
 
@@ -26,9 +26,9 @@ from claim_check_ops.terminal import counted
 def catch_up(
     *,
     prefix: Annotated[str | None, typer.Option(help="Only files whose keys start with this prefix.")] = None,
-    after: Annotated[
+    since: Annotated[
         float | None,
-        typer.Option(parser=moment, metavar="TIME", help="Only files written since, for example, 2026-07-06T10:00Z."),
+        typer.Option(parser=age_or_time, metavar="TIME", help="Only files written since then: 2h, 2026-07-06T10:00Z."),
     ] = None,
     loading_since: Annotated[
         float | None,
@@ -39,7 +39,7 @@ def catch_up(
             "files of any age are enqueued. It needs a selection of one location.",
         ),
     ] = None,
-    show_keys: Annotated[bool, typer.Option("--show-keys", help="Print each file's state, ID, and key.")] = False,
+    reveal: Annotated[bool, typer.Option("--reveal", help="Print each file's state, ID, and key.")] = False,
     dry_run: Go = True,
     consumer: Consumer = None,
     function: Function = None,
@@ -75,13 +75,13 @@ def catch_up(
             queue=SqsQueue(shared().sqs),
             runtime=Runtime(),
             prefix=prefix or "",
-            after=after,
+            after=since,
             loading_since=loading_since,
         )
         for files in run.pages():
             for file in files:
                 findings.add(file, run)
-                if show_keys and file.is_counted:
+                if reveal and file.is_counted:
                     _print_key(file)
             if not dry_run:
                 run.enqueue([file for file in files if file.state == "missed"])

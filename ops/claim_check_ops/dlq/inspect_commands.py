@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from dataclasses import asdict
+from datetime import datetime
 from functools import partial
 from pathlib import Path
 from typing import Annotated, Final
@@ -38,9 +39,9 @@ from claim_check_ops.dlq.options import (
     Everything,
     Ids,
     Ingest,
-    Newer,
     Older,
     Reasons,
+    Since,
     SourceQueue,
 )
 from claim_check_ops.dlq.planner import Planned, RedrivePlanner
@@ -69,7 +70,7 @@ def list_(
     event_type: Types = None,
     identity: Ids = None,
     older_than: Older = None,
-    newer_than: Newer = None,
+    since: Since = None,
     limit: Count = DEFAULT_SAMPLE,
     everything: Everything = False,
     messages: Annotated[bool, typer.Option("--messages", help="Also print a line for each message.")] = False,
@@ -103,7 +104,7 @@ def list_(
         types=event_type or (),
         ids=identity or (),
         older_than=older_than,
-        newer_than=newer_than,
+        since=since,
     )
     with open_dlq(
         function, consumer, ingest, dlq_url, archive_bucket, archive=archive, source_queue=source_queue
@@ -259,9 +260,11 @@ def _filters(selection: Selection) -> list[str]:
         "--error": selection.errors,
     }
     words = [word for option, given in values.items() for value in given for word in (option, value)]
-    for option, seconds in (("--older-than", selection.older_than), ("--newer-than", selection.newer_than)):
-        if seconds is not None:
-            words += [option, f"{seconds:.3f}".rstrip("0").rstrip(".") + "s"]
+    for option, limit in (("--older-than", selection.older_than), ("--since", selection.since)):
+        if isinstance(limit, datetime):
+            words += [option, limit.isoformat()]
+        elif limit is not None:
+            words += [option, f"{limit:.3f}".rstrip("0").rstrip(".") + "s"]
     return words
 
 

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from typing import Annotated
+from typing import Annotated, Any
 
 import typer
 
-from claim_check_ops.options import parse_duration
+from claim_check_ops.options import parse_duration, parse_since
 
 DlqUrl = Annotated[str | None, typer.Option(help="URL of the dead-letter queue. Default: the consumer's.")]
 Ingest = Annotated[str | None, typer.Option(help="Use this ingest instead of a consumer, for example Shop/files.")]
@@ -36,9 +36,11 @@ Older = Annotated[
         parser=parse_duration, metavar="AGE", help="Only messages dead-lettered more than AGE ago: 90s, 15m, 6h, 3d."
     ),
 ]
-Newer = Annotated[
-    float | None,
-    typer.Option(parser=parse_duration, metavar="AGE", help="Only messages dead-lettered within the last AGE."),
+Since = Annotated[
+    Any,  # the result of the parser, or None: typer takes no union of two types
+    typer.Option(
+        parser=parse_since, metavar="TIME", help="Only messages dead-lettered since then: 2h, 3d, 2026-07-06T10:00Z."
+    ),
 ]
 Count = Annotated[int, typer.Option("--limit", min=1, help="Maximum number of messages to read.")]
 Everything = Annotated[bool, typer.Option("--all", help="Read all messages.")]

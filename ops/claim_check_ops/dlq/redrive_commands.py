@@ -34,9 +34,9 @@ from claim_check_ops.dlq.options import (
     Errors,
     Ids,
     Ingest,
-    Newer,
     Older,
     Reasons,
+    Since,
     SourceQueue,
 )
 from claim_check_ops.dlq.order import order_warning, out_of_order
@@ -71,7 +71,7 @@ def redrive(
     event_type: Types = None,
     identity: Ids = None,
     older_than: Older = None,
-    newer_than: Newer = None,
+    since: Since = None,
     dry_run: Go = True,
     rate: Rate = DEFAULT_RATE,
     max_bytes_per_second: BytesPerSecond = None,
@@ -125,7 +125,7 @@ def redrive(
         types=event_type or (),
         ids=identity or (),
         older_than=older_than,
-        newer_than=newer_than,
+        since=since,
     )
     options = RedriveOptions(
         selection=selection,

@@ -33,9 +33,9 @@ from claim_check_ops.dlq.options import (
     Errors,
     Ids,
     Ingest,
-    Newer,
     Older,
     Reasons,
+    Since,
     SourceQueue,
 )
 from claim_check_ops.dlq.queue import selected_messages
@@ -126,7 +126,7 @@ def delete(
     event_type: Types = None,
     identity: Ids = None,
     older_than: Older = None,
-    newer_than: Newer = None,
+    since: Since = None,
     dry_run: Go = True,
     note: Note = "",
     function: Function = None,
@@ -159,7 +159,7 @@ def delete(
         types=event_type or (),
         ids=identity or (),
         older_than=older_than,
-        newer_than=newer_than,
+        since=since,
     )
     if selection == Selection():
         raise typer.BadParameter("select the messages to delete, for example with --reason or --id")

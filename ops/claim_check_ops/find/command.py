@@ -18,7 +18,7 @@ from claim_check_ops.dlq.views import load_advice
 from claim_check_ops.find.search import MAX_ROWS, search
 from claim_check_ops.inbox.loads import OTHER_NAME, SENT_AGAIN
 from claim_check_ops.inventory import current_inventory
-from claim_check_ops.options import Consumer, Function, Tenants, Types, moment, parse_duration
+from claim_check_ops.options import Consumer, Function, Tenants, Types, age_or_time
 from claim_check_ops.signals import exit_on_sigterm
 from claim_check_ops.terminal import counted, iso, wrapped_command
 
@@ -28,17 +28,6 @@ if TYPE_CHECKING:
     from claim_check_ops.find.results import FoundEvent, SearchResult
 
 _COMMANDS_PER_STATE: Final = 3
-
-
-def age_or_time(text: str) -> float:
-    """Parse ``2h`` or ``2026-07-06T10:00Z``; returns epoch seconds."""
-    try:
-        return max(0.0, time.time() - parse_duration(text))
-    except typer.BadParameter:
-        try:
-            return moment(text)
-        except typer.BadParameter:
-            raise typer.BadParameter(f"{text!r} is not an age or a time; write 2h, 3d or 2026-07-06T10:00Z") from None
 
 
 def find(
@@ -63,7 +52,7 @@ def find(
             help="Event ID, idempotency key, or SQS message ID, or a file's name, key, or s3:// address. Repeatable.",
         ),
     ] = None,
-    show_keys: Annotated[bool, typer.Option("--show-keys", help="Print the object keys of dropped files.")] = False,
+    reveal: Annotated[bool, typer.Option("--reveal", help="Print the object keys of dropped files.")] = False,
     limit: Annotated[int, typer.Option(min=1, help="Maximum number of lines. Unfinished events have priority.")] = 50,
     max_rows: Annotated[
         int, typer.Option(min=1, help="Maximum number of rows to read from each table, or keys from each S3 prefix.")
@@ -107,28 +96,28 @@ def find(
     document = {
         "matching": len(result.events),
         "complete": result.complete,
-        "events": [_document(event, show_keys=show_keys) for event in shown],
+        "events": [_document(event, reveal=reveal) for event in shown],
         "searched": list(result.searched),
         "notSearched": [asdict(gap) for gap in result.gaps],
         "otherTenants": list(result.other_tenants),
     }
-    listing = _listing(shown, show_keys=show_keys) if shown else []
-    lines = [*_summary(result, shown, show_keys=show_keys), *_next_steps(result.events), *_gaps(result)]
+    listing = _listing(shown, reveal=reveal) if shown else []
+    lines = [*_summary(result, shown, reveal=reveal), *_next_steps(result.events), *_gaps(result)]
     terminal.show(document, *listing, *lines, as_json=as_json)
     if not result.events or not result.complete:
         raise typer.Exit(terminal.FAILED)
 
 
-def _document(event: FoundEvent, *, show_keys: bool) -> dict[str, Any]:
+def _document(event: FoundEvent, *, reveal: bool) -> dict[str, Any]:
     values = {name: value for name, value in asdict(event).items() if name != "once_per_name"}
     return terminal.camel_case(values) | {
         "time": iso(event.time),
         "firstSeenAt": iso(event.first_seen_at),
-        "file": event.file if show_keys else None,
+        "file": event.file if reveal else None,
     }
 
 
-def _listing(events: Sequence[FoundEvent], *, show_keys: bool) -> Sequence[Table | str]:
+def _listing(events: Sequence[FoundEvent], *, reveal: bool) -> Sequence[Table | str]:
     """A table, or wrapped lines if it does not fit: a line for each value would fill the screen with five events."""
     columns: dict[str, list[object]] = {
         "!time": [iso(event.time) for event in events],
@@ -140,7 +129,7 @@ def _listing(events: Sequence[FoundEvent], *, show_keys: bool) -> Sequence[Table
         "!event": [event.event_id or event.dlq_message_id or event.sqs_message_id for event in events],
         "domainRef": [_domain_ref(event) for event in events],
     }
-    if show_keys:
+    if reveal:
         columns["!file"] = [event.file for event in events]
     rows = list(zip(*columns.values(), strict=True))
     table = terminal.table(None, columns, rows)
@@ -162,7 +151,7 @@ def _domain_ref(event: FoundEvent) -> str:
     return " ".join(f"{name}={value}" for name, value in event.domain_ref.items())
 
 
-def _summary(result: SearchResult, shown: Sequence[FoundEvent], *, show_keys: bool) -> Iterator[str]:
+def _summary(result: SearchResult, shown: Sequence[FoundEvent], *, reveal: bool) -> Iterator[str]:
     places = ", ".join(result.searched) or "any consumer or outbox"
     if result.events:
         states = Counter(event.state for event in result.events).most_common()
@@ -176,8 +165,8 @@ def _summary(result: SearchResult, shown: Sequence[FoundEvent], *, show_keys: bo
     if len(shown) < len(result.events):
         yield f"Showing {len(shown):,}, unfinished and recent ones first. To see more, raise --limit."
     yield from partial_loads(result.events)
-    if not show_keys and any(event.file for event in shown):
-        yield "To see the names of files, add --show-keys."
+    if not reveal and any(event.file for event in shown):
+        yield "To see the names of files, add --reveal."
     if result.other_tenants:
         yield f"Check the spelling of the tenant. Known tenants include {', '.join(result.other_tenants)}."
 

@@ -96,5 +96,5 @@ def _catch_up(consumer: ConsumerSearch, location: DropLocation) -> str:
     if location.prefix:
         words += ["--prefix", location.prefix]
     if consumer.reading.since is not None:
-        words += ["--after", iso(consumer.reading.since)]
+        words += ["--since", iso(consumer.reading.since)]
     return consumer.command(*words)

@@ -9,7 +9,7 @@ import shlex
 import time
 from dataclasses import replace
 from itertools import islice
-from typing import TYPE_CHECKING, Annotated, Literal, cast
+from typing import TYPE_CHECKING, Annotated, Literal
 
 import typer
 
@@ -41,6 +41,7 @@ from claim_check_ops.options import (
     Rate,
     Tenants,
     Types,
+    age_or_time,
     moment,
     parse_stuck_after,
 )
@@ -113,7 +114,7 @@ def list_rows(
     state: Annotated[
         OpenState | None, typer.Option(help="Only rows in this state. FAILED includes paused loads.")
     ] = None,
-    code: Annotated[str | None, typer.Option(help="Only rows whose last attempt failed with this error code.")] = None,
+    reason: Annotated[str | None, typer.Option(help="Only rows whose last attempt failed with this code.")] = None,
     stuck: Annotated[bool, typer.Option("--stuck", help="Only rows that `claim-check status` calls stuck.")] = False,
     stuck_after: Annotated[
         float,
@@ -140,7 +141,7 @@ def list_rows(
     def wanted(row: InboxRow) -> bool:
         return selection.has_row(row) and (not stuck or is_stuck(row, now, after_seconds=stuck_after))
 
-    selection = Selection(tenants=[tenant] if tenant else [], reasons=[code] if code else [])
+    selection = Selection(tenants=[tenant] if tenant else [], reasons=[reason] if reason else [])
     now = time.time()
     with terminal.exit_codes(failed=terminal.WRONG_USE):
         settings = consumer_settings(current_inventory(), os.environ, function=function, consumer=consumer)
@@ -166,7 +167,7 @@ def list_rows(
     terminal.show(document, *tables, as_json=as_json)
     if as_json:
         return
-    is_filtered = bool(state or code or stuck or tenant)
+    is_filtered = bool(state or reason or stuck or tenant)
     terminal.echo(
         _listed(len(rows), len(matching), filtered=is_filtered, cut_at=None if complete else max_rows), err=True
     )
@@ -249,9 +250,10 @@ def rerun(
             "Not needed for skipped events.",
         ),
     ] = None,
-    after: Annotated[
-        float, typer.Option(parser=moment, metavar="TIME", help="Only events completed since this time.")
-    ] = cast("float", "1970-01-01"),  # `moment` parses the default, too
+    since: Annotated[
+        float | None,
+        typer.Option(parser=age_or_time, metavar="TIME", help="Only events completed since: 2h, 2026-07-06T10:00Z."),
+    ] = None,
     tenant: Tenants = None,
     event_type: Types = None,
     identity: Annotated[
@@ -296,7 +298,7 @@ def rerun(
                 "--before: is in the future, so the next call would select the same events again. "
                 "Fix: pass the time when the corrected handler was deployed; without an offset it is in UTC"
             )
-        rows, unknown = CompletedEvents(selection=selection, after=after, before=before).find(events.inbox)
+        rows, unknown = CompletedEvents(selection=selection, after=since or 0.0, before=before).find(events.inbox)
         for name in unknown:
             terminal.echo(f"--id {name}: no such event is selected. Fix: check its ID, tenant, and type", err=True)
         if before is None and not rows and not unknown:

@@ -277,7 +277,7 @@ def paused_loads(facts: QueueFacts) -> Iterator[Finding]:
     if paused := [row for row in facts.rows if is_paused(row)]:
         yield Finding(
             f"{counted(len(paused), 'load is', 'loads are')} paused until the next delivery",
-            next_steps.claim_check("inbox list --code Paused", facts.functions.selector),
+            next_steps.claim_check("inbox list --reason Paused", facts.functions.selector),
             severity="note",
         )
 

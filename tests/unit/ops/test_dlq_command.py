@@ -17,7 +17,7 @@ from claim_check.settings import ConsumerSettings
 from claim_check_ops.dlq.announcement import Running, stop_all
 from claim_check_ops.dlq.queue import DeadLetterQueue
 from claim_check_ops.dlq.role import ConsumerRole
-from claim_check_ops.terminal import operator
+from claim_check_ops.terminal import iso, operator
 from tests.support.dlq_command import FAST, Command
 from tests.support.dlq_world import DlqWorld, broken
 from tests.support.fakes.inbox_reader import FakeInboxReader
@@ -321,6 +321,7 @@ def test_a_list_takes_the_filters_of_a_redrive_and_passes_them_on(command: Comma
     for filters, expected in (
         (("--older-than", "60 min"), 1),
         (("--newer-than", "1.5 h", "--reason", "HandlerFailed"), 2),
+        (("--since", iso(command.world.clock.now() - 3600), "--reason", "HandlerFailed"), 2),
         (("--id", first.envelope.message_id, "--id", old.sqs_message_id), 2),
         (("--tenant", "t-1", "--type", "DocumentUploaded", "--error", "RuntimeError"), 3),
     ):

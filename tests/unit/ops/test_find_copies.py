@@ -97,4 +97,4 @@ def test_progress_names_no_estimated_total_and_the_summary_only_places_with_matc
     place = found[0].place
     assert progress[-1] == f"{place}: 2 dead letters read"
     result = SearchResult(events=found, searched=[place, "other"], gaps=[], other_tenants=[])
-    assert next(_summary(result, found, show_keys=False)) == f"2 matches in {place}: 2 DEAD_LETTERED."
+    assert next(_summary(result, found, reveal=False)) == f"2 matches in {place}: 2 DEAD_LETTERED."

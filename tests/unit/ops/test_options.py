@@ -12,6 +12,7 @@ from typer import BadParameter
 from typer.main import get_command
 from typer.testing import CliRunner
 
+from claim_check_ops._compat.options import SPELLINGS
 from claim_check_ops.cli import app
 from claim_check_ops.options import (
     parse_bytes_per_second,
@@ -142,3 +143,34 @@ def test_a_plan_takes_durations_with_units() -> None:
 
     assert plan("2 min", "40 days").stdout == plan("120", "40").stdout != plan("1", "40").stdout
     assert (plan("1 h", "40").exit_code, plan("1", "0").exit_code) == (2, 2)
+
+
+def command_named(words):
+    command = get_command(app)
+    for word in words.split():
+        command = command.commands[word]
+    return command
+
+
+@pytest.mark.parametrize(
+    "words,former,today", [(words, *pair) for words, spellings in SPELLINGS.items() for pair in spellings.items()]
+)
+def test_a_former_spelling_sets_the_same_argument_and_is_not_in_the_help(words, former, today):
+    command = command_named(words)
+
+    def arguments(*options):
+        return command.make_context(words, list(options)).params
+
+    value = [] if today == "--reveal" else ["2026-07-06T10:00Z"]
+    assert arguments(former, *value) == arguments(today, *value) != arguments()
+    printed = CliRunner().invoke(app, [*words.split(), "--help"], env={"COLUMNS": "200"}).output
+    assert (former in printed, today in printed) == (False, True)
+
+
+@pytest.mark.parametrize("words", [words for words, spellings in SPELLINGS.items() if "--since" in spellings.values()])
+def test_since_takes_an_age_or_a_time(words):
+    command = command_named(words)
+    for value in ("2h", "2026-07-06T10:00Z"):
+        assert command.make_context(words, ["--since", value]).params["since"]
+    with pytest.raises(BadParameter, match="not an age or a time"):
+        command.make_context(words, ["--since", "yesterday"])
