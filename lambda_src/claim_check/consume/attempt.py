@@ -16,7 +16,7 @@ from claim_check.consume.progress import Progress
 from claim_check.consume.races import error_of_refusal, errors_of_consistent_reads
 from claim_check.consume.repeats import Repeats
 from claim_check.consume.replacement import dropped_file, replacement_note
-from claim_check.consume.rerun import is_rerun
+from claim_check.consume.rerun import was_completed
 from claim_check.payloads.payload import verified
 from claim_check.payloads.verified_stream import open_stream
 from claim_check.telemetry.spans import span
@@ -127,7 +127,7 @@ class Attempt:
             content_id=lambda: (payload.sha256 if payload else None) or self.envelope.fingerprint,
             transaction=partial(self._transaction, message),
             advance=self._advance,
-            is_rerun=is_rerun(self.delivery),
+            is_rerun=was_completed(self.delivery),
             is_replacement=row.position.loops > 0 and replacement_note(self.delivery) is not None,
             has_failed_before=self.conflicts > 0 or row.last_code not in {None, PAUSED},
         )

@@ -9,7 +9,7 @@ from dataclasses import replace
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any, Final
 
-from claim_check.consume.rerun import REDRIVE_RERUN
+from claim_check.consume.rerun import REDRIVE_RERUN, REDRIVE_SKIPPED
 from claim_check.errors import PublishError, Unavailable
 from claim_check.limits import KIB, SQS_MAX_ATTRIBUTES, SQS_MAX_MESSAGE_BYTES
 from claim_check.messages.delivery import MessageAttribute, OutgoingMessage, is_fifo, json_attributes, reason_attributes
@@ -38,7 +38,9 @@ _ALWAYS_FITS_BYTES: Final = 1 * KIB
 
 _DROPPED: Final = "droppedAttributes"
 _DROPPED_VALUES: Final = "droppedValues"
-_IDS: Final = frozenset({ORIGINAL_MESSAGE_ID, FIRST_MESSAGE_ID, REDRIVE_ROUND, REDRIVE_RERUN, _DROPPED})
+_IDS: Final = frozenset(
+    {ORIGINAL_MESSAGE_ID, FIRST_MESSAGE_ID, REDRIVE_ROUND, REDRIVE_RERUN, REDRIVE_SKIPPED, _DROPPED}
+)
 
 
 def dropped_attributes(delivery: Delivery) -> dict[str, MessageAttribute]:

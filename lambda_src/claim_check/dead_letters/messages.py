@@ -10,7 +10,7 @@ from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any, Final
 
 from claim_check.consume.dead_lettering import attribute_choices
-from claim_check.consume.rerun import REDRIVE_RERUN, is_rerun
+from claim_check.consume.rerun import REDRIVE_RERUN, REDRIVE_SKIPPED, is_rerun, was_completed
 from claim_check.limits import SQS_MAX_MESSAGE_BYTES
 from claim_check.messages.delivery import OutgoingMessage, is_sqs_id, reason_attributes
 from claim_check.messages.envelope import format_time
@@ -73,6 +73,7 @@ def redriven_copy(
     now: float,
     fifo: bool,
     rerun: bool = False,
+    skipped: bool = False,
     max_bytes: int = SQS_MAX_MESSAGE_BYTES,
 ) -> OutgoingMessage:
     """The copy of a dead-lettered message that a redrive sends.
@@ -92,6 +93,8 @@ def redriven_copy(
     }
     if rerun or is_rerun(delivery):
         redrive[REDRIVE_RERUN] = True
+    if (rerun and skipped) or (is_rerun(delivery) and not was_completed(delivery)):
+        redrive[REDRIVE_SKIPPED] = True
     return OutgoingMessage(
         body=delivery.body,
         attributes=attribute_choices(delivery, ATTRIBUTE_REDRIVE, redrive, max_bytes=max_bytes)[0],

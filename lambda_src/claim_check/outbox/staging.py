@@ -116,7 +116,7 @@ class Outbox:
         Raises:
             AlreadyStaged: This event and the writes that went with it were already committed, so there's nothing left
                 to do. If a handler doesn't catch this, its message is dead-lettered, unless the handler writes
-                nothing else. It's never raised during ``claim-check inbox rerun``.
+                nothing else. It's not raised when ``claim-check inbox rerun`` repeats a completed event.
             Conflict: An event with the same ID but different content was already committed.
             InvalidEvent: The event is invalid, or ``tx`` has no open transaction. Nothing was written.
             PublishError: The upload failed, or its outcome is unknown. It's safe to retry.

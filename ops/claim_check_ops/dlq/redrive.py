@@ -13,6 +13,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final, TypeAlias
 
 from claim_check.consume.inbox import ERASED, SKIPPED
+from claim_check.consume.inbox.rows import was_skipped
 from claim_check.dead_letters.messages import original_message_id, redriven_copy
 from claim_check.errors import ClaimCheckError
 from claim_check.publish.batching import Item
@@ -283,6 +284,7 @@ class Redrive:
             now=self._runtime.now(),
             fifo=queue.fifo,
             rerun=self._is_rerun(step.message),
+            skipped=step.message.row is not None and was_skipped(step.message.row),
             max_bytes=queue.max_message_bytes,
         )
 

@@ -195,7 +195,7 @@ class Rerun(Redrive):
     """A redrive that reopens the rows of events before it sends their messages."""
 
     def _is_rerun(self, message: DeadLetteredMessage) -> bool:
-        """The copy of a skipped message is redriven as it was received: no handler has completed it."""
+        """The copy of a skipped message is redriven as it was received. Only the short form needs restoring."""
         return not self._was_rejected(message) and (message.row is None or copy_in(message.row) is None)
 
     def _copy_of(self, step: Planned) -> OutgoingMessage:

@@ -15,7 +15,7 @@ from claim_check.aws import wiring
 from claim_check.consume.inbox import RERUN, Guard, InboxRow, Refused, message_of
 from claim_check.consume.message import Message
 from claim_check.dynamodb.transaction import Transaction
-from claim_check.errors import Unavailable
+from claim_check.errors import AlreadyStaged, Unavailable
 from claim_check.messages.delivery import MessageAttribute
 from claim_check.messages.envelope import Claim, decode, encode
 from claim_check.testing import InMemoryOutbox
@@ -378,6 +378,64 @@ def test_a_handler_that_stages_a_message_is_rerun_without_a_second_message(comma
     assert (world.effects(sent), attempts) == (1, ["indexed-1"] * (failures + 1))
     assert world.table.items(OUTBOX_TABLE) == []
     assert "AlreadyStaged" not in world.telemetry.counts
+
+
+def booking_once(bookings: list[str]) -> Any:
+    """A handler for an order that another event has already booked."""
+    outbox = InMemoryOutbox()
+    event = Event.json({}, event_type="Booked", tenant_id=TENANT, message_id="order-1")
+    with outbox.transaction() as other_event:
+        outbox.stage(event, other_event)
+
+    def handler(_: Message, tx: Transaction) -> None:
+        try:
+            outbox.stage(event, tx)
+        except AlreadyStaged:
+            bookings.append("left out")
+        else:
+            bookings.append("booked")
+
+    return handler
+
+
+def fail_and_skip(world: DlqWorld, sent: Sent) -> None:
+    world.deliver(world.consumer(broken))
+    world.inbox().skip(world.row(sent), note="why")
+    world.settle(lambda: world.consumer(broken))
+
+
+@pytest.mark.parametrize("detour", ["none", "killed after reopening", "dead-lettered"])
+def test_a_skipped_event_is_told_what_is_already_staged(command: Command, detour: str) -> None:
+    world, bookings = command.world, []
+    handler = booking_once(bookings)
+    sent = world.send()
+    fail_and_skip(world, sent)
+    if detour == "killed after reopening":
+        world.inbox().rerun(world.row(sent))
+    options = ("--before", iso(world.clock.now() + 1), "--id", sent.envelope.message_id, "--go")
+    world.clock.advance(2)
+    if detour == "dead-lettered":
+        world.work_with(broken, max_attempts=1)
+        command.run(*options, code=1)
+        world.redrive_with(handler)
+    else:
+        world.work_with(handler)
+        command.run(*options)
+    assert bookings == ["left out"]
+
+
+def test_a_rerun_that_was_skipped_still_repeats_the_completed_work(command: Command) -> None:
+    world, bookings = command.world, []
+    sent = world.send()
+    command.complete(sent)
+    world.work_with(broken)
+    command.run("--go", code=1)
+    world.inbox().skip(world.row(sent), note="why")
+    world.settle(lambda: world.consumer(broken))
+    world.work_with(booking_once(bookings))
+    world.clock.advance(2)
+    command.run("--before", iso(world.clock.now()), "--id", sent.envelope.message_id, "--go")
+    assert bookings == ["booked"]
 
 
 def test_a_corrected_handler_gets_attributes_that_the_first_one_did_not_read(command: Command) -> None:

@@ -16,6 +16,10 @@ UNFINISHED: Final[tuple[InboxState, ...]] = ("IN_PROGRESS", "FAILED", "DEAD_LETT
 RERUN: Final = "Rerun"
 """Code of a row that was reopened, until its message is received."""
 
+REOPENED: Final = "reopened by an operator; its message was not received yet"
+REOPENED_AFTER_SKIP: Final = f"skipped, and then {REOPENED}"
+"""Stored as the text of a reopened row, so that a repeated command still knows that the event was skipped."""
+
 SKIPPED: Final = "Skipped"
 """Code of a row that an operator has completed without its handler."""
 
@@ -124,6 +128,11 @@ def unknown_state_of(row: InboxRow) -> UnsupportedVersion | None:
 def can_be_rerun(row: InboxRow) -> bool:
     """Whether a row is completed, or was reopened and its message not received yet."""
     return row.state == "COMPLETED" or (row.state == "FAILED" and row.last_code == RERUN)
+
+
+def was_skipped(row: InboxRow) -> bool:
+    """Whether a row that `can_be_rerun` was completed by an operator, rather than by its handler."""
+    return row.last_code == SKIPPED or (row.last_code == RERUN and row.last_message == REOPENED_AFTER_SKIP)
 
 
 def is_erased(row: InboxRow) -> bool:

@@ -25,6 +25,8 @@ from claim_check.consume.inbox.rows import (
     ERASED,
     NEVER,
     PAUSED,
+    REOPENED,
+    REOPENED_AFTER_SKIP,
     REPLACING,
     RERUN,
     SKIPPED,
@@ -34,6 +36,7 @@ from claim_check.consume.inbox.rows import (
     linked_id,
     replaced_key,
     unknown_state_of,
+    was_skipped,
 )
 from claim_check.consume.inbox.store import (
     Guard,
@@ -42,6 +45,7 @@ from claim_check.consume.inbox.store import (
     Taken,
     WriteRefused,
 )
+from claim_check.consume.rerun import was_completed
 from claim_check.errors import ConsumeError, ErrorCode, LostLease, Unavailable
 from claim_check.limits import DAY_SECONDS, DEFAULT_MAX_ATTEMPTS
 from claim_check.messages.envelope import ComparedClaim, Inline
@@ -256,7 +260,8 @@ class Inbox:
         fields = ("ttl", "payload_bucket", "payload_key", "payload_version", "group_id", "correlation_id")
         changed = dataclasses.replace(row, **{name: getattr(newest, name) for name in fields})
         message = self.kept_message(envelope, changed, delivery)
-        if message is None and self._keep_messages and row.last_code == SKIPPED:  # it was never processed
+        needs_copy = message is None or was_completed(delivery)  # only a copy shows that a rerun was skipped
+        if needs_copy and self._keep_messages and row.last_code == SKIPPED:
             message = encode_copy(envelope, delivery)
         changed = dataclasses.replace(changed, message=message)
         if self._table.replace(changed, guard=_guard(row, "COMPLETED")) is not None:
@@ -456,7 +461,7 @@ class Inbox:
             owner=self._runtime.new_id(),
             attempts=0,
             last_code=RERUN,
-            last_message="reopened by an operator; its message was not received yet",
+            last_message=REOPENED_AFTER_SKIP if was_skipped(row) else REOPENED,
         )
         self._replace(reopened, _guard(row, row.state))
 
