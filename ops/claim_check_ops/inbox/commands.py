@@ -28,6 +28,7 @@ from claim_check_ops.inbox.deadlines import copy_notice, deadlines_of
 from claim_check_ops.inbox.loads import committed_items, what_stays
 from claim_check_ops.inbox.lookup import MAX_ROWS, find
 from claim_check_ops.inbox.rerun import CompletedEvents, KeptMessages, Rerun, RerunPlanner
+from claim_check_ops.inbox.rerun_views import blocked_groups, preview
 from claim_check_ops.inbox.scan import find_completed
 from claim_check_ops.inbox.skip import skip_event
 from claim_check_ops.inbox.views import after_skip, row_document, row_table, state_in_words
@@ -268,7 +269,7 @@ def rerun(
 ) -> None:
     """Have completed events processed again, after a handler completed them without doing its work.
 
-    Without --go, print what would be done. The inbox row of each event is reopened, and its message is sent to the
+    Without --go, list the events. With it, the inbox row of each event is reopened, and its message is sent to the
     queue of the consumer again, first a single one. The effect token stays the same. On a FIFO queue, the messages come
     after all others of their groups.
 
@@ -278,7 +279,8 @@ def rerun(
     Events whose messages the inbox has not kept are listed with the reason: the message has more than 2 KiB, its
     payload was not verified, or the pipeline has keep_messages=False.
 
-    A completed load starts again at its first item, and a skipped one resumes at its position.
+    Counters are incremented again. A completed load starts again at its first item, and a skipped one resumes at its
+    position.
 
     To continue, run the same command again: events that were completed again are not selected.
 
@@ -322,15 +324,18 @@ def rerun(
             planned = planner.plan(events.sample().messages)
             document = views.plan(planned, limit)
             document |= {"dryRun": True, "notKept": lost}
-            terminal.show(
-                document, views.plan_table(document, "rerun"), views.dry_run(document, "rerun"), as_json=as_json
-            )
+            parts = views.plan_table(document, "rerun"), *preview(planned, settings), views.dry_run(document, "rerun")
+            terminal.show(document, *parts, as_json=as_json)
             failed = any(entry.action == "stay" for entry in planned)
         else:
             options = RedriveOptions(selection=Selection(), limit=limit)
             with redrive_commands.progress_bar(len(events.rows)) as on_progress:
                 report = Rerun(events, planner, options, run=secrets.token_hex(6), on_progress=on_progress).run()
-            redrive_commands.show_report(report, as_json=as_json, verb="rerun", notKept=lost)
+            try:
+                redrive_commands.show_report(report, as_json=as_json, verb="rerun", notKept=lost)
+            finally:  # a report of failures exits
+                for line in blocked_groups(report, events):
+                    terminal.echo(line, err=True)
             failed = False
         if lost or unknown or failed or (before is None and not rows):
             raise typer.Exit(terminal.FAILED)

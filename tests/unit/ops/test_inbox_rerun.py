@@ -380,6 +380,16 @@ def test_a_handler_that_stages_a_message_is_rerun_without_a_second_message(comma
     assert "AlreadyStaged" not in world.telemetry.counts
 
 
+def test_the_preview_names_the_events_and_what_is_applied_again(command: Command) -> None:
+    sent = [command.world.send() for _ in range(21)]
+    command.complete(*sent)
+    printed = command.run()
+    assert sum(f"{one.envelope.message_id} " in printed for one in sent) == 20
+    assert "the first 20 of 21 events" in printed
+    assert "completed 21 events before, and would run again in full: counters are incremented again" in printed
+    assert "message group" not in printed
+
+
 def booking_once(bookings: list[str]) -> Any:
     """A handler for an order that another event has already booked."""
     outbox = InMemoryOutbox()

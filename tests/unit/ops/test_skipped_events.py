@@ -1,6 +1,8 @@
 """The commands tell the truth about a skipped event: it was not processed, and a rerun has a deadline."""
 
 import json
+import re
+import shlex
 from dataclasses import replace
 from datetime import UTC, datetime
 from pathlib import Path
@@ -19,7 +21,7 @@ from claim_check_ops.dlq.views import Groups
 from claim_check_ops.inbox.skip import skip_event
 from claim_check_ops.terminal import iso
 from tests.support.blocking_pipeline import BlockingPipeline
-from tests.support.dlq_world import DAY, SOURCE_SECONDS, DlqWorld
+from tests.support.dlq_world import DAY, SOURCE_SECONDS, DlqWorld, broken
 from tests.support.harness import TTL_SECONDS
 from tests.support.status_world import row
 
@@ -62,6 +64,24 @@ def test_a_rerun_that_is_skipped_fails_and_the_next_one_is_delivered(pipeline):
     world.busy.meanwhile = lambda: world.deliver(pipeline.consumer(pipeline.record))
     assert "Outcome: 1 completed." in pipeline.run(*RERUN, "--go")
     assert len(pipeline.seen) == 1
+
+
+def test_a_rerun_that_blocks_its_group_says_how_to_free_it(pipeline):
+    world = pipeline.world
+    block(pipeline)
+    pipeline.run("inbox", "skip", "e-1", "--go")
+    pipeline.settle()
+    preview = pipeline.run(*RERUN)
+    assert "blocks its message group until it succeeds or is skipped" in preview
+    assert "counters" not in preview, "the handler has never completed it"
+
+    world.busy.meanwhile = lambda: world.deliver(pipeline.consumer(broken))
+    printed = pipeline.run(*RERUN, "--go", code=1)
+    assert "e-1 now blocks the message group g-1" in printed
+    world.send(world.envelope(b"{}", identity="e-2"))
+    pipeline.run(*shlex.split(re.search("claim-check (inbox skip .* --go)", printed)[1]))
+    pipeline.settle()
+    assert [identity for identity, *_ in pipeline.seen] == ["e-2"]
 
 
 def test_repeating_an_interrupted_rerun_processes_the_event_once(pipeline):
