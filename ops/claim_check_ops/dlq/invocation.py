@@ -57,12 +57,12 @@ def command_for_same_queue(context: typer.Context, name: str, *arguments: str) -
 
 
 def receive_sample(dlq: DeadLetterQueue, limit: int | None, **options: Any) -> Sample:  # noqa: ANN401 - of `sample`
-    """Receive messages, with a progress line on a terminal."""
-    with Console(stderr=True).status("Receiving") as status:
+    """Receive messages, and show the progress."""
+    with terminal.progress(Console(stderr=True), "") as show:
         return dlq.sample(
             limit,
             **options,
-            on_progress=lambda number, total: status.update(f"Receiving: {number} of {total}"),
+            on_progress=lambda number, total: show(f"Receiving: {number} of {total}"),
         )
 
 

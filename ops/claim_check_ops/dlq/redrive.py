@@ -44,7 +44,10 @@ _CHECK_SECONDS: Final = 2.0
 _RETRY: Final = Retry(attempts=4, base=0.5, cap=2.0)
 
 OnProgress: TypeAlias = Callable[[str, int, int], object]
-"""Called with the current step, and the number of messages and payload bytes sent since the last call."""
+"""Called with the current step, and the number of messages and payload bytes sent since the last call.
+
+It is also called while the redrive waits.
+"""
 
 
 class Stopped(Exception):
@@ -103,6 +106,7 @@ class Redrive:
         self._canary_due = options.canary_seconds is not None
         self._checked_at = dlq.runtime.monotonic()
         self._first_sent_at: float | None = None
+        self._step = "starting"
         self._refused = 0
         self._not_received = 0
         self._source: Source
@@ -237,7 +241,7 @@ class Redrive:
         Of an event whose identity is unknown, only a refusal can be seen. The wait for that is shorter.
         """
         self._canary_due = False
-        self._on_progress("canary", 0, 0)
+        self._show("canary")
         copies = self._send([step])
         if not copies:
             raise Stopped("the canary could not be sent")
@@ -316,7 +320,7 @@ class Redrive:
             self._copies |= {copy.copy_sqs_message_id: copy for copy in moved}
             self._report.moved += moved
             self._delete(deletable)
-            self._on_progress("sent", len(moved), sum(copy.payload_bytes for copy in moved))
+            self._show("sent", len(moved), sum(copy.payload_bytes for copy in moved))
             self._report.seconds = self._runtime.monotonic() - (self._first_sent_at or 0.0)
         return moved
 
@@ -336,6 +340,11 @@ class Redrive:
     def _keep(self) -> None:
         self._source.keep()
         self._heartbeat(self._report)
+        self._show(self._step)
+
+    def _show(self, step: str, messages: int = 0, payload_bytes: int = 0) -> None:
+        self._step = step
+        self._on_progress(step, messages, payload_bytes)
 
     def _delete(self, messages: Sequence[DeadLetteredMessage]) -> list[str]:
         """Delete messages that are done; returns the ids of those deleted."""
@@ -364,7 +373,7 @@ class Redrive:
 
     def _settle(self) -> None:
         """Wait for the outcome of the last copies."""
-        self._on_progress("waiting for outcomes", 0, 0)
+        self._show("waiting for outcomes")
         deadline = self._runtime.monotonic() + self._options.settle_seconds
         self._check_copies(now=True)
         while any(copy.outcome == "open" for copy in self._report.moved) and self._runtime.monotonic() < deadline:

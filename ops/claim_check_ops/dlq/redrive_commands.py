@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import secrets
 from collections.abc import Iterator, Sequence
-from contextlib import closing, contextmanager
+from contextlib import AbstractContextManager, closing, contextmanager
 from dataclasses import asdict, replace
 from typing import Annotated, Final, cast
 
@@ -230,14 +230,30 @@ def show_report(report: Report, *, as_json: bool, verb: views.Verb = "redrive", 
         raise typer.Exit(terminal.FAILED)
 
 
-@contextmanager
-def progress_bar(messages: int) -> Iterator[OnProgress]:
-    """A progress bar, on a terminal only."""
-    columns = (TextColumn("{task.description}"), BarColumn(), MofNCompleteColumn(), TextColumn("{task.fields[size]}"))
+def progress_bar(messages: int) -> AbstractContextManager[OnProgress]:
+    """A progress bar on a terminal, and otherwise a line every few seconds."""
     console = Console(stderr=True)
-    with Progress(
-        *columns, TimeRemainingColumn(), console=console, transient=True, disable=not console.is_terminal
-    ) as progress:
+    return _bar(console, messages) if console.is_terminal else _lines(console, messages)
+
+
+@contextmanager
+def _lines(console: Console, total: int) -> Iterator[OnProgress]:
+    with terminal.progress(console, "") as show:
+        sent = 0
+
+        def update(step: str, messages: int, _: int) -> None:
+            nonlocal sent
+            sent += messages
+            count = f"Sent {sent:,} of about {terminal.counted(max(sent, total), 'message')}"
+            show(count if step == "sent" else f"{count} ({step})")
+
+        yield update
+
+
+@contextmanager
+def _bar(console: Console, messages: int) -> Iterator[OnProgress]:
+    columns = (TextColumn("{task.description}"), BarColumn(), MofNCompleteColumn(), TextColumn("{task.fields[size]}"))
+    with Progress(*columns, TimeRemainingColumn(), console=console, transient=True) as progress:
         task = progress.add_task("starting", total=messages or None, size="")
         sent_bytes = 0
 

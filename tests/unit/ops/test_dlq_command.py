@@ -383,3 +383,10 @@ def test_a_missing_payload_is_not_said_to_be_kept_and_no_redrive_is_suggested(co
         assert "retention ends" not in printed.lower()
         assert "dlq redrive" not in printed
         assert re.search(r"^ +claim-check dlq replace \S+ FILE$", printed, re.MULTILINE)
+
+
+def test_a_redrive_shows_its_progress_without_a_terminal(command: Command, monkeypatch: pytest.MonkeyPatch) -> None:
+    command.world.dead(3)
+    monkeypatch.setattr("claim_check_ops.terminal.time.monotonic", command.world.clock.now)
+    printed = command.run("redrive", "--go", "--canary-timeout", "30s", code=1)
+    assert 5 <= printed.count("Sent 1 of about 3 messages") <= 7, "one line every five seconds"
