@@ -39,6 +39,9 @@ _MEANINGS: Final[Mapping[Decided, str]] = {
     "payload gone": "A message cannot be sent without its payload. Fix: discard it, and publish a new event.",
 }
 
+_PENDING_ROWS: Final = 1000
+"""Rows among which a list of failed messages looks for failed attempts."""
+
 OpenState = Literal["FAILED", "PENDING"]
 
 Outbox = Annotated[str | None, typer.Option(help="Name of the outbox, if you have more than one.")]
@@ -57,17 +60,28 @@ def list_rows(
     function: Function = None,
     as_json: AsJson = False,
 ) -> None:
-    """List messages that were not sent.
+    """List messages that were not sent. A list of failed messages also counts those that are still being retried.
 
     Exits with 0 on success, and 2 on a usage or AWS error.
     """
     with exit_codes(failed=WRONG_USE):
-        found = list(islice(_failed_rows(outbox, function).rows(state), limit + 1))
+        failed = _failed_rows(outbox, function)
+        found = list(islice(failed.rows(state), limit + 1))
+        pending = list(islice(failed.rows("PENDING"), _PENDING_ROWS)) if state == "FAILED" else []
+    retried = [row for row in pending if row.last_code]
     rows = [_document(row) for row in found[:limit]]
     headings = ("key", "state", "reason", ">attempts", ">age", "next attempt", "event", "type", "group")
     listing = terminal.table(None, headings, map(_cells, rows)) if rows else f"There are no {state.lower()} messages."
     more = ["There are more messages. To see them, raise --limit."] if len(found) > limit else []
+    if retried and not rows:
+        listing = "No message has been given up."
     terminal.show({"rows": rows}, listing, *more, as_json=as_json)
+    if retried:
+        at_least = "At least " if len(pending) == _PENDING_ROWS else ""
+        count = counted(len(retried), "pending message")
+        codes = ", ".join(sorted({row.last_code or "" for row in retried}))
+        text = f"{at_least}{count} could not be sent ({codes}) and will be retried. To see why, add --state PENDING."
+        terminal.echo(text, err=True)
 
 
 @app.command()

@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from collections import defaultdict
 from collections.abc import Iterable
+from dataclasses import replace
 from functools import reduce
 from typing import TYPE_CHECKING, Final
 
@@ -34,6 +35,17 @@ def inbox_causes(rows: Iterable[InboxRow], *, estimated: bool = False) -> tuple[
         code, text = last_reason(row)
         errors.append((code, redacted(row) or "") if code == row.last_code else (code, text))
     return _most_frequent(errors, estimated=estimated)
+
+
+def extrapolated(causes: Iterable[Cause], *, sample: int, total: int) -> tuple[Cause, ...]:
+    """Estimates for all messages from the causes of some. Rounding the running sum keeps the total exact."""
+    estimates: list[Cause] = []
+    counted = 0
+    for cause in causes:
+        before = round(counted * total / sample)
+        counted += cause.count
+        estimates.append(replace(cause, count=round(counted * total / sample) - before, estimated=True))
+    return tuple(estimates)
 
 
 def outbox_causes(rows: Iterable[OutboxRow]) -> tuple[Cause, ...]:

@@ -6,7 +6,10 @@ which is the default.
 
 from __future__ import annotations
 
+import re
+from collections import Counter
 from collections.abc import Iterable, Iterator
+from dataclasses import replace
 from itertools import zip_longest
 from operator import attrgetter
 from typing import TYPE_CHECKING, Final
@@ -19,8 +22,9 @@ from claim_check.retry import DEFAULT_BACKOFF
 from claim_check.settings import ConsumerSettings
 from claim_check.webhooks.endpoints import FAILURES, Endpoint
 from claim_check_ops.status import next_steps
-from claim_check_ops.status.causes import inbox_causes, outbox_causes
+from claim_check_ops.status.causes import extrapolated, inbox_causes, outbox_causes
 from claim_check_ops.status.facts import (
+    MAX_ROWS,
     WINDOW,
     WINDOW_MINUTES,
     Alarm,
@@ -115,13 +119,19 @@ def check_queue(facts: QueueFacts) -> Iterator[Finding]:
     yield from no_worker_polls(facts)
     yield from skipped_message(facts)
     yield from stalled(facts)
-    yield from stuck_messages(facts)
-    yield from handler_hangs(facts)
-    yield from blocked_groups(facts)
-    yield from retried_messages(facts)
-    yield from paused_loads(facts)
+    for check in (stuck_messages, handler_hangs, blocked_groups, retried_messages, paused_loads):
+        yield from _as_lower_bounds(check(facts), facts.rows)
     yield from old_messages(facts)
     yield from dead_lettered_messages(facts)
+
+
+def _as_lower_bounds(findings: Iterable[Finding], rows: Iterable[InboxRow | OutboxRow]) -> Iterator[Finding]:
+    """Findings that count rows, with a remark if there may be more rows than were read."""
+    is_sample = max(Counter(row.state for row in rows).values(), default=0) >= MAX_ROWS
+    for finding in findings:
+        what = re.sub(r"(?=\d)", "at least ", finding.what, count=1)
+        remark = f"(only {MAX_ROWS:,} rows of each state were read)"
+        yield replace(finding, what=f"{what} {remark}") if is_sample else finding
 
 
 def running_redrives(redrives: Iterable[Running], selector: str) -> Iterator[Finding]:
@@ -300,13 +310,15 @@ def dead_lettered_messages(facts: QueueFacts) -> Iterator[Finding]:
     """The dead-letter queue is not empty.
 
     Rows outlive messages that expired, or were purged or archived. If there are more rows than messages, the newest
-    ones count, and the numbers are estimates.
+    ones count, and the numbers are estimates. So they are if only a sample of the rows was read.
     """
     if not facts.dead:
         return
     command = next_steps.claim_check("dlq list", facts.functions.selector)
     rows = sorted((row for row in facts.dead_rows if row.last_code != DELETED), key=attrgetter("updated_at"))
     causes = inbox_causes(rows[-facts.dead :], estimated=len(rows) > facts.dead)
+    if len(facts.dead_rows) >= MAX_ROWS and 0 < len(rows) < facts.dead:
+        causes = extrapolated(causes, sample=len(rows), total=facts.dead)
     yield Finding(f"dead-lettered messages: {facts.dead}", command, causes=causes, messages=facts.dead)
 
 
@@ -320,9 +332,9 @@ def _messages_are(count: int) -> str:
 def check_outbox(facts: OutboxFacts) -> Iterator[Finding]:
     """All findings about an outbox."""
     yield from check_functions(facts.functions)
-    yield from failed_outbox_rows(facts)
-    yield from late_outbox_rows(facts)
-    yield from retried_outbox_rows(facts)
+    yield from _as_lower_bounds(failed_outbox_rows(facts), facts.failed_rows)
+    yield from _as_lower_bounds(late_outbox_rows(facts), facts.pending_rows)
+    yield from _as_lower_bounds(retried_outbox_rows(facts), facts.pending_rows)
 
 
 def failed_outbox_rows(facts: OutboxFacts) -> Iterator[Finding]:

@@ -33,6 +33,7 @@ from claim_check_ops.inbox.scan import some_completed_rows
 from claim_check_ops.inventory import Deployment, Inventory, current_inventory
 from claim_check_ops.status import checks
 from claim_check_ops.status.facts import (
+    MAX_ROWS,
     WINDOW_MINUTES,
     Alarm,
     EventSourceMapping,
@@ -58,8 +59,6 @@ _State = TypeVar("_State")
 _Row = TypeVar("_Row")
 _Deployments: TypeAlias = Sequence[tuple[type[ComponentSettings], Sequence[Deployment]]]
 
-MAX_ROWS: Final = 1000
-"""Rows that are read of a table in each state: enough to find what needs attention, and quick."""
 
 MAX_ENDPOINTS: Final = 20
 """Endpoints of webhooks that are shown for each table: those with the most failures."""

@@ -15,6 +15,9 @@ if TYPE_CHECKING:
     from claim_check_ops.aws import Queue
     from claim_check_ops.dlq.announcement import Running
 
+MAX_ROWS: Final = 1000
+"""Rows that are read of a table in each state: enough to find what needs attention, and quick."""
+
 WINDOW: Final = timedelta(minutes=10)
 """How far back metrics are read. AWS reports them every minute, but not for unused queues and functions."""
 

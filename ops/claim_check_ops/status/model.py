@@ -23,7 +23,7 @@ class Cause:
     Attributes:
         code: Its error code.
         error: The error of the first of these messages, such as ``KeyError at orders.py:7``.
-        estimated: Whether some of the counted messages may no longer exist.
+        estimated: Whether the count comes from a sample, or some of the counted messages may no longer exist.
     """
 
     count: int

@@ -13,7 +13,7 @@ from claim_check import Table
 from claim_check.aws.dynamodb import from_dynamodb
 from claim_check.aws.inbox_table import DynamoDbInbox, inbox_row
 from claim_check.testing.clock import START
-from claim_check_ops.status.collect import MAX_ROWS
+from claim_check_ops.status.facts import MAX_ROWS
 from tests.support.harness import Fakes
 from tests.support.status_world import DLQ, KEY, QUEUE, Command, row
 
@@ -96,9 +96,28 @@ def test_rows_of_messages_that_are_gone_are_no_cause(command):
 
 def test_only_so_many_rows_are_read(command):
     assert findings(command, *dead_rows(MAX_ROWS + 5, **KEY_ERROR), dead=MAX_ROWS + 5)[1:-1] == [
-        f"1,000 {TIMES} KeyError at orders.py:7",
-        "and 5 more",
+        f"about 1,005 {TIMES} KeyError at orders.py:7"
     ]
+
+
+def test_the_causes_of_a_sample_are_estimates_for_the_whole_queue(command):
+    sample = [
+        *dead_rows(600, "a", last_code="A"),
+        *dead_rows(350, "b", last_code="B"),
+        *dead_rows(50, "c", last_code="C"),
+    ]
+    assert findings(command, *sample, dead=2001)[1:-1] == [
+        f"about 1,201 {TIMES} A",
+        f"about 700 {TIMES} B",
+        f"about 100 {TIMES} C",
+    ]
+
+
+def test_a_count_of_rows_that_were_not_all_read_is_a_lower_bound(command):
+    rows = [row("FAILED", f"e-{number}", **KEY_ERROR) for number in range(MAX_ROWS + 5)]
+    assert findings(command, *rows, waiting=len(rows))[0] == (
+        "at least 1,000 messages failed and will be retried (only 1,000 rows of each state were read)"
+    )
 
 
 def test_retries_are_a_note_with_their_cause(command):

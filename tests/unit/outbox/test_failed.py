@@ -176,6 +176,17 @@ def test_the_command_sends_again_and_discards(world: OutboxWorld) -> None:
     assert (again.exit_code, json.loads(again.output)) == (1, {"rows": {world.key("o-1"): "not failed"}})
 
 
+def test_the_command_does_not_call_a_refused_message_fine(world: OutboxWorld) -> None:
+    run("discard", world.key("o-1"))
+    world.stage("o-2")
+    assert run("list").output == "There are no failed messages.\n"
+    delay(world, "o-2")
+    listed = run("list")
+    assert "no failed messages" not in listed.output
+    assert "1 pending message could not be sent (Refused)" in listed.stderr
+    assert json.loads(run("list", "--json").stdout) == {"rows": []}
+
+
 def test_the_command_shows_a_backoff_and_ends_it(world: OutboxWorld, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("time.time", world.clock.now)
     delayed = world.stage("o-2")
