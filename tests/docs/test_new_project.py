@@ -1,6 +1,8 @@
 """Handlers are tested with moto in a new project. Importing moto here would switch the direct client off."""
 
+import os
 import shutil
+import socket
 import subprocess
 import sys
 
@@ -17,6 +19,12 @@ def test_a_handler_that_reads_is_tested_in_a_new_project(tmp_path):
     for name in ("withdraw.py", "test_withdraw.py"):
         shutil.copy(EXAMPLES / "handlers" / name, tmp_path)
     command = [sys.executable, "-m", "pytest", "-Werror::UserWarning", "test_invoices.py", "test_withdraw.py"]
-    tested = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, check=False)  # noqa: S603 - ours
+    with socket.socket() as emulator:  # the tutorial's shell names an endpoint; this one refuses connections
+        emulator.bind(("127.0.0.1", 0))
+        shell = os.environ | {
+            "AWS_ENDPOINT_URL": f"http://127.0.0.1:{emulator.getsockname()[1]}",
+            "AWS_MAX_ATTEMPTS": "1",
+        }
+        tested = subprocess.run(command, cwd=tmp_path, env=shell, capture_output=True, text=True, check=False)  # noqa: S603 - ours
     assert "4 passed" in tested.stdout, tested.stdout
     assert tested.returncode == 0

@@ -12,7 +12,8 @@ from claim_check.testing import run
 
 
 @pytest.fixture
-def dynamodb() -> Iterator[Any]:
+def dynamodb(monkeypatch: pytest.MonkeyPatch) -> Iterator[Any]:
+    monkeypatch.setenv("AWS_IGNORE_CONFIGURED_ENDPOINT_URLS", "true")  # or boto3 would bypass moto
     with mock_aws():
         client = boto3.client("dynamodb", region_name="us-east-1")
         client.create_table(
