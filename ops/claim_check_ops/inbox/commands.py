@@ -28,7 +28,7 @@ from claim_check_ops.inbox.deadlines import copy_notice, deadlines_of
 from claim_check_ops.inbox.loads import committed_items, what_stays
 from claim_check_ops.inbox.lookup import MAX_ROWS, find
 from claim_check_ops.inbox.rerun import CompletedEvents, KeptMessages, Rerun, RerunPlanner
-from claim_check_ops.inbox.rerun_views import blocked_groups, preview
+from claim_check_ops.inbox.rerun_views import preview, warn_of_blocked_groups
 from claim_check_ops.inbox.scan import find_completed
 from claim_check_ops.inbox.skip import skip_event
 from claim_check_ops.inbox.views import after_skip, row_document, row_table, state_in_words
@@ -334,8 +334,7 @@ def rerun(
             try:
                 redrive_commands.show_report(report, as_json=as_json, verb="rerun", notKept=lost)
             finally:  # a report of failures exits
-                for line in blocked_groups(report, events):
-                    terminal.echo(line, err=True)
+                warn_of_blocked_groups(report, events)
             failed = False
         if lost or unknown or failed or (before is None and not rows):
             raise typer.Exit(terminal.FAILED)

@@ -41,19 +41,20 @@ def preview(planned: Sequence[Planned], settings: ConsumerSettings) -> Iterator[
         yield f"An event that fails again blocks its message group {_until(settings)}."
 
 
-def blocked_groups(report: Report, events: KeptMessages) -> Iterator[str]:
-    """The FIFO groups that wait for a rerun that has failed, and how to free them."""
+def warn_of_blocked_groups(report: Report, events: KeptMessages) -> None:
+    """Print the FIFO groups that wait for a rerun that has failed, and how to free them."""
     settings = events.settings
     if not is_fifo(settings.queue_url) or not report.failed:
         return
     for row in events.inbox.rows([copy.inbox_key for copy in report.failed]).values():
         if row.state == "FAILED":
-            yield (
+            text = (
                 f"{row.message_id} now blocks the message group {row.group_id}, including its new messages, "
                 f"{_until(settings)}. To free the group, deploy a handler that succeeds, or skip the event:"
             )
             skip = for_consumer(f"inbox skip {shlex.quote(row.key)} --note REASON --go", settings)
-            yield from wrapped_command(skip, indent=2)
+            for line in (text, *wrapped_command(skip, indent=2)):
+                terminal.echo(line, err=True)
 
 
 def _until(settings: ConsumerSettings) -> str:

@@ -78,6 +78,7 @@ def test_a_rerun_that_blocks_its_group_says_how_to_free_it(pipeline):
     world.busy.meanwhile = lambda: world.deliver(pipeline.consumer(broken))
     printed = pipeline.run(*RERUN, "--go", code=1)
     assert "e-1 now blocks the message group g-1" in printed
+    world.pass_time()
     world.send(world.envelope(b"{}", identity="e-2"))
     pipeline.run(*shlex.split(re.search("claim-check (inbox skip .* --go)", printed)[1]))
     pipeline.settle()
