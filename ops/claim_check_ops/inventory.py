@@ -163,7 +163,7 @@ class Inventory:
             except (ClientError, BotoCoreError) as error:
                 raise WorkersUnknown(
                     f"Workers cannot be listed: {code_of(error)}. "
-                    "Fix: if you run workers, allow cloudformation:DescribeStacks"
+                    "Fix: if you run workers, allow cloudformation:DescribeStacks and cloudformation:ListStacks"
                 ) from error
             self._worker_outputs[stack] = [
                 worker for description in descriptions for worker in _workers_in(description) if worker.is_consumer

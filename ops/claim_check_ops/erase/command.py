@@ -18,7 +18,7 @@ from claim_check_ops.deployments import every_function
 from claim_check_ops.erase.erasure import Erasure
 from claim_check_ops.erase.report import ErasureReport
 from claim_check_ops.erase.senders import payloads_left
-from claim_check_ops.inventory import Deployment, current_inventory
+from claim_check_ops.inventory import Deployment, WorkersUnknown, current_inventory
 from claim_check_ops.options import Go
 from claim_check_ops.signals import exit_on_sigterm
 
@@ -46,13 +46,15 @@ def erase(
     Other consumers' data in the same stores, and payloads in other producers' buckets, are reported but not deleted. To
     continue an interrupted run, run the same command again.
 
-    Exits with 0 on success, 1 if something was not deleted, 2 on a usage error, and 130 if interrupted.
+    Exits with 0 on success, 1 if something was not deleted or workers could not be looked for, 2 on a usage error, and
+    130 if interrupted.
     """
     with terminal.exit_codes(failed=terminal.WRONG_USE):
         if not is_name(tenant):
             raise InvalidSetting(f"--tenant {tenant!r}: must be 1 to 128 letters, digits and . _ -")
         report = ErasureReport(tenant_id=tenant, dry_run=dry_run)
         own = every_function(current_inventory(), os.environ, stack=stack)
+        report.not_deleted += _unknown_workers(own, stack)
         stores = list(Erasure(report, identity or [], own, other_functions=_left_out(own, stack)).stores())
     with (
         exit_on_sigterm(),
@@ -87,6 +89,17 @@ def erase(
     )
     if report.ended_at is None or report.not_deleted:
         raise typer.Exit(terminal.FAILED if report.ended_at else terminal.INTERRUPTED)
+
+
+def _unknown_workers(own: list[Deployment], stack: str | None) -> list[str]:
+    """A line for the report if there may be workers whose stores could not be found."""
+    if any(function.deployed_name is None for function in own):  # only this process's settings are meant
+        return []
+    try:
+        current_inventory().workers(stack)
+    except WorkersUnknown as error:
+        return [f"the data of workers, if there are any. {error}"]
+    return []
 
 
 def _left_out(own: list[Deployment], stack: str | None) -> list[Deployment] | None:

@@ -1,0 +1,351 @@
+"""Each command works with IAM enforced, in a role that has only what the permissions page lists for it."""
+
+from __future__ import annotations
+
+import json
+import re
+import shlex
+import shutil
+import time
+import uuid
+from dataclasses import replace
+from pathlib import Path
+
+import aws_cdk as cdk
+import pytest
+from aws_cdk import aws_dynamodb as dynamodb
+from aws_cdk import aws_iam as iam
+from aws_cdk import aws_s3 as s3
+from botocore.client import BaseClient
+from botocore.exceptions import ClientError
+
+from claim_check.aws import wiring
+from claim_check.aws.dynamodb import to_dynamodb
+from claim_check.aws.session import Clients
+from claim_check.object_keys import tenant_prefix
+from claim_check.outbox.items import outbox_item
+from claim_check.runtime import Runtime
+from claim_check.settings import OutboxSettings
+from claim_check_cdk import (
+    ArchiveOptions,
+    ClaimCheckPipeline,
+    DlqMonitor,
+    FifoOptions,
+    Outbox,
+    S3Ingest,
+    WebhookDelivery,
+)
+from claim_check_ops.local import EmbeddedAws
+from claim_check_ops.local.batch_calls import with_batch_calls
+from claim_check_ops.local.embedded_aws import ACCOUNT_ID
+from claim_check_ops.terminal import iso
+from demo.waiting import wait_until
+from tests.incidents.conftest import CODE
+from tests.releases.surface import commands
+from tests.support.deployed import deploy, run_command
+from tests.support.documented_policies import DocumentedPolicies
+from tests.support.shop import Shop, order
+
+pytestmark = [
+    pytest.mark.integration,
+    pytest.mark.skipif(shutil.which("openssl") is None, reason="openssl is not installed"),
+]
+
+DROPS = "partner-drops"
+ORDERS = "--consumer shop/orders"
+REDRIVE = "Redrive messages"
+INBOX = "Read, skip, and rerun events"
+OTHER = "Run other commands"
+ERASE = "Permissions to erase data"
+GRANTS = (
+    "InboxTable.grant_operator",
+    "InboxTable.grant_rerun",
+    "OutboxTable.grant_operator",
+    "DlqMonitor.grant_operator",
+    "ClaimCheckPipeline.grant_publish",
+    "ClaimCheckPipeline.grant_read_state",
+)
+NOT_RUN = {
+    "init": "calls no AWS service",
+    "plan": "calls no AWS service",
+    "local": "uses only its own emulator",
+    "db": "connects to PostgreSQL",
+    "verify": "is run with the credentials of a deployment",
+    "worker": "has a function's role: see test_enforced_roles.py",
+    "outbox relay": "has a function's role: see test_enforced_roles.py",
+    "ui": "calls the functions of the other commands",
+    "dlq check": "is the former name of a dry run of `dlq redrive`",
+}
+
+
+def synthesize(folder):
+    app = cdk.App(outdir=str(folder))
+    stack = cdk.Stack(app, "shop")
+    key = dynamodb.Attribute(name="pk", type=dynamodb.AttributeType.STRING)
+    effects = dynamodb.TableV2(stack, "effects", table_name="effects", partition_key=key)
+    orders = ClaimCheckPipeline(stack, "orders", handler="shop:handle", **CODE)
+    payments = ClaimCheckPipeline(stack, "payments", handler="shop:handle", fifo=FifoOptions(on_poison="block"), **CODE)
+    drops = s3.Bucket(stack, "drops", bucket_name=DROPS, versioned=True)
+    orders.load_from(drops, tenant_id="acme", prefix="acme/", once_per="upload")
+    outbox = Outbox(stack, "outbox", destinations={"orders": orders}, **CODE)
+    S3Ingest(stack, "files", apply_put="shop:ignore", apply_delete="shop:ignore", **CODE)
+    ClaimCheckPipeline(stack, "scans")
+    WebhookDelivery(stack, "hooks")
+    monitor = DlqMonitor(
+        stack,
+        "archive",
+        queue=orders.queue,
+        inbox=orders.inbox,
+        consumer_name=orders.consumer_name,
+        archive=ArchiveOptions(keep=cdk.Duration.days(1)),
+        **CODE,
+    )
+    roles = {
+        name: iam.Role(stack, name, role_name=name, assumed_by=iam.AccountPrincipal(ACCOUNT_ID)) for name in GRANTS
+    }
+    for pipeline in (orders, payments):
+        pipeline.grant_handler_table(effects, ["update"])
+        pipeline.inbox.grant_operator(roles["InboxTable.grant_operator"])
+        pipeline.inbox.grant_rerun(roles["InboxTable.grant_rerun"])
+    outbox.outbox_table.grant_operator(roles["OutboxTable.grant_operator"])
+    monitor.grant_operator(roles["DlqMonitor.grant_operator"])
+    orders.grant_publish(roles["ClaimCheckPipeline.grant_publish"])
+    orders.grant_read_state(roles["ClaimCheckPipeline.grant_read_state"])
+    app.synth()
+
+
+@pytest.fixture(scope="module")
+def shop(once_for_all):
+    assembly = once_for_all("shop with operators", synthesize)
+    with EmbeddedAws(enforce_iam=True) as aws:
+        yield Shop(aws, deploy(aws, assembly)["shop"].resources)
+
+
+@pytest.fixture(scope="module")
+def page(shop):
+    def arns(service, logical_id):
+        """Those of the resources of a service whose logical IDs contain a word."""
+        names = [name for key, name in shop.resources.items() if logical_id in key]
+        if service == "s3":
+            return [f"arn:aws:s3:::{name}{objects}" for name in names for objects in ("", "/*")]
+        kind = "table/" if service == "dynamodb" else ""
+        return [f"arn:aws:{service}:*:*:{kind}{name.rpartition('/')[2]}" for name in names]
+
+    def statements_of(role):
+        (name,) = shop.aws.iam.list_role_policies(RoleName=role)["PolicyNames"]
+        return shop.aws.iam.get_role_policy(RoleName=role, PolicyName=name)["PolicyDocument"]["Statement"]
+
+    dlqs = arns("sqs", "DeadLetterQueue")
+    archives = arns("s3", "archive")
+    resources = {
+        r"\*|role|secret": ["*"],
+        "inbox": arns("dynamodb", "Inbox"),
+        "outbox": arns("dynamodb", "outbox"),
+        "ledger": arns("dynamodb", "Ledger"),
+        "endpoint": arns("dynamodb", "Endpoint"),
+        "DLQ": dlqs,
+        "(?<!dead-letter )queue": [arn for arn in arns("sqs", "Queue") if arn not in dlqs],
+        "payload": [arn for arn in arns("s3", "Bucket") if arn not in archives],
+        "drop": arns("s3", "drops"),
+        "archive": archives,
+        "PostgreSQL": [],
+    }
+    return DocumentedPolicies(resources, {method: statements_of(method) for method in GRANTS})
+
+
+class Operator:
+    """Runs commands in a role, and records each request that IAM denies, even if the command goes on without it."""
+
+    def __init__(self, shop, statements, denied):
+        """Create the role."""
+        self._aws = shop.aws
+        self.denied = denied
+        role = str(uuid.uuid4())
+        trust = {"Effect": "Allow", "Principal": {"AWS": ACCOUNT_ID}, "Action": "sts:AssumeRole"}
+        self._aws.iam.create_role(RoleName=role, AssumeRolePolicyDocument=policy([trust]))
+        self._aws.iam.put_role_policy(RoleName=role, PolicyName="documented", PolicyDocument=policy(statements))
+        credentials = self._aws.session_as(role).get_credentials()
+        self._variables = {
+            "AWS_ACCESS_KEY_ID": credentials.access_key,
+            "AWS_SECRET_ACCESS_KEY": credentials.secret_key,
+            "AWS_SESSION_TOKEN": credentials.token,
+        }
+
+    def attempt(self, line, **variables):
+        """The finished command."""
+        return run_command(self._aws, *shlex.split(line), **self._variables, **variables)
+
+    def run(self, line, *, codes=(0,), **variables):
+        """The output of a command to which nothing was denied; decoded, if the command has ``--json``."""
+        has_json = not line.startswith(("ingest show", "webhooks remove"))
+        done = self.attempt(f"{line} --json" if has_json else line, **variables)
+        assert not self.denied, self.denied[0]
+        assert done.returncode in codes, done.stderr + done.stdout
+        return json.loads(done.stdout) if has_json else done.stdout
+
+
+def policy(statements):
+    return json.dumps(with_batch_calls({"Version": "2012-10-17", "Statement": statements}))
+
+
+@pytest.fixture
+def operator(shop, page, monkeypatch, tmp_path):
+    """Makes an operator who may find the deployment, and has the given statements."""
+    denied = []
+    call = BaseClient._make_api_call
+
+    def recorded(client, operation, request):
+        try:
+            if operation == "DescribeStacks" and "StackName" not in request:
+                call(client, "ListStacks", {})  # AWS authorizes both actions; the emulator does not
+            return call(client, operation, request)
+        except ClientError as error:
+            if error.response["ResponseMetadata"]["HTTPStatusCode"] == 403 or "AccessDenied" in str(error):
+                denied.append(str(error))
+            raise
+
+    def made(*policies, finds=None):
+        statements = [one for some in (finds or page.to_find_the_deployment(), *policies) for one in some]
+        return Operator(shop, statements, denied)
+
+    monkeypatch.setattr(BaseClient, "_make_api_call", recorded)
+    monkeypatch.chdir(tmp_path)
+    return made
+
+
+def drop(shop, name, content):
+    shop.aws.s3.put_object(Bucket=DROPS, Key=f"acme/{name}", Body=json.dumps(content).encode())
+    shop.settle()
+
+
+def test_status(shop, page, operator):
+    shop.publish(order("for-status", "cancelled"))
+    shop.settle()
+    status = operator(page.of_section("Check the status")).run("status", codes=(1,))
+    assert "shop/scans" in [component["name"] for component in status["components"]]
+
+
+def test_find(shop, page, operator):
+    drop(shop, "for-find.json", "cancelled")
+    found = operator(page.of_section("Find an event")).run("find --id for-find.json")
+    assert [event["state"] for event in found["events"]] == ["DEAD_LETTERED"]
+
+
+def test_dlq(shop, page, operator):
+    shop.publish(*(order(name, "cancelled", sensitive=True) for name in ("to-redrive", "to-delete")))
+    drop(shop, "to-replace.json", "cancelled")
+    found = json.loads(run_command(shop.aws, "find", "--id", "to-replace.json", "--json").stdout)
+    file = found["events"][0]["dlqMessageId"]
+    Path("corrected.json").write_text('"fine"')
+    run = operator(page.of_section(REDRIVE)).run
+    run(f"dlq list {ORDERS}")
+    for message in ("to-redrive", file):
+        run(f"dlq show {message} {ORDERS}")
+        run(f"dlq export {message} {message} {ORDERS}")
+    assert run(f"dlq redrive --id {file} {ORDERS}")["messages"] == 1
+    assert run(f"dlq redrive --id to-redrive --go {ORDERS}", codes=(1,))["outcomes"] == {"failed: Cancelled": 1}
+    run(f"dlq replace {file} corrected.json --go {ORDERS}")
+    run(f"dlq delete --id to-delete --note test --go {ORDERS}")
+    run(f"dlq stop {ORDERS}")
+
+
+def test_inbox(shop, page, operator):
+    shop.publish(order("to-rerun", sensitive=True))
+    shop.publish(order("to-skip", "cancelled", group_id="ann", sensitive=True), to="payments")
+    shop.settle()
+    shop.wait_for_failure("payments")
+    shop.pause("payments")
+    reader = operator(page.of_command(INBOX, "inbox list"))
+    assert reader.run("inbox list --consumer shop/payments")["matching"] == 1
+    reader.run(f"inbox show to-rerun {ORDERS}")
+    skipped = operator(page.of_command(INBOX, "inbox skip")).run("inbox skip to-skip --go --consumer shop/payments")
+    assert skipped["rerunUntil"]
+    rerunner = operator(page.of_command(INBOX, "inbox rerun"), page.of_section(REDRIVE))
+    completed_at = reader.run(f"inbox show to-rerun {ORDERS}")["rows"][0]["updatedAt"]
+    wait_until(lambda: iso(time.time()) > completed_at, what="the next second")
+    rerunner.run(f"inbox rerun --id to-rerun --before {iso(time.time())} --go {ORDERS}")
+    assert shop.applied()["to-rerun"] == 2
+
+
+def test_catch_up(shop, page, operator):
+    drop(shop, "before-once-per.json", "fine")
+    variables = shop.variables("orders")
+    changed = variables | {"CLAIM_CHECK_LOAD_FROM": variables["CLAIM_CHECK_LOAD_FROM"].replace('"upload"', '"name"')}
+    shop.aws.s3.put_bucket_notification_configuration(Bucket=DROPS, NotificationConfiguration={})
+    drop(shop, "before-the-notification.json", "fine")
+    found = operator(page.of_command(OTHER, "catch-up")).run("catch-up --prefix acme/before --go", **changed)
+    assert (found["missed"], found["expiring"]) == (1, 1)
+
+
+def test_outbox(shop, page, operator):
+    shop.aws.lambda_.update_event_source_mapping(UUID=shop.mapping("outboxRelay"), Enabled=False)
+    settings = OutboxSettings.from_environment(shop.variables("outboxRelay"))
+    clients = Clients(shop.aws.session)
+    outbox = wiring.outbox(settings, clients=clients, runtime=Runtime())
+    with outbox.transaction() as tx:
+        for name in ("to-retry", "to-discard"):
+            outbox.stage(order(name, sensitive=True), tx)
+    for row in list(wiring.outbox_table(settings.table, clients).open_rows("PENDING", ["orders"])):
+        failed = to_dynamodb(outbox_item(replace(row, state="FAILED")))
+        shop.aws.dynamodb.put_item(TableName=settings.table, Item=failed)
+    rights = page.of_command(OTHER, "outbox list")
+    first, second = (row["key"] for row in operator(rights).run("outbox list")["rows"])
+    operator(rights).run(f"outbox discard {first}")
+    operator(rights, page.of_command(OTHER, "outbox retry")).run(f"outbox retry {second}")
+
+
+def test_reconcile(shop, page, operator):
+    shop.publish(order("to-reconcile", sensitive=True))
+    bucket = shop.variables("orders")["CLAIM_CHECK_BUCKET"]
+    operator(page.of_command(OTHER, "reconcile")).run(f"reconcile --bucket {bucket}")
+
+
+def test_ingest(shop, page, operator):
+    bucket = shop.variables("filesIngester")["CLAIM_CHECK_INGEST_BUCKET"]
+    shop.aws.s3.put_object(Bucket=bucket, Key="a.txt", Body=b"a")
+    shop.settle("filesIngester")
+    operator(page.of_command(OTHER, "ingest show")).run("ingest show a.txt")
+    operator(page.of_role("Ingest: IngestReconciler")).run("ingest reconcile")
+
+
+def test_webhooks(page, operator):
+    def run(command, arguments=""):
+        return operator(page.of_command(OTHER, command)).run(f"{command} {arguments}")
+
+    run("webhooks add", "acme https://erp.example.com/events --id erp")
+    run("webhooks list")
+    run("webhooks show", "acme erp")
+    run("webhooks remove", "acme erp")
+
+
+def test_send(shop, page, operator):
+    Path("order.json").write_text('"fine"')
+    sender = operator(
+        page.grants["ClaimCheckPipeline.grant_publish"], page.grants["ClaimCheckPipeline.grant_read_state"]
+    )
+    sender.run("send order.json --tenant acme --type OrderPlaced --id sent --pipeline shop/orders --wait")
+    assert shop.applied()["sent"] == 1
+
+
+def test_erase(shop, page, operator):
+    (bucket,) = (name for key, name in shop.resources.items() if re.fullmatch("scansBucket[0-9A-F]{8}", key))
+    shop.aws.s3.put_object(Bucket=bucket, Key=f"{tenant_prefix('gone')}payload", Body=b"of a worker")
+    shop.publish(order("done", tenant="gone", sensitive=True), order("dead", "cancelled", tenant="gone"))
+    shop.settle()
+
+    finds = json.loads(json.dumps(page.to_find_the_deployment()).replace("ListStacks", "DescribeStacks"))
+    blind = operator(page.of_section(ERASE), finds=finds)
+    refused = blind.attempt("erase --tenant gone --id none --go --json")
+    assert refused.returncode == 1
+    assert "cloudformation:ListStacks" in json.loads(refused.stdout)["notDeleted"][0]
+    blind.denied.clear()
+
+    assert operator(page.of_section(ERASE)).run("erase --tenant gone --go")["deleted"][f"payloads in {bucket}"] == 1
+
+
+def test_every_command_is_run_or_has_a_reason():
+    names = [name.removeprefix("claim-check ") for name in commands() if name != "claim-check"]
+    leaves = {name for name in names if not any(other.startswith(f"{name} ") for other in names)}
+    source = Path(__file__).read_text(encoding="utf-8")
+    missing = {name for name in leaves if not re.search(rf'(run|attempt)\(\s*f?"{name}[ "]', source)}
+    assert {name for name in missing if NOT_RUN.keys().isdisjoint({name, name.split()[0]})} == set()
