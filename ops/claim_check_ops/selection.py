@@ -37,7 +37,7 @@ class Selection:
         errors: Parts of the text of an error that consist of whole words: line 4 is not line 42.
         causes: Groups of `claim-check dlq list`.
         older_than: Seconds since a message was dead-lettered.
-        since: The seconds within which, or the time since which, a message was dead-lettered.
+        newer_than: The seconds within which, or the time since which, a message was dead-lettered.
     """
 
     consumers: Collection[str] = ()
@@ -49,7 +49,7 @@ class Selection:
     errors: Collection[str] = ()
     causes: Collection[str] = ()
     older_than: float | None = None
-    since: float | datetime | None = None
+    newer_than: float | datetime | None = None
 
     @cached_property
     def event_ids(self) -> EventIds:
@@ -109,9 +109,9 @@ class Selection:
         )
 
     def _is_recent(self, message: DeadLetteredMessage, now: float) -> bool:
-        if isinstance(self.since, datetime):
-            return message.dead_lettered_at >= self.since.timestamp()
-        return self.since is None or now - message.dead_lettered_at <= self.since
+        if isinstance(self.newer_than, datetime):
+            return message.dead_lettered_at >= self.newer_than.timestamp()
+        return self.newer_than is None or now - message.dead_lettered_at <= self.newer_than
 
     @property
     def can_be_ambiguous(self) -> bool:

@@ -55,7 +55,7 @@ def check(
         types=event_type or (),
         ids=identity or (),
         older_than=older_than,
-        since=since,
+        newer_than=since,
     )
     with _exit_codes():
         dlq = find_dlq(function, consumer, dlq_url, archive_bucket, archive=archive)

@@ -17,7 +17,8 @@ from claim_check_ops import aws, terminal
 from claim_check_ops.deployments import deployed
 from claim_check_ops.inventory import Deployment, current_inventory
 from claim_check_ops.status.checks import POLLING
-from claim_check_ops.status.collect import MAX_ROWS, read_mappings
+from claim_check_ops.status.collect import read_mappings
+from claim_check_ops.status.facts import MAX_ROWS
 from claim_check_ops.status.metrics import read_metrics
 from claim_check_ops.status.parallel import ParallelReads
 

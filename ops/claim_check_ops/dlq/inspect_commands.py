@@ -104,7 +104,7 @@ def list_(
         types=event_type or (),
         ids=identity or (),
         older_than=older_than,
-        since=since,
+        newer_than=since,
     )
     with open_dlq(
         function, consumer, ingest, dlq_url, archive_bucket, archive=archive, source_queue=source_queue
@@ -260,7 +260,7 @@ def _filters(selection: Selection) -> list[str]:
         "--error": selection.errors,
     }
     words = [word for option, given in values.items() for value in given for word in (option, value)]
-    for option, limit in (("--older-than", selection.older_than), ("--since", selection.since)):
+    for option, limit in (("--older-than", selection.older_than), ("--since", selection.newer_than)):
         if isinstance(limit, datetime):
             words += [option, limit.isoformat()]
         elif limit is not None:

@@ -125,7 +125,7 @@ def redrive(
         types=event_type or (),
         ids=identity or (),
         older_than=older_than,
-        since=since,
+        newer_than=since,
     )
     options = RedriveOptions(
         selection=selection,

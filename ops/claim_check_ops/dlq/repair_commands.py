@@ -159,7 +159,7 @@ def delete(
         types=event_type or (),
         ids=identity or (),
         older_than=older_than,
-        since=since,
+        newer_than=since,
     )
     if selection == Selection():
         raise typer.BadParameter("select the messages to delete, for example with --reason or --id")

@@ -14,9 +14,8 @@ from rich.console import Console
 from rich.filesize import decimal
 
 from claim_check_ops import terminal
-from claim_check_ops.dlq.views import load_advice
 from claim_check_ops.find.search import MAX_ROWS, search
-from claim_check_ops.inbox.loads import OTHER_NAME, SENT_AGAIN
+from claim_check_ops.inbox.loads import LOADED_TWICE, OTHER_NAME, SENT_AGAIN, UPLOAD_AGAIN
 from claim_check_ops.inventory import current_inventory
 from claim_check_ops.options import Consumer, Function, Tenants, Types, age_or_time
 from claim_check_ops.signals import exit_on_sigterm
@@ -173,10 +172,10 @@ def _summary(result: SearchResult, shown: Sequence[FoundEvent], *, reveal: bool)
 
 def partial_loads(events: Sequence[FoundEvent]) -> Iterator[str]:
     """What to do about events with committed items. It depends on what another upload of their files would mean."""
-    for by_name, warning in ((False, SENT_AGAIN), (True, OTHER_NAME)):
+    for by_name, warning, remedy in ((False, SENT_AGAIN, LOADED_TWICE), (True, OTHER_NAME, UPLOAD_AGAIN)):
         if partial := [event for event in events if event.committed_items and event.once_per_name == by_name]:
             is_dead_lettered = any(event.state == "DEAD_LETTERED" for event in partial)
-            advice = load_advice(by_name=by_name) if is_dead_lettered else warning
+            advice = remedy if is_dead_lettered else warning
             subject = "file" if by_name else "event"
             count = counted(len(partial), f"{subject} is", f"{subject}s are")
             yield f"{count} partly loaded, with items committed. {advice}"

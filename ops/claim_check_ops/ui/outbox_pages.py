@@ -17,7 +17,7 @@ from claim_check.errors import InvalidSetting
 from claim_check.outbox.failed import Decided, FailedRows
 from claim_check_ops.deployments import relay_settings
 from claim_check_ops.inventory import current_inventory
-from claim_check_ops.status.collect import MAX_ROWS
+from claim_check_ops.status.facts import MAX_ROWS
 from claim_check_ops.ui.addresses import function_name, repeated
 from claim_check_ops.ui.paging import Page
 from claim_check_ops.ui.status_pages import read_status

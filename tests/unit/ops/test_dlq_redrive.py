@@ -366,7 +366,7 @@ def test_only_what_is_meant_goes(world: DlqWorld) -> None:
         pytest.param(Selection(tenants={"t-2"}), 0, id="tenant"),
         pytest.param(Selection(types={"DocumentUploaded"}), 2, id="type"),
         pytest.param(Selection(older_than=1000), 1, id="older"),
-        pytest.param(Selection(since=1000), 1, id="newer"),
+        pytest.param(Selection(newer_than=1000), 1, id="newer"),
     ],
 )
 def test_selected_by(selection: Selection, count: int) -> None:
