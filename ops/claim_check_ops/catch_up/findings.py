@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 _BEFORE_RECORDS: Final = (
     "Warning: some missed files are older than the inbox's first record of their location, {0}. If you have renamed "
     "the consumer or the tenant, replaced the inbox, or extended its retention, they may have been loaded, and "
-    "enqueuing them loads them twice. Fix: exclude them with --after {0}."
+    "enqueuing them loads them twice. Fix: exclude them with --since {0}."
 )
 
 
@@ -85,8 +85,8 @@ class Findings:
         if counts["overwritten"]:
             yield (
                 f"{counted(counts['overwritten'], 'version was', 'versions were')} overwritten or deleted, and never "
-                "received. Fix: --show-keys has its version ID. If you need that content, upload it again; "
-                "otherwise exclude it with --after."
+                "received. Fix: --reveal has its version ID. If you need that content, upload it again; "
+                "otherwise exclude it with --since."
             )
         if counts["skipped"]:
             yield (
@@ -104,5 +104,5 @@ class Findings:
                 f"{counted(counts['tooOld'], 'was', 'were')} written before {remembered_since} and left out, because "
                 "the inbox does not remember files that old. Fix: if load_from was first deployed for their location "
                 "after that, select it with --prefix, and pass the time as --loading-since; otherwise exclude older "
-                "files with --after."
+                "files with --since."
             )
