@@ -53,7 +53,7 @@ _FAILURES: Final = (HTTPError, OSError, LookupError, TypeError, ValueError)
 
 
 class _RejectedError(ValueError):
-    """The service responded with a status of 4xx, so the request had no effect."""
+    """The request had no effect: it was never sent, or the service responded with a status of 4xx."""
 
 
 class _Signer(SigV4Auth):
@@ -171,9 +171,12 @@ class DirectClient:
             ClientError: Its condition does not hold.
             ValueError: The response is another error, or is damaged.
         """
-        request = self._signed(operation, parameters)
-        headers = {**request.headers, "User-Agent": USER_AGENT}
-        add_recursion_detection_header({"headers": headers})  # Lambda counts the turns of a loop in this header
+        try:
+            request = self._signed(operation, parameters)
+            headers = {**request.headers, "User-Agent": USER_AGENT}
+            add_recursion_detection_header({"headers": headers})  # Lambda counts the turns of a loop in this header
+        except (AttributeError, LookupError, TypeError) as error:  # as after a change to botocore's internals
+            raise _RejectedError("the request could not be signed") from error
         response = self._pool.urlopen(
             "POST", self._url.path or "/", body=request.data, headers=headers, retries=False, redirect=False
         )

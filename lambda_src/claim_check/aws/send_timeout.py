@@ -5,7 +5,7 @@ from __future__ import annotations
 from functools import cache
 from typing import Any
 
-from botocore.awsrequest import AWSHTTPConnectionPool, AWSHTTPSConnectionPool
+from botocore import awsrequest
 
 
 def set_send_timeout(client: Any, seconds: float) -> None:  # noqa: ANN401 - boto3 makes client classes at run time
@@ -15,7 +15,9 @@ def set_send_timeout(client: Any, seconds: float) -> None:  # noqa: ANN401 - bot
     """
     http_session = getattr(getattr(client, "_endpoint", None), "http_session", None)
     pools = getattr(http_session, "_pool_classes_by_scheme", {})
-    pools.update(http=_patient(AWSHTTPConnectionPool, seconds), https=_patient(AWSHTTPSConnectionPool, seconds))
+    for scheme, name in (("http", "AWSHTTPConnectionPool"), ("https", "AWSHTTPSConnectionPool")):
+        if hasattr(awsrequest, name):
+            pools[scheme] = _patient(getattr(awsrequest, name), seconds)
 
 
 @cache

@@ -13,11 +13,11 @@ from __future__ import annotations
 import importlib
 import os
 from collections.abc import Callable
+from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
-from claim_check.aws.direct_client import DirectClient, DirectSender
 from claim_check.aws.session import Clients, shared
 from claim_check.errors import InvalidSetting
 from claim_check.function_names import module_and_function
@@ -63,10 +63,14 @@ def _runtime(settings: s.TelemetrySettings, name: str) -> Runtime:
     return Runtime(telemetry=PowertoolsTelemetry(service=settings.service or name))
 
 
-def _client(clients: Clients, service: str, *, direct: bool, **options: bool) -> Any:  # noqa: ANN401 - of any service
+def _client(clients: Clients, service: str, *, direct: bool, sends: bool = False, **options: bool) -> Any:  # noqa: ANN401 - of any service
     """Clients that were passed in are never bypassed: they can have settings and hooks of their own."""
     if direct and clients is shared():
-        return DirectClient(clients, service, **options)
+        # Direct calls use internals of botocore, which Lambda updates without a deployment.
+        with suppress(ImportError, AttributeError, TypeError):
+            from claim_check.aws.direct_client import DirectClient, DirectSender
+
+            return (DirectSender if sends else DirectClient)(clients, service, **options)
     return clients.client(service, **options)
 
 
@@ -173,8 +177,7 @@ def _sender(clients: Clients, *destinations: str, direct: bool = False) -> Messa
         return Destinations(clients)
     from claim_check.aws.sqs import SqsQueue
 
-    sqs: Any = DirectSender(clients, "sqs") if direct and clients is shared() else clients.sqs
-    return SqsQueue(sqs)
+    return SqsQueue(_client(clients, "sqs", direct=True, sends=True) if direct else clients.sqs)
 
 
 def stack_settings(stack: str, pipeline: str | None = None) -> s.ProducerSettings:

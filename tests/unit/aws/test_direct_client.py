@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import socket
+import subprocess
 import sys
 import threading
 import time
@@ -320,3 +321,22 @@ def test_an_operator_can_switch_it_off(
     monkeypatch.setenv("CLAIM_CHECK_DIRECT_CALLS", setting)
     find_dlq("consumer", archive=False).queue.delete_batch("q", ["h"])
     assert set(server.senders()) == {sender}
+
+
+@pytest.mark.parametrize(
+    "name", ["botocore.handlers.add_recursion_detection_header", "botocore.httpsession.get_cert_path"]
+)
+def test_a_name_that_botocore_has_dropped_leaves_the_calls_to_the_client(server: Server, name: str) -> None:
+    program = (
+        f"import {name.rpartition('.')[0]}; del {name}\n"
+        "from claim_check.aws import session, wiring\n"
+        "wiring._client(session.shared(), 'dynamodb', direct=True).put_item(TableName='inbox', Item={})"
+    )
+    subprocess.run([sys.executable, "-c", program], check=True)  # noqa: S603 - our own
+    assert server.senders() == ["client"]
+
+
+def test_a_send_that_cannot_be_signed_is_left_to_the_client(server: Server, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("claim_check.aws.direct_client._Signer.headers_to_sign", lambda _, request: request.renamed)
+    DirectSender(shared(), "sqs").send_message_batch(**REQUESTS["send_message_batch"])
+    assert server.senders() == ["client"]
