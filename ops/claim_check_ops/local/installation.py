@@ -5,6 +5,7 @@ import os
 import subprocess
 import sys
 import tempfile
+from collections.abc import Callable
 from pathlib import Path
 from typing import Final
 
@@ -23,29 +24,46 @@ def installed_python() -> Path:
     Raises:
         EmbeddedAwsError: uv is missing, or neither its cache nor the package index has the packages.
     """
-    cache = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache") / "claim-check-sqs"
     inputs = LOCK.read_bytes() + f"{sys.version} {sys.base_prefix}".encode()
-    folder = cache / f"embedded-aws-{hashlib.sha256(inputs).hexdigest()[:16]}"
-    python = folder / "bin" / "python"
-    if python.exists():
-        return python
-    terminal.echo(f"Installing the emulator into {folder}", err=True)
-    cache.mkdir(parents=True, exist_ok=True)
-    # Created elsewhere and renamed, so that other processes never see an incomplete environment.
-    with tempfile.TemporaryDirectory(prefix=".making-", dir=cache) as scratch:
-        incomplete = str(Path(scratch) / "environment")
-        _uv("venv", "--python", sys.executable, incomplete)
-        install = ("pip", "install", "--python", incomplete, "--require-hashes", "-r", str(LOCK))
+    folder = cache_folder() / f"embedded-aws-{hashlib.sha256(inputs).hexdigest()[:16]}"
+
+    def install(environment: Path) -> None:
+        _uv("venv", "--python", sys.executable, str(environment))
+        install_locked(LOCK, "--python", str(environment))
+
+    install_once("the emulator", folder, install)
+    return folder / "bin" / "python"
+
+
+def cache_folder() -> Path:
+    """Where the user's installations are kept."""
+    return Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache") / "claim-check-sqs"
+
+
+def install_once(what: str, folder: Path, install: Callable[[Path], None]) -> None:
+    """Have ``install`` create a folder, unless it exists, and print where."""
+    if folder.exists():
+        return
+    terminal.echo(f"Installing {what} into {folder}", err=True)
+    folder.parent.mkdir(parents=True, exist_ok=True)
+    # Created elsewhere and renamed, so that other processes never see an incomplete installation.
+    with tempfile.TemporaryDirectory(prefix=".making-", dir=folder.parent) as scratch:
+        incomplete = Path(scratch) / "environment"
+        install(incomplete)
         try:
-            _uv(*install, "--offline")  # The lock file has hashes, so cached wheels need no index.
-        except EmbeddedAwsError:
-            _uv(*install)
-        try:
-            Path(incomplete).rename(folder)
+            incomplete.rename(folder)
         except OSError:
-            if not python.exists():
+            if not folder.exists():
                 raise
-    return python
+
+
+def install_locked(lock: Path, *options: str) -> None:
+    """Install the wheels of a lock file with ``uv pip install``."""
+    install = ("pip", "install", *options, "--require-hashes", "-r", str(lock))
+    try:
+        _uv(*install, "--offline")  # The lock file has hashes, so cached wheels need no index.
+    except EmbeddedAwsError:
+        _uv(*install)
 
 
 def _uv(*arguments: str) -> None:
