@@ -11,6 +11,8 @@ UV_VERSION := $(shell sed -n 's/^uv==\([0-9.]*\).*/\1/p' requirements-dev.txt)
 VENV := .venv
 VENV_BENCH := .build/venv-bench
 VENV_DOCS := .build/venv-docs
+VENV_LAMBDA := .build/venv-lambda
+LAMBDA_PYTHON := 3.14
 DOCS_TOOLS := .build/docs-tools
 TYPESCRIPT := .build/typescript
 TYPESCRIPT_EXAMPLE := docs/examples/typescript
@@ -92,7 +94,7 @@ test: style ## Everything that CI runs: lint and all tests; of random and exhaus
 	@$(MAKE) --no-print-directory --jobs 2 types tests
 
 .PHONY: test-all
-test-all: style ## The same with every interleaving, history and mutation; for a nightly run
+test-all: style $(VENV_LAMBDA)/.installed ## The same with every interleaving, history and mutation, and the asset on Lambda's Python; for a nightly run
 	@CLAIM_CHECK_TEST_ALL=1 $(MAKE) --no-print-directory --jobs 2 types tests PYTEST_OPTIONS="--timeout 1800"
 
 # mypy uses one core only, so the tests run beside it.
@@ -159,6 +161,7 @@ lock: setup ## Choose the newest allowed versions anew and write all lock files
 	@$(COMPILE) --upgrade pyproject.toml --extra cli --extra test --group app --output-file requirements.txt
 	@$(COMPILE) --upgrade --generate-hashes --constraint requirements.txt pyproject.toml --all-extras --group app --output-file requirements-dev.txt
 	@$(COMPILE) --upgrade --generate-hashes $(EMBEDDED_AWS)/requirements.in --output-file $(EMBEDDED_AWS)/requirements.lock
+	@$(COMPILE) --upgrade --generate-hashes --no-deps $(EMBEDDED_AWS)/requirements-postgres.in --output-file $(EMBEDDED_AWS)/requirements-postgres.lock
 	@$(COMPILE) --upgrade --generate-hashes benchmarks/requirements.in --output-file benchmarks/requirements.txt
 	@$(COMPILE) --upgrade --generate-hashes docs/site/requirements.in --output-file docs/site/requirements.txt
 	@cd lambda_src/claim_check && $(CURDIR)/$(COMPILE) --upgrade --generate-hashes requirements.in --output-file requirements.lock
@@ -217,6 +220,16 @@ $(VENV_BENCH)/.installed: benchmarks/requirements.txt $(VENV)/.created
 	@echo "Installing a real S3 server for the measurements"
 	@$(PYTHON) -m venv --clear $(VENV_BENCH)
 	@$(call install,$(VENV_BENCH),--require-hashes -r benchmarks/requirements.txt)
+	@touch $@
+
+# What Lambda's default runtime provides. uv finds or downloads that Python; where it can't, conda-forge may have it.
+$(VENV_LAMBDA)/.installed: requirements-dev.txt | $(VENV)/.installed
+	@echo "Installing Python $(LAMBDA_PYTHON) and Lambda's runtime interface client"
+	@$(BIN)/uv venv --quiet --clear --no-project --python $(LAMBDA_PYTHON) $(VENV_LAMBDA) || { \
+	  command -v micromamba >/dev/null || { echo "Python $(LAMBDA_PYTHON) is needed. Install it, or micromamba." >&2; exit 1; }; \
+	  micromamba create --quiet --yes --prefix $(CURDIR)/.build/python-lambda --override-channels --channel conda-forge python=$(LAMBDA_PYTHON); \
+	  $(BIN)/uv venv --quiet --clear --no-project --python .build/python-lambda/bin/python $(VENV_LAMBDA); }
+	@$(call install,$(VENV_LAMBDA),--constraint requirements-dev.txt awslambdaric boto3)
 	@touch $@
 
 # A test runs this too: it must never make the environment anew in which that test runs.

@@ -1,6 +1,7 @@
 """The main job with nothing of the emulator: the real asset runs under AWS's runtime interface client, against moto."""
 
 import json
+import os
 import sys
 from dataclasses import dataclass
 from pathlib import Path
@@ -14,7 +15,7 @@ from claim_check.aws.dynamodb import from_dynamodb
 from claim_check.aws.session import USER_AGENT, shared
 from claim_check.settings import PRODUCER_OUTPUT
 from claim_check_cdk import ClaimCheckFunction, ClaimCheckPipeline, DomainTable
-from tests.support.lambda_runtime import Invocation, RunningFunction, running_function
+from tests.support.lambda_runtime import PYTHON, Invocation, RunningFunction, running_function
 from tests.support.moto_server import ACCOUNT, REGION, Moto, MotoStack, moto_server
 from tests.support.templates import make_stack, only
 
@@ -95,7 +96,9 @@ def synthesize() -> tuple[Template, Path]:
 def pipeline(tmp_path_factory):
     """This process publishes, in a shell that has only ``AWS_REGION``."""
     folder = tmp_path_factory.mktemp("lambda")
-    template, asset = synthesize()
+    with pytest.MonkeyPatch.context() as monkeypatch:
+        monkeypatch.setenv("PATH", str(PYTHON.parent), prepend=os.pathsep)  # for the asset's byte code
+        template, asset = synthesize()
     properties = only(template, "AWS::Lambda::Function")
     (output,) = (output for name, output in template.find_outputs("*").items() if PRODUCER_OUTPUT in name)
     with moto_server(folder) as moto, pytest.MonkeyPatch.context() as monkeypatch:
