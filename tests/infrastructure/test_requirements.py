@@ -1,6 +1,7 @@
 """Dependencies from the files that projects have, with the real uv and wheels that the tests make."""
 
 import json
+import os
 import re
 import tomllib
 from importlib.metadata import requires
@@ -27,6 +28,9 @@ def _in_an_empty_folder(tmp_path, wheelhouse, monkeypatch) -> None:
     monkeypatch.chdir(tmp_path / "cwd")
     (tmp_path / "uv.toml").write_text("no-index = true\n")
     monkeypatch.setenv("UV_CONFIG_FILE", str(tmp_path / "uv.toml"))
+    monkeypatch.setenv("PIP_CONFIG_FILE", os.devnull)
+    for variable in ("PIP_INDEX_URL", "PIP_EXTRA_INDEX_URL"):
+        monkeypatch.delenv(variable, raising=False)
     make_wheel(wheelhouse, "imaging", requires=["codec"])
     make_wheel(wheelhouse, "codec")
 
@@ -144,6 +148,7 @@ def test_a_dependency_that_is_a_folder_is_named(tmp_path, kind) -> None:
         ("requirements.txt", "nowhere", r"could not be resolved for aarch64-manylinux_2_34 3\.14(?s:.*)nowhere"),
         ("pyproject.toml", "[tool.poetry]", "Fix: export a requirements file"),
         ("poetry.lock", "", "Fix: export a requirements file"),
+        ("pyproject.toml", '[project]\nname = "shop"\ndynamic = ["dependencies"]', "Fix: export a requirements file"),
         ("pyproject.toml", "[project", "is not valid TOML"),
         ("uv.lock", "", "Fix: run uv lock in"),
     ],
@@ -152,6 +157,65 @@ def test_a_file_that_cannot_be_used_is_named(tmp_path, name, text, message) -> N
     with pytest.raises(BundlingError, match=message) as caught:
         bundle(requirements_lock=write_files(tmp_path / "project", {name: text}) / name)
     assert name in str(caught.value)
+
+
+# --- Locks and indexes of other tools -------------------------------------------------------------------------------
+
+
+def locking(**versions: str) -> str:
+    return "".join(f'[[package]]\nname = "{name}"\nversion = "{version}"\n' for name, version in versions.items())
+
+
+@pytest.mark.parametrize("name", ["poetry.lock", "pdm.lock"])
+def test_the_versions_of_another_lock_file_are_installed(tmp_path, wheelhouse, name) -> None:
+    make_wheel(wheelhouse, "codec", version="2.0")
+    file = project_with(tmp_path / "project", "pyproject.toml", "imaging")
+    assert installed(file)["codec"] == "2.0"
+    write_files(file.parent, {name: locking(Imaging="1.0", codec="1.0", pytest="9.0")})
+    assert installed(file) == installed(file.with_name(name)) == {"imaging": "1.0", "codec": "1.0", **OURS}
+    assert bundle(requirements_lock=file).warnings == ()
+
+
+def test_a_locked_version_that_is_not_available_is_reported(tmp_path) -> None:
+    file = project_with(tmp_path / "project", "pyproject.toml", "imaging")
+    write_files(file.parent, {"poetry.lock": locking(imaging="1.0", codec="1.5")})
+    (warning,) = bundle(requirements_lock=file).warnings
+    assert re.search(r"codec==1\.0, which .*poetry\.lock", warning)
+
+
+INDEX = "https://aws:secret@packages.example.com/simple/"
+
+
+@pytest.mark.parametrize("setting", ["PIP_INDEX_URL", "PIP_EXTRA_INDEX_URL", "pip.conf", "poetry", "pdm"])
+def test_an_index_that_uv_ignores_is_reported_without_its_password(tmp_path, monkeypatch, setting) -> None:
+    file = project_with(tmp_path / "project", "pyproject.toml", "imaging")
+    if setting == "pip.conf":
+        write_files(tmp_path, {setting: f"[global]\nindex-url = {INDEX}\n"})
+        monkeypatch.setenv("PIP_CONFIG_FILE", str(tmp_path / setting))
+    elif setting.startswith("PIP"):
+        monkeypatch.setenv(setting, INDEX)
+    else:
+        file.write_text(pyproject("imaging", more=f'[[tool.{setting}.source]]\nname = "ours"\nurl = "{INDEX}"\n'))
+    (warning,) = [text for text in bundle(requirements_lock=file).warnings if "example.com" in text]
+    assert [text in warning for text in (setting, "UV_DEFAULT_INDEX", "secret")] == [True, True, False]
+
+
+def test_a_package_that_is_not_found_points_to_the_ignored_index(tmp_path, monkeypatch) -> None:
+    monkeypatch.setenv("PIP_INDEX_URL", INDEX)
+    with pytest.raises(BundlingError, match="PIP_INDEX_URL"):
+        installed(project_with(tmp_path / "project", "requirements.txt", "private"))
+
+
+def test_an_index_that_uv_uses_too_is_not_reported(tmp_path, monkeypatch) -> None:
+    (tmp_path / "index" / "private").mkdir(parents=True)
+    make_wheel(tmp_path / "index" / "private", "private")
+    (wheel,) = (tmp_path / "index" / "private").iterdir()
+    write_files(wheel.parent, {"index.html": f'<a href="{wheel.name}">{wheel.name}</a>'})
+    (tmp_path / "uv.toml").write_text("")
+    monkeypatch.delenv("UV_NO_INDEX")
+    for variable in ("PIP_INDEX_URL", "UV_DEFAULT_INDEX"):
+        monkeypatch.setenv(variable, (tmp_path / "index").as_uri())
+    assert bundle(requirements_lock=project_with(tmp_path / "project", "requirements.txt", "private")).warnings == ()
 
 
 # --- Packages that the library needs, too ---------------------------------------------------------------------------

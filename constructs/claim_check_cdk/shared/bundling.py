@@ -65,6 +65,7 @@ class Bundle:
             or downloaded; without them each cold start compiles the sources and takes about twice as long.
         sources: Each absolute source folder, and its folder in the asset: "" for the root.
         own_files: The user's source files in it.
+        warnings: Why its dependencies may not be those that the project has chosen.
     """
 
     path: Path
@@ -72,6 +73,7 @@ class Bundle:
     has_byte_code: bool
     sources: Mapping[str, str] = field(default_factory=dict, compare=False)
     own_files: Sequence[Path] = field(default=(), compare=False)
+    warnings: Sequence[str] = field(default=(), compare=False)
 
     def size(self) -> int:
         """Bytes of its files."""
@@ -161,7 +163,14 @@ def bundle(
 
     folders = {str(folder.resolve()): place for folder, place in places.items()}
     asset = _build_once(digest, assets, build)
-    return Bundle(asset, digest, has_byte_code=python is not None, sources=folders, own_files=[*of_the_user.values()])
+    return Bundle(
+        asset,
+        digest,
+        has_byte_code=python is not None,
+        sources=folders,
+        own_files=[*of_the_user.values()],
+        warnings=theirs.warnings if theirs else (),
+    )
 
 
 def placeholder(*, build_dir: Path | None = None) -> Bundle:
