@@ -126,7 +126,8 @@ def _checked(kind: Any, value: Any, name: str) -> Any:  # noqa: ANN401, C901, PL
     if kind is str and isinstance(value, str):
         return value
     if origin is tuple and isinstance(value, list):
-        return tuple(_checked(inner[0], element, name) for element in value)
+        elements = getattr(inner[0], "_ungrouped", list)(value)  # A type can have a shorter form for many values.
+        return tuple(_checked(inner[0], element, name) for element in elements)
     if origin is Mapping and isinstance(value, dict):
         return {key: _checked(inner[1], member, f"{name}: {key}") for key, member in value.items()}
     if (is_dataclass(kind) or hasattr(kind, "_fields")) and isinstance(value, dict):

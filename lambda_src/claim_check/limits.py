@@ -71,6 +71,15 @@ LAMBDA_MIN_TEMP_MIB: Final = 512
 
 LAMBDA_MAX_TEMP_MIB: Final = 10_240
 
+S3_NOTIFICATIONS_PER_BUCKET: Final = 100
+"""Entries in the notification configuration of a bucket."""
+
+EVENTBRIDGE_PATTERN_CHARACTERS: Final = 2048
+"""Default quota for the size of a rule's event pattern."""
+
+EVENTBRIDGE_MAX_WILDCARD_RULES: Final = 30
+"""Rules on one event bus whose patterns have wildcards."""
+
 IAM_MAX_ROLE_POLICY_CHARACTERS: Final = 10_240
 """All inline policies of a role, without white space."""
 

@@ -9,7 +9,7 @@ from __future__ import annotations
 import os
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field
-from typing import Annotated, ClassVar, Final, Literal, NamedTuple
+from typing import Annotated, Any, ClassVar, Final, Literal, NamedTuple
 
 from claim_check._former import former, forward
 from claim_check.environment import SETTING_PREFIX as SETTING_PREFIX  # noqa: PLC0414 - constructs import it from here
@@ -285,6 +285,25 @@ class DropLocation(NamedTuple):  # a dataclass would add a millisecond to the co
         """Whether an object is one of its files."""
         return bucket == self.bucket and KeyFilter(self.prefix, self.suffix).matches(key)
 
+    @staticmethod
+    def _ungrouped(entries: list[Any]) -> list[Any]:
+        """The entries of the variable, with each one that has ``groups`` replaced by its locations."""
+        locations = []
+        for entry in entries:
+            match entry:
+                case {"groups": list(groups), **of_bucket} if all(map(_is_group, groups)):
+                    for group in groups:
+                        shared = {name: value for name, value in group.items() if name != "tenant_by_prefix"}
+                        for prefix, tenant_id in group["tenant_by_prefix"].items():
+                            locations.append({**of_bucket, **shared, "prefix": prefix, "tenant_id": tenant_id})
+                case _:
+                    locations.append(entry)
+        return locations
+
+
+def _is_group(group: object) -> bool:
+    return isinstance(group, dict) and isinstance(group.get("tenant_by_prefix"), dict)
+
 
 def _check_names(source: ForeignMessages | DropLocation, setting: str) -> None:
     for name in ("tenant_id", "event_type"):
@@ -339,7 +358,9 @@ class ConsumerSettings(TelemetrySettings):
         foreign: Which messages to accept from other producers. Default: none.
         load_from: The S3 locations where new files become events, such as
             ``[{"bucket": "drops", "prefix": "in/", "tenant_id": "acme"}]``. Each can also have a ``suffix``, an
-            ``event_type``, and ``once_per``, as in ``ClaimCheckPipeline.load_from``. Default: none.
+            ``event_type``, and ``once_per``, as in ``ClaimCheckPipeline.load_from``. To save space, an entry can hold
+            all locations of its bucket: ``{"bucket": "drops", "groups": [{"suffix": ".csv", "tenant_by_prefix":
+            {"in/": "acme"}}]}``. Default: none.
         payload_role: The ARN of a role to assume for reading payloads, scoped to each message's tenant. Default: the
             consumer's own role is used.
         tracebacks: Whether to log errors with their messages and tracebacks, which can quote payloads.

@@ -30,7 +30,6 @@ from claim_check_ops.find import search
 from tests.support.pages import DOCS, EXAMPLES
 
 ROWS = dict(re.findall(r"^\| (.+?) \| (.+) \|$", (DOCS / "limits.md").read_text(encoding="utf-8"), re.MULTILINE))
-S3_NOTIFICATIONS_PER_BUCKET = 100
 RETRY_SECONDS = sum(map(DEFAULT_BACKOFF.ceiling, range(1, limits.DEFAULT_MAX_ATTEMPTS)))
 
 CONSTANTS = {
@@ -93,7 +92,9 @@ CONSTANTS = {
     "Duration of a load in Lambda": (queue_consumer._LOAD_SECONDS / 3600,),
     "Copy of a blocking or skipped message": (COPY_BYTES / KIB,),
     "SNS subscription filter": (subscription_checks._MAX_ATTRIBUTES, subscription_checks._MAX_COMBINATIONS),
-    "Filters on a bucket that notifies queues directly": (S3_NOTIFICATIONS_PER_BUCKET / len(EVENTS),),
+    "Event pattern for all `load_from` calls on one bucket": (limits.EVENTBRIDGE_PATTERN_CHARACTERS, 45),
+    "Buckets on an event bus that are filtered by both prefix and suffix": (limits.EVENTBRIDGE_MAX_WILDCARD_RULES,),
+    "Filters on a bucket that notifies queues directly": (limits.S3_NOTIFICATIONS_PER_BUCKET / len(EVENTS),),
     "Rows that `claim-check find` reads from each table": (search.MAX_ROWS,),
 }
 """The first numbers of each row, in the units that the row uses."""

@@ -12,6 +12,7 @@ from aws_cdk import aws_ecs as ecs
 from aws_cdk import aws_iam as iam
 from aws_cdk import aws_kms as kms
 from aws_cdk import aws_lambda as lambda_
+from aws_cdk import aws_s3 as s3
 from aws_cdk import aws_sns as sns
 from aws_cdk import aws_sqs as sqs
 from aws_cdk.assertions import Annotations, Match, Template
@@ -91,6 +92,28 @@ def with_files(scope: Construct) -> None:
     pipeline(scope, ephemeral_storage=cdk.Size.gibibytes(2))
 
 
+def versioned_bucket(scope: Construct) -> None:
+    PayloadBucket(scope, "Tested", versioned=True).retain_for(MessageQueue(scope, "Queue"))
+
+
+def destroyed_bucket(scope: Construct) -> None:
+    bucket_alone(scope)
+    cdk.RemovalPolicies.of(scope).destroy()
+
+
+def isolated(scope: Construct) -> None:
+    pipeline(scope, isolate_tenants=True)
+
+
+def sharing_an_inbox(scope: Construct) -> None:
+    other = without_function(scope, "Other")
+    pipeline(scope, inbox=other.inbox)
+
+
+def drop_bucket(scope: Construct) -> None:
+    without_function(scope, "Orders").load_from(s3.Bucket(scope, "Tested"), tenant_id="acme", once_per="name")
+
+
 def cfn_at(scope: Construct, path: str) -> cdk.CfnResource:
     for name in filter(None, path.split("/")):
         scope = scope.node.find_child(name)
@@ -109,7 +132,10 @@ def rules_of(stack: cdk.Stack) -> set[str]:
 
 @dataclass(frozen=True)
 class Mutation:
-    """A property of a resource, its new value (None removes it), and the rules that must report it."""
+    """A property of a resource, its new value (None removes it), and the rules that must report it.
+
+    A name that begins with a slash is an attribute of the resource.
+    """
 
     build: Callable[[Construct], object]
     path: str
@@ -125,13 +151,15 @@ class Mutation:
         """Apply it as an override."""
         if self.value is None:
             cfn.add_property_deletion_override(self.name)
+        elif self.name.startswith("/"):
+            cfn.add_override(self.name[1:], self.value)
         else:
             cfn.add_property_override(self.name, self.value)
 
     @property
     def has_setter(self) -> bool:
         """Whether the property is a plain one of the resource itself."""
-        return "." not in self.name and not isinstance(self.value, dict)
+        return self.name.isalpha() and not isinstance(self.value, dict)
 
     def set(self, cfn: cdk.CfnResource) -> None:
         """Apply it with the setter of the property."""
@@ -187,6 +215,24 @@ def transition(storage_class: str) -> list[dict[str, object]]:
     return [{"StorageClass": storage_class, "TransitionInDays": 30}]
 
 
+def policy(effect: str, action: str, resource: object = "*", **more: object) -> list[dict[str, object]]:
+    return [{"Effect": effect, "Action": action, "Resource": resource, **more}]
+
+
+def table_policy(principal: object) -> dict[str, object]:
+    return {"PolicyDocument": {"Statement": policy("Deny", "dynamodb:PutItem", Principal={"AWS": principal})}}
+
+
+def sub(text: str) -> dict[str, str]:
+    return {"Fn::Sub": text}
+
+
+ALLOW_ALL = policy("Allow", "*")
+TLS_IF_EXISTS = policy("Deny", "sqs:*", Principal="*", Condition={"BoolIfExists": {"aws:SecureTransport": "false"}})
+OWN_QUEUES = sub("arn:${AWS::Partition}:sqs:*:${AWS::AccountId}:*")
+NOTIFICATION = {"Event": "s3:ObjectCreated:*", "Queue": OTHER_QUEUE}
+INBOX_POLICY = "ResourcePolicy"
+
 MUTATIONS = [
     Mutation(queue_alone, "Queue", "VisibilityTimeout", 359, "visibility-too-short"),
     Mutation(queue_alone, "Queue", "VisibilityTimeout", 361),
@@ -218,7 +264,8 @@ MUTATIONS = [
     Mutation(bucket_alone, "Bucket", RULES, and_rule(ExpirationInDays=3, Prefix="reports/")),
     Mutation(bucket_alone, "Bucket", RULES, and_rule(ExpirationInDays=3, Status="Disabled")),
     Mutation(bucket_alone, "Bucket", RULES, and_rule(ExpirationDate="2040-01-01T00:00:00Z"), "payload-retention"),
-    Mutation(bucket_alone, "Bucket", RULES, and_rule(NoncurrentVersionExpirationInDays=1), "payload-retention"),
+    Mutation(bucket_alone, "Bucket", RULES, and_rule(NoncurrentVersionExpirationInDays=1)),
+    Mutation(versioned_bucket, "Bucket", RULES, and_rule(NoncurrentVersionExpirationInDays=1), "payload-retention"),
     Mutation(bucket_alone, "Bucket", RULES, and_rule(Transitions=transition("GLACIER")), "payload-retention"),
     Mutation(bucket_alone, "Bucket", RULES, and_rule(Transitions=transition("GLACIER_IR"))),
     Mutation(bucket_alone, "Bucket", "VersioningConfiguration.Status", "Enabled", "versioning"),
@@ -277,6 +324,34 @@ MUTATIONS = [
     Mutation(outbox, MAPPING, "FunctionResponseTypes", None, "event-source"),
     Mutation(outbox, "Table/Table", "StreamSpecification", None, "table-schema"),
     Mutation(outbox, "Sweep/Function", f"{SETTING}OUTBOX_TTL_SECONDS", "60", "row-retention"),
+    Mutation(queue_alone, "Queue/Policy", STATEMENTS, TLS_IF_EXISTS),
+    Mutation(queue_alone, "Queue/Policy", f"{STATEMENTS}.0.Resource", OTHER_QUEUE, "encryption"),
+    Mutation(queue_alone, "Queue", "MessageRetentionPeriod", 300, "message-retention"),
+    Mutation(queue_alone, "DeadLetterQueue", "RedrivePolicy", OTHER_REDRIVE, "dead-letter-queue"),
+    Mutation(bucket_alone, "Bucket/Policy", f"{STATEMENTS}.2.Resource", "arn:aws:s3:::*/reports/*", "write-once"),
+    Mutation(bucket_alone, "Bucket/Policy", f"{STATEMENTS}.2.Resource", "arn:aws:s3:::*/payloads/*"),
+    Mutation(destroyed_bucket, "Bucket", "/DeletionPolicy", "Retain", "bucket-removal"),
+    Mutation(destroyed_bucket, "Bucket", "/UpdateReplacePolicy", "Retain", "bucket-removal"),
+    Mutation(bucket_alone, "Bucket", "/DeletionPolicy", "Retain"),
+    Mutation(subscribed, QUEUE, "KmsMasterKeyId", "alias/company", "unverified"),
+    Mutation(drop_bucket, "", "NotificationConfiguration", None, "event-source"),
+    Mutation(ingest, BUCKET, "NotificationConfiguration.TopicConfigurations", [NOTIFICATION] * 96),
+    Mutation(ingest, BUCKET, "NotificationConfiguration.TopicConfigurations", [NOTIFICATION] * 97, "quota"),
+    Mutation(sharing_an_inbox, FUNCTION, f"{SETTING}CONSUMER", "Other", "consumer-name"),
+    Mutation(sharing_an_inbox, FUNCTION, f"{SETTING}CONSUMER", "Third"),
+    Mutation(isolated, POLICY, STATEMENTS, ALLOW_ALL, "tenant-isolation"),
+    Mutation(pipeline, FUNCTION, f"{SETTING}MAX_PAYLOAD_BYTES", "{{resolve:ssm:/invoices/largest}}"),
+    Mutation(pipeline, FUNCTION, f"{SETTING}EVENT_TYPES", "{{resolve:ssm:/invoices/types:2}}"),
+    Mutation(pipeline, FUNCTION, f"{SETTING}MAX_ATTEMPTS", "{{resolve:ssm:/invoices/attempts}}", "unverified"),
+    Mutation(pipeline, FUNCTION, "Environment.Variables.QUOTES", '"' * 1700, "settings"),
+    Mutation(pipeline, FUNCTION, "Environment.Variables.LETTERS", "a" * 1700),
+    Mutation(pipeline, MAPPING, "FunctionName", TOKEN, "unverified"),
+    Mutation(pipeline, INBOX, INBOX_POLICY, table_policy("*"), "permissions"),
+    Mutation(pipeline, INBOX, INBOX_POLICY, table_policy(sub("arn:aws:iam::${AWS::AccountId}:root")), "permissions"),
+    Mutation(pipeline, INBOX, INBOX_POLICY, table_policy("arn:aws:iam::444455556666:root")),
+    Mutation(pipeline, POLICY, STATEMENTS, ALLOW_ALL + policy("Deny", "sqs:*", OWN_QUEUES), "permissions"),
+    Mutation(pipeline, POLICY, STATEMENTS, ALLOW_ALL + policy("Deny", "sqs:*", OTHER_QUEUE)),
+    Mutation(outbox, "Relay/Role/DefaultPolicy", STATEMENTS, ALLOW_ALL + policy("Deny", "sqs:Send*"), "permissions"),
 ]  # fmt: skip
 
 
@@ -475,3 +550,70 @@ def test_the_task_of_a_worker_is_checked() -> None:
     without_function(stack).add_worker(service, image=image, handler=HANDLER)
     cfn_at(stack, "Task").add_property_override("Memory", "1024")
     assert rules_of(stack) == {"function-size"}
+
+
+@pytest.mark.parametrize("limit", [{"max_value": 4 * DAY}, {"allowed_values": [str(DAY), str(4 * DAY)]}], ids=str)
+def test_a_parameter_counts_as_the_most_that_it_allows(limit: dict[str, Any]) -> None:
+    stack = new_stack(**STRICT)
+    without_function(stack)
+    parameter = cdk.CfnParameter(stack, "Retention", type="Number", **limit)
+    cfn_at(stack, f"Tested/{QUEUE}").add_property_override("MessageRetentionPeriod", parameter.value_as_number)
+    assert rules_of(stack) == set()
+
+
+def test_a_parameter_that_allows_too_much_is_reported() -> None:
+    stack = new_stack()
+    without_function(stack)
+    parameter = cdk.CfnParameter(stack, "Retention", type="Number", max_value=5 * DAY)
+    cfn_at(stack, f"Tested/{QUEUE}").add_property_override("MessageRetentionPeriod", parameter.value_as_number)
+    assert rules_of(stack) == set(RETENTION.split())
+
+
+@pytest.mark.parametrize(
+    "name", ["${%s}", "${%s.Arn}:live", "arn:${AWS::Partition}:lambda:${AWS::Region}:${AWS::AccountId}:function:${%s}"]
+)
+def test_a_mapping_can_name_its_function_with_sub(name: str) -> None:
+    stack = new_stack()
+    pipeline(stack)
+    mapping = cfn_at(stack, f"Tested/{MAPPING}")
+    mapping.function_name = cdk.Fn.sub(name % stack.get_logical_id(cfn_at(stack, f"Tested/{FUNCTION}")))
+    mapping.add_property_override("MaximumBatchingWindowInSeconds", 5)
+    assert rules_of(stack) == {"visibility-too-short"}, "the mapping is found, and checked"
+
+
+def test_two_policies_under_different_conditions_are_no_error() -> None:
+    stack = new_stack(**STRICT)
+    queue = MessageQueue(stack, "Tested").queue
+    is_east = cdk.CfnCondition(stack, "IsEast", expression=cdk.Fn.condition_equals(cdk.Aws.REGION, "us-east-1"))
+    cfn_at(stack, "Tested/Queue/Policy").cfn_options.condition = is_east
+    second = sqs.CfnQueuePolicy(stack, "Second", queues=[queue.queue_url], policy_document={"Statement": TLS_IF_EXISTS})
+    second.cfn_options.condition = cdk.CfnCondition(stack, "IsElsewhere", expression=cdk.Fn.condition_not(is_east))
+    assert rules_of(stack) == {"unverified"}
+
+
+def test_a_retention_below_the_delay_is_reported() -> None:
+    stack = new_stack()
+    queue_alone(stack)
+    cfn_at(stack, "Tested/Queue").add_property_override("MessageRetentionPeriod", 600)
+    cfn_at(stack, "Tested/Queue").add_property_override("DelaySeconds", 900)
+    ((name, text),) = warnings_of(stack)
+    assert (name, "DelaySeconds = 900 s" in text) == ("message-retention", True)
+
+
+@pytest.mark.parametrize("state, rules", [("RUNNING", {"event-source"}), ("STOPPED", set())])
+def test_a_pipe_that_reads_the_queue_is_reported(state: str, rules: set[str]) -> None:
+    stack = new_stack()
+    source = pipeline(stack).queue.queue.queue_arn
+    properties = {"Source": source, "Target": OTHER_QUEUE, "RoleArn": "arn", "DesiredState": state}
+    cdk.CfnResource(stack, "Pipe", type="AWS::Pipes::Pipe", properties=properties)
+    assert rules_of(stack) == rules
+
+
+def test_publishing_from_an_isolated_function_is_reported() -> None:
+    granted_to_function, granted_to_role = new_stack(), new_stack()
+    tested = pipeline(granted_to_function, isolate_tenants=True)
+    tested.grant_publish(tested.function)
+    assert rules_of(granted_to_function) == {"tenant-isolation"}
+    tested = pipeline(granted_to_role, isolate_tenants=True)
+    tested.bucket.grant_put(tested.payload_role)
+    assert rules_of(granted_to_role) == set()

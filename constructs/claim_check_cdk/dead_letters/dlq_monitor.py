@@ -50,6 +50,7 @@ from claim_check_cdk.shared.durations import DAY, HOUR, format_seconds
 from claim_check_cdk.shared.event_rule import ScheduledFunction
 from claim_check_cdk.shared.exclusive import consume_alone
 from claim_check_cdk.shared.postgres_store import store_of
+from claim_check_cdk.shared.service_access import grant_key
 from claim_check_cdk.shared.tables import grant_actions
 from claim_check_cdk.shared.tokens import known
 from claim_check_cdk.shared.validation import Mistakes, describe
@@ -125,7 +126,7 @@ class DlqMonitor(Construct):
         archive: ArchiveOptions | None = None,
         every: Duration | None = None,
         stuck_after: Duration | None = None,
-        handler_package: Path | None = None,
+        handler_package: Path | str | None = None,
         encryption_key: kms.IKey | None = None,
         alarm_topic: sns.ITopic | None = None,
         tracing: bool = True,
@@ -311,7 +312,7 @@ def _grant(grantee: iam.IGrantable, dlq: sqs.IQueue | None, inbox: PipelineInbox
         deletion = ["sqs:DeleteMessage"] if delete else []
         dlq.grant(grantee, "sqs:ChangeMessageVisibility", *deletion, "sqs:ReceiveMessage")
         if dlq.encryption_master_key is not None:
-            dlq.encryption_master_key.grant(grantee, "kms:Decrypt")
+            grant_key(grantee, dlq.encryption_master_key, "kms:Decrypt")
     if inbox is not None:
         grant_actions(grantee, inbox.table, "Query", index=OPEN_INDEX)
 

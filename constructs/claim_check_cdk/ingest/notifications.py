@@ -8,7 +8,7 @@ CloudFormation chooses (`docs/internals/decisions.md#queue-policies-name-the-buc
 from __future__ import annotations
 
 import json
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, Final
 
@@ -21,6 +21,9 @@ from constructs import Construct
 from claim_check.limits import KIB
 from claim_check_cdk.ingest.filters import KeyFilter, encoded, key_patterns, overlapping
 from claim_check_cdk.pipeline.parts import PipelineQueue
+from claim_check_cdk.rules.bucket_events import check_notification_count, check_notifies_event_bridge
+from claim_check_cdk.rules.findings import Finding, check_final_template
+from claim_check_cdk.rules.template import Templates
 from claim_check_cdk.shared.service_access import key_of, refuse_managed_key
 from claim_check_cdk.shared.tokens import known
 from claim_check_cdk.shared.validation import Mistakes, is_imported
@@ -150,6 +153,15 @@ def configure(bucket: s3.CfnBucket, configuration: Mapping[str, Any], queue: sqs
     policy = queue.node.try_find_child("Policy")
     if "QueueConfigurations" in configuration and policy and isinstance(policy.node.default_child, CfnResource):
         bucket.add_resource_dependency(policy.node.default_child)
+
+    def check(templates: Templates) -> Iterator[Finding]:
+        final = templates.resource_of(bucket)
+        if final is not None:
+            yield from check_notification_count(final)
+            if "EventBridgeConfiguration" in configuration:
+                yield from check_notifies_event_bridge(templates, final)
+
+    check_final_template(bucket, check)
 
 
 def _configured(bucket: s3.CfnBucket) -> list[Mapping[str, Any]]:

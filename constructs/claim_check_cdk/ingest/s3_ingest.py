@@ -65,13 +65,14 @@ from claim_check_cdk.rules.buckets import check_lifecycle
 from claim_check_cdk.rules.findings import Finding, check_final_template
 from claim_check_cdk.rules.retention import final_plan
 from claim_check_cdk.rules.template import Templates
+from claim_check_cdk.shared.argument_types import as_path
 from claim_check_cdk.shared.arguments import checks_arguments
 from claim_check_cdk.shared.buckets import grant_objects, make_bucket
 from claim_check_cdk.shared.claim_check_function import ClaimCheckFunction
 from claim_check_cdk.shared.durations import DAY, EVENTBRIDGE_DELIVERY_SECONDS, seconds_or
 from claim_check_cdk.shared.event_rule import EventRule, ScheduledFunction, let_rules_encrypt, undelivered_queue
 from claim_check_cdk.shared.exclusive import is_same_resource, use_alone
-from claim_check_cdk.shared.service_access import let_service_encrypt, let_service_send
+from claim_check_cdk.shared.service_access import grant_key, let_service_encrypt, let_service_send
 from claim_check_cdk.shared.tables import TableAction, grant_table
 from claim_check_cdk.shared.tokens import number_text
 from claim_check_cdk.shared.validation import Mistakes, describe, validate_at_synth
@@ -121,9 +122,9 @@ class S3Ingest(Construct):
         *,
         apply_put: str,
         apply_delete: str,
-        handler_package: Path | None = None,
+        handler_package: Path | str | None = None,
         handler_environment: Mapping[str, str] | None = None,
-        requirements_lock: Path | None = None,
+        requirements_lock: Path | str | None = None,
         ingest_name: str | None = None,
         bucket: s3.IBucket | None = None,
         bucket_name: str | None = None,
@@ -266,9 +267,9 @@ class S3Ingest(Construct):
         self.retention_terms = self._with_delivery(retention_terms or RetentionTerms())
         self._options = ConsumerOptions(
             handlers={"apply_put": apply_put, "apply_delete": apply_delete},
-            handler_package=handler_package,
+            handler_package=as_path(handler_package),
             handler_environment=handler_environment or {},
-            requirements_lock=requirements_lock,
+            requirements_lock=as_path(requirements_lock),
             fifo=fifo,
             retention=retention,
             dead_letter_retention=dead_letter_retention,
@@ -504,7 +505,7 @@ class S3Ingest(Construct):
             )
             self.queue.grant_publish(self.forwarder)
             if self._key is not None:
-                self._key.grant(self.forwarder, "kms:Decrypt", "kms:GenerateDataKey")
+                grant_key(self.forwarder, self._key, "kms:Decrypt", "kms:GenerateDataKey")
         EventRule(
             scope,
             "Events",

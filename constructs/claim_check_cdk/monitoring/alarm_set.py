@@ -23,6 +23,7 @@ from constructs import Construct
 from claim_check.metrics import METRIC_DIMENSION, METRIC_NAMESPACE, Metric
 from claim_check_cdk._compat import setting
 from claim_check_cdk._compat.alarms import AlarmsById
+from claim_check_cdk.monitoring.alarm_topic import let_alarms_publish
 from claim_check_cdk.shared.registry import Registry
 
 PERIOD_SECONDS: Final = 60
@@ -210,6 +211,8 @@ class AlarmSet:
         self._scope = scope
         self._service = service
         self._action = actions.SnsAction(topic) if topic else None
+        if topic is not None:
+            let_alarms_publish(scope, topic)
         self._runbook = runbook(scope)
         path = scope.node.path.removeprefix(Stack.of(scope).node.path)
         self._place = f"{Aws.STACK_NAME}{path}" if len(path) <= _MAX_PATH else None

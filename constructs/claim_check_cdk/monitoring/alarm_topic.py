@@ -2,28 +2,31 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
+from typing import Any
 
-from aws_cdk import Stack
+from aws_cdk import Annotations, Stack
 from aws_cdk import aws_iam as iam
 from aws_cdk import aws_kms as kms
 from aws_cdk import aws_sns as sns
 from aws_cdk import aws_sns_subscriptions as subscriptions
 from constructs import Construct
 
+from claim_check_cdk.rules.findings import Finding, check_final_template
+from claim_check_cdk.rules.services import AWS_MANAGED_KEYS, CLOUDWATCH, check_alarms_can_publish
+from claim_check_cdk.rules.template import Templates
 from claim_check_cdk.shared.acknowledgements import acknowledge
 from claim_check_cdk.shared.arguments import checks_arguments
-
-_CLOUDWATCH = "cloudwatch.amazonaws.com"
+from claim_check_cdk.shared.service_access import add_to_key_policy
+from claim_check_cdk.shared.tokens import known
+from claim_check_cdk.shared.validation import is_imported
 
 
 @checks_arguments()
 class AlarmTopic(Construct):
     """An SNS topic for alarm notifications, which requires TLS and lets this account's CloudWatch alarms publish.
 
-    A topic policy that enforces TLS replaces the default policy, so it must allow CloudWatch explicitly, and so must
-    the policy of a customer managed key. Otherwise, notifications are silently lost. You can't use the AWS managed key
-    for SNS, because its policy doesn't allow CloudWatch.
+    You can't use the AWS managed key for SNS, because its policy doesn't allow CloudWatch.
 
     Attributes:
         topic: The underlying SNS topic. Pass it as ``alarm_topic`` to other constructs.
@@ -49,26 +52,7 @@ class AlarmTopic(Construct):
         """
         super().__init__(scope, construct_id)
         self.topic = sns.Topic(self, "Topic", enforce_ssl=True, master_key=encryption_key)
-        account = {"aws:SourceAccount": Stack.of(self).account}
-        self.topic.add_to_resource_policy(
-            iam.PolicyStatement(
-                sid="AlarmsOfThisAccount",
-                principals=[iam.ServicePrincipal(_CLOUDWATCH)],
-                actions=["sns:Publish"],
-                resources=[self.topic.topic_arn],
-                conditions={"StringEquals": account},
-            )
-        )
-        if encryption_key is not None:
-            encryption_key.add_to_resource_policy(
-                iam.PolicyStatement(
-                    sid="AlarmsOfThisAccount",
-                    principals=[iam.ServicePrincipal(_CLOUDWATCH)],
-                    actions=["kms:Decrypt", "kms:GenerateDataKey*"],
-                    resources=["*"],
-                    conditions={"StringEquals": account},
-                )
-            )
+        let_alarms_publish(self, self.topic)
         for email in [emails] if isinstance(emails, str) else emails:
             subscription = self.topic.add_subscription(subscriptions.EmailSubscription(email))
             acknowledge(
@@ -76,3 +60,38 @@ class AlarmTopic(Construct):
                 "Serverless-SNSRedrivePolicy",
                 reason="SNS retries mails for hours, and the dashboard shows the alarm's state.",
             )
+
+
+def let_alarms_publish(scope: Construct, topic: sns.ITopic) -> None:
+    """Allow the alarms of a construct's account to publish to a topic, and to use its key.
+
+    The CDK drops a statement that a policy has already, so several constructs can call this for one topic.
+    """
+    if is_imported(topic):
+        Annotations.of(topic).add_info(
+            f"'{topic.node.path}' is imported, so this app can't check it. If it has an access policy or a KMS key, "
+            f"they must allow {CLOUDWATCH}, or no alarm notifies anyone."
+        )
+        return
+    account = Stack.of(scope).account
+    is_own_account = account == Stack.of(topic).account
+    for_alarms: dict[str, Any] = {
+        "sid": "AlarmsOfThisAccount" if is_own_account else f"AlarmsOfAccount{known(account) or ''}",
+        "principals": [iam.ServicePrincipal(CLOUDWATCH)],
+        "conditions": {"StringEquals": {"aws:SourceAccount": account}},
+    }
+    # A first statement would replace the default policy, which allows these alarms and whatever else publishes today.
+    if topic.node.try_find_child("Policy") is not None:
+        publish = iam.PolicyStatement(actions=["sns:Publish"], resources=[topic.topic_arn], **for_alarms)
+        topic.add_to_resource_policy(publish)
+    key = topic.master_key
+    if key is not None and not key.key_id.startswith(AWS_MANAGED_KEYS):
+        encrypt = iam.PolicyStatement(actions=["kms:Decrypt", "kms:GenerateDataKey*"], resources=["*"], **for_alarms)
+        add_to_key_policy(topic, key, encrypt, service=CLOUDWATCH)
+
+    def check(templates: Templates) -> Iterator[Finding]:
+        resource = templates.resource_of(topic)
+        if resource is not None:
+            yield from check_alarms_can_publish(templates, resource, knows_key=key is not None)
+
+    check_final_template(topic, check)

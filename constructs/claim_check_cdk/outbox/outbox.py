@@ -39,6 +39,7 @@ from claim_check_cdk.shared.durations import seconds_or
 from claim_check_cdk.shared.event_rule import EventRule, undelivered_queue
 from claim_check_cdk.shared.exclusive import use_alone
 from claim_check_cdk.shared.postgres_store import PostgresStore
+from claim_check_cdk.shared.service_access import grant_key
 from claim_check_cdk.shared.tokens import at_synth, known, number_text
 from claim_check_cdk.shared.validation import Mistakes, describe, validate_at_synth
 
@@ -100,7 +101,7 @@ class Outbox(Construct):
         max_attempts: int = DEFAULT_OUTBOX_ATTEMPTS,
         sweep_every: Duration | None = None,
         max_lag: Duration | None = None,
-        handler_package: Path | None = None,
+        handler_package: Path | str | None = None,
         encryption_key: kms.IKey | None = None,
         alarm_topic: sns.ITopic | None = None,
         tracing: bool = True,
@@ -317,7 +318,7 @@ class Outbox(Construct):
         for sender in self._senders.values():
             self.undelivered.grant(sender, "sqs:SendMessage")
             if encryption_key is not None:
-                encryption_key.grant(sender, "kms:Decrypt", "kms:GenerateDataKey")
+                grant_key(sender, encryption_key, "kms:Decrypt", "kms:GenerateDataKey")
 
     def _connect(self) -> lambda_.EventSourceMapping:
         grant = self.outbox_table.grant_stream(self.relay)

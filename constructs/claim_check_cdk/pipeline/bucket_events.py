@@ -5,6 +5,7 @@ See `docs/internals/decisions.md#dropped-files-arrive-through-eventbridge`.
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from typing import Final
 
 from aws_cdk import Annotations, Stack
@@ -15,8 +16,12 @@ from constructs import Construct
 from claim_check_cdk.ingest.filters import KeyFilter
 from claim_check_cdk.ingest.notifications import check_access_logs, event_pattern, has_cdk_notifications, source_bucket
 from claim_check_cdk.pipeline.subscription_checks import differ
+from claim_check_cdk.rules.bucket_events import check_name, check_notifies_event_bridge
+from claim_check_cdk.rules.findings import Finding, check_final_template
+from claim_check_cdk.rules.template import Templates
 from claim_check_cdk.shared.acknowledgements import acknowledge
 from claim_check_cdk.shared.event_rule import EventRule, undelivered_queue
+from claim_check_cdk.shared.named_bucket import refer_by_name
 from claim_check_cdk.shared.validation import validate_at_synth
 
 _CREATED: Final = ("Object Created",)
@@ -29,6 +34,7 @@ class BucketEvents(Construct):
 
     Attributes:
         bucket: The bucket.
+        seen: The bucket as this stack refers to it.
         filters: The selected keys.
         undelivered: Events that the queue did not accept, for 14 days.
     """
@@ -41,13 +47,15 @@ class BucketEvents(Construct):
         self.undelivered = undelivered_queue(self, "Undelivered", encryption_key=queue.encryption_master_key)
         self._rule = EventRule(self, "Events", queue=queue, dead_letter_queue=self.undelivered).rule
         self._source = source_bucket(self, bucket)
+        self.seen = refer_by_name(self, bucket)
         self._turn_on_event_bridge()
+        check_final_template(bucket, self._check_bucket)
         validate_at_synth(self, lambda: check_access_logs(self._source, self.filters))
 
     def select(self, keys: KeyFilter) -> None:
         """Route the events of these keys, too."""
         self.filters.append(keys)
-        self._rule.event_pattern = event_pattern(self.bucket.bucket_name, self.filters, _CREATED)
+        self._rule.event_pattern = event_pattern(self.seen.bucket_name, self.filters, _CREATED)
 
     def _turn_on_event_bridge(self) -> None:
         account = Stack.of(self).account
@@ -67,6 +75,14 @@ class BucketEvents(Construct):
                 "NotificationConfiguration.EventBridgeConfiguration", {"EventBridgeEnabled": True}
             )
             validate_at_synth(self, self._check_later_notifications)
+
+    def _check_bucket(self, templates: Templates) -> Iterator[Finding]:
+        bucket = templates.resource_of(self.bucket)
+        if bucket is None or differ(self.bucket.env.account, Stack.of(self).account):
+            return
+        yield from check_notifies_event_bridge(templates, bucket)
+        if self.seen is not self.bucket:
+            yield from check_name(bucket, templates.value_of(self.bucket, self.seen.bucket_name))
 
     def _check_later_notifications(self) -> list[str]:
         if not has_cdk_notifications(self.bucket):

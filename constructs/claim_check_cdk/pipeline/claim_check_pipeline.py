@@ -63,6 +63,7 @@ from claim_check_cdk.pipeline.subscription import (
     message_bytes_of,
     subscription_name,
 )
+from claim_check_cdk.shared.argument_types import as_path
 from claim_check_cdk.shared.arguments import checks_arguments
 from claim_check_cdk.shared.claim_check_function import ClaimCheckFunction
 from claim_check_cdk.shared.deployable import check_settings_at_synth
@@ -110,9 +111,9 @@ class ClaimCheckPipeline(PipelineMetrics):
         construct_id: str,
         *,
         handler: str | None = None,
-        handler_package: Path | None = None,
+        handler_package: Path | str | None = None,
         handler_environment: Mapping[str, str] | None = None,
-        requirements_lock: Path | None = None,
+        requirements_lock: Path | str | None = None,
         consumer_name: str | None = None,
         bucket: PipelineBucket | s3.IBucket | None = None,
         queue: PipelineQueue | sqs.IQueue | None = None,
@@ -284,9 +285,9 @@ class ClaimCheckPipeline(PipelineMetrics):
         decoder = foreign.decode if foreign and handler else None  # only the pipeline's own asset can be checked
         self._options = ConsumerOptions(
             handlers={"handler": handler, "foreign.decode": decoder},
-            handler_package=handler_package,
+            handler_package=as_path(handler_package),
             handler_environment=handler_environment or {},
-            requirements_lock=requirements_lock,
+            requirements_lock=as_path(requirements_lock),
             fifo=fifo,
             retention=retention,
             dead_letter_retention=dead_letter_retention,

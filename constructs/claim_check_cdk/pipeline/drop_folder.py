@@ -40,15 +40,17 @@ class DropFolder(SenderBucket):
         construct_id: str,
         *,
         bucket: s3.IBucket,
+        seen: s3.IBucket,
         prefix: str,
         suffix: str,
         once_per: OncePer | None,
     ) -> None:
-        """Warn if nobody has said what another upload means."""
+        """Warn if nobody has said what another upload means. ``seen`` is how the pipeline's stack names the bucket."""
         super().__init__(
             scope, construct_id, bucket=bucket, prefix=prefix, suffix=suffix, named_by="bucket", fails_by_default=False
         )
         self.once_per = once_per
+        self._seen = seen
         self._lists_versions = once_per in {"name", "content"}  # to find the rows from before once_per
         if once_per is None:
             Annotations.of(self).add_warning_v2("claim-check:once-per", _UNSTATED.format(self._pattern))

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import hashlib
-from collections.abc import Callable, Collection, Mapping
+from collections import defaultdict
+from collections.abc import Callable, Collection, Mapping, Sequence
 from typing import TYPE_CHECKING
 
 from aws_cdk import Stack
@@ -87,14 +88,23 @@ class DroppedFiles:
         route = route or self._add_route(bucket)
         route.select(keys)
         name = f"Files{hashlib.sha256(keys.pattern.encode()).hexdigest()[:8]}"
-        location = DropFolder(route, name, bucket=bucket, prefix=prefix, suffix=suffix, once_per=once_per)
+        seen = route.seen if bucket is route.bucket else bucket  # Another import of the bucket can have its key.
+        location = DropFolder(
+            route,
+            name,
+            bucket=bucket,
+            seen=seen,
+            prefix=prefix,
+            suffix=suffix,
+            once_per=once_per,
+        )
         location.retain_for(self._pipeline.queue, terms=self._pipeline.retention_terms)
         for reader in self._readers:
             location.grant_read(reader)
         self._locations.append(location)
         self._grant_unfinished_rows()
         fields = {
-            "bucket": route.bucket.bucket_name,
+            "bucket": route.seen.bucket_name,
             "prefix": prefix,
             "suffix": suffix,
             "tenant_id": tenant_id,
@@ -130,7 +140,10 @@ class DroppedFiles:
 
     def variables(self) -> dict[str, str]:
         """The consumer's variables for the locations so far."""
-        return ConsumerSettings.to_environment(load_from=self._settings or None)
+        # Version 0.4 reads neither once_per nor groups, so an app without once_per keeps the form that it can read.
+        has_once_per = any("once_per" in location for location in self._settings)
+        entries = _by_bucket(self._settings) if has_once_per else self._settings
+        return ConsumerSettings.to_environment(load_from=entries or None)
 
     def _add_route(self, bucket: s3.IBucket) -> BucketEvents:
         name = f"LoadFrom{bucket.node.id}"
@@ -197,6 +210,20 @@ class DroppedFiles:
                 f"gives the files the type {media_type}, which must be listed in content_types",
                 "add that type to content_types",
             )
+
+
+def _by_bucket(locations: Sequence[Mapping[str, str]]) -> list[Mapping[str, object]]:
+    """One entry for each bucket, in which locations that differ only in prefix and tenant form a group."""
+    entries: list[Mapping[str, object]] = []
+    for bucket in dict.fromkeys(location["bucket"] for location in locations):
+        of_bucket = [location for location in locations if location["bucket"] == bucket]
+        groups = defaultdict[tuple[tuple[str, str], ...], dict[str, str]](dict)
+        for location in of_bucket:
+            shared = tuple((name, location[name]) for name in ("suffix", "event_type", "once_per") if name in location)
+            groups[shared][location.get("prefix", "")] = location["tenant_id"]
+        written = [{**dict(shared), "tenant_by_prefix": tenants} for shared, tenants in groups.items()]
+        entries.append(of_bucket[0] if len(of_bucket) == 1 else {"bucket": bucket, "groups": written})
+    return entries
 
 
 def _check_keys(mistakes: Mistakes, keys: KeyFilter, selected: Collection[KeyFilter]) -> None:

@@ -277,6 +277,7 @@ class MessageQueue(Construct):
         if queue is None:
             return
         yield from rules.check_message_size(queue, self.max_message_bytes)
+        yield from rules.check_retention(queue)
         yield from rules.check_receive_count(queue, self._least_receives)
         if self._timeout_seconds is not None:
             yield from rules.check_visibility(queue, timeout=self._timeout_seconds, window=self._window_seconds)

@@ -61,7 +61,7 @@ class ProducerFunction(ClaimCheckFunction):
         construct_id: str,
         *,
         pipeline: PublishesTo,
-        handler_package: Path | None = None,
+        handler_package: Path | str | None = None,
         alarm_topic: sns.ITopic | None = None,
         log_retention: logs.RetentionDays = logs.RetentionDays.ONE_MONTH,
         function_options: Mapping[str, Any] | None = None,

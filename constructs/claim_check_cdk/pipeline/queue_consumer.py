@@ -30,6 +30,10 @@ from claim_check_cdk.shared.postgres_store import PostgresStore
 from claim_check_cdk.shared.tokens import known, known_bytes, known_seconds
 from claim_check_cdk.shared.validation import Mistakes, describe, validate_at_synth
 
+_LEAST_CONCURRENCY: Final = 2
+_MOST_CONCURRENCY: Final = 1000
+"""What Lambda accepts as the maximum concurrency of a mapping."""
+
 _MAX_CONCURRENCY: Final = 10
 _MAX_CONCURRENCY_OF_STORE: Final = 4
 """With PostgreSQL each message takes a connection, and a deployment doubles the functions for some minutes."""
@@ -168,6 +172,13 @@ def connect_queue(
         max_concurrency,
         "cannot be combined with provisioned_pollers",
         "pass only one of them",
+    )
+    mistakes.require_range(
+        "max_concurrency",
+        max_concurrency,
+        low=_LEAST_CONCURRENCY,
+        high=_MOST_CONCURRENCY,
+        fix="to process one message at a time, use a FIFO queue with one group; for more, pass provisioned_pollers",
     )
     if max_concurrency is None and pollers is None:
         max_concurrency = default_concurrency(store)

@@ -17,6 +17,7 @@ from claim_check_cdk.rules.buckets import check_declared_lifecycle, check_lifecy
 from claim_check_cdk.rules.findings import Finding, errors_if_declared
 from claim_check_cdk.rules.template import Templates
 from claim_check_cdk.shared.buckets import grant_objects
+from claim_check_cdk.shared.service_access import is_foreign
 from claim_check_cdk.shared.validation import Mistakes, is_imported
 
 
@@ -43,6 +44,7 @@ class SenderBucket(RetainedForQueues):
         """
         super().__init__(scope, construct_id, argument="lifecycle", given=None)
         self.bucket = bucket
+        self._seen = bucket
         self.prefix = prefix
         self._pattern = f"{key_pattern(prefix)}{suffix}"
         self._named_by = named_by
@@ -52,7 +54,7 @@ class SenderBucket(RetainedForQueues):
         """Allow reading payloads and their versions, and distinguishing a missing payload from a denied one."""
         return grant_objects(
             grantee,
-            self.bucket,
+            self.bucket if is_foreign(grantee, self.bucket) else self._seen,  # whose policy must allow it, too
             [self._pattern],
             ["s3:GetObject", "s3:GetObjectVersion"],
             reason="Another producer chooses the keys, so its payloads are named by prefix: one bucket of its own.",

@@ -41,7 +41,7 @@ from claim_check_cdk.pipeline.subscription import Topic, add_staging, grant_publ
 from claim_check_cdk.shared.arguments import checks_arguments
 from claim_check_cdk.shared.claim_check_function import ClaimCheckFunction
 from claim_check_cdk.shared.postgres_store import PostgresStore
-from claim_check_cdk.shared.service_access import refuse_foreign
+from claim_check_cdk.shared.service_access import grant_key, refuse_foreign
 from claim_check_cdk.shared.tables import make_table
 from claim_check_cdk.shared.tokens import known, known_seconds
 from claim_check_cdk.shared.validation import Mistakes, describe
@@ -104,7 +104,7 @@ class UploadApi(Construct):
         rate_limit: float = 50,
         burst_limit: int = 100,
         tenant_quota: int | None = None,
-        handler_package: Path | None = None,
+        handler_package: Path | str | None = None,
         encryption_key: kms.IKey | None = None,
         alarm_topic: sns.ITopic | None = None,
         log_retention: logs.RetentionDays = logs.RetentionDays.ONE_MONTH,
@@ -266,7 +266,7 @@ class UploadApi(Construct):
             conditions={"ForAllValues:StringLike": {"dynamodb:LeadingKeys": [upload_quota_key("*")]}},
         )
         if table.encryption_key is not None:
-            table.encryption_key.grant(self.uploads, "kms:Decrypt", "kms:DescribeKey")
+            grant_key(self.uploads, table.encryption_key, "kms:Decrypt", "kms:DescribeKey")
 
     def _retain_uploads(self, pipeline: ClaimCheckPipeline, seconds: int) -> None:
         """Include the time for an upload and its confirmation in the retention of payloads and inbox rows."""

@@ -69,9 +69,9 @@ _FIXES: Final = {
 class WebhookPipelineOptions(TypedDict, total=False):
     """The arguments of `ClaimCheckPipeline` that a `WebhookDelivery` passes on."""
 
-    handler_package: Path | None
+    handler_package: Path | str | None
     handler_environment: Mapping[str, str] | None
-    requirements_lock: Path | None
+    requirements_lock: Path | str | None
     consumer_name: str | None
     bucket: PipelineBucket | s3.IBucket | None
     inbox: PipelineInbox | dynamodb.ITable | None

@@ -34,7 +34,7 @@ def check_lifecycle(
     @rule
     def check_rule(lifecycle_rule: dict[str, Any]) -> Iterator[Finding]:
         ends = _current_days(bucket, lifecycle_rule) if current else []
-        if noncurrent:
+        if noncurrent and bucket.raw("VersioningConfiguration") is not None:
             ends += _noncurrent_days(bucket, lifecycle_rule)
         if not ends or min(ends) >= plan.days:
             return
@@ -67,7 +67,7 @@ def check_declared_lifecycle(
         for lifecycle_rule in declared.objects(_RULES)
         if own_rule is None or lifecycle_rule.get("Id") != own_rule
     ]
-    declared.properties = {"LifecycleConfiguration": {"Rules": basic_rules}}
+    declared.properties = {**declared.properties, "LifecycleConfiguration": {"Rules": basic_rules}}
     yield from check_lifecycle(declared, plan, prefix=prefix, noncurrent=noncurrent)
 
 
@@ -144,7 +144,7 @@ def check_protection(templates: Templates, bucket: Resource, *, versioned: bool)
 
 @rule
 def _check_write_once(templates: Templates, bucket: Resource) -> Iterator[Finding]:
-    if not denies(templates, bucket, "s3:PutObject", operator="Null", key="s3:if-none-match", value="true"):
+    if not denies(templates, bucket, "s3:PutObject", operators=["Null"], key="s3:if-none-match", value="true"):
         limit = "must deny them, or a payload can be overwritten after its message was sent"
         fix = "keep the statement RefuseUnconditionalWrites, and add your own with add_to_resource_policy()"
         yield Finding("write-once", bucket, "its policy allows unconditional writes", limit, fix)
@@ -167,3 +167,17 @@ def _check_unversioned(bucket: Resource) -> Iterator[Finding]:
         limit = "must be off, because consumers are not allowed to read versions, and old versions would never expire"
         fix = "pass versioned=True to a PayloadBucket"
         yield Finding("versioning", bucket, "VersioningConfiguration = Enabled", limit, fix)
+
+
+def check_not_emptied(templates: Templates, bucket: Resource) -> Iterator[Finding]:
+    """A bucket that outlives its stack, or its replacement, keeps its objects."""
+    # An aspect that retains everything retains the custom resource too, and then that never runs.
+    emptiers = [one for one in templates.of_type("Custom::S3AutoDeleteObjects") if one.deletion_policy == "Delete"]
+    if all(emptier.raw("BucketName") != bucket.reference() for emptier in emptiers):
+        return
+    policies = {"DeletionPolicy": bucket.deletion_policy, "UpdateReplacePolicy": bucket.update_replace_policy}
+    for name, policy in policies.items():
+        if policy not in (None, "Delete"):
+            limit = "must not be set by an override: the bucket would be kept, but all its objects would be deleted"
+            fix = "call RemovalPolicies.of(bucket).retain() instead"
+            yield Finding("bucket-removal", bucket, f"{name} = {policy}", limit, fix)

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import json
+import re
 from collections.abc import Collection, Iterator, Mapping
 from typing import Final
 
@@ -17,9 +19,10 @@ from claim_check.limits import (
     STOP_SECONDS,
 )
 from claim_check_cdk._compat import setting
+from claim_check_cdk.rules.deployed_names import sample_of
 from claim_check_cdk.rules.deployments import FUNCTION, Deployment
 from claim_check_cdk.rules.findings import Finding, rule
-from claim_check_cdk.rules.template import PLACEHOLDER, Resource
+from claim_check_cdk.rules.template import PLACEHOLDER, Resource, UnknownValueError
 
 LAMBDA_DEFAULT_SECONDS: Final = 3
 _LAMBDA_DEFAULT_MEMORY_MIB: Final = 128
@@ -36,7 +39,7 @@ _FIRST_STAND_IN: Final = 900_000_001
 
 @rule
 def check_settings(function: Resource, kinds: Collection[type[Settings]], *, is_configured: bool) -> Iterator[Finding]:
-    """Lambda accepts the variables, and so does an entry point that loads these kinds of settings.
+    """An entry point that loads these kinds of settings accepts the variables.
 
     A function without any setting passes, unless a construct configured it: then an override removed them.
     """
@@ -56,17 +59,42 @@ def check_settings(function: Resource, kinds: Collection[type[Settings]], *, is_
         try:
             kind.from_environment(variables)
         except InvalidSetting as error:
-            is_about_a_token = any(f"= {text!r}:" in str(error) for text in stand_ins.values())
+            is_about_a_token = any(re.search(f"= '?{text}'?:", str(error)) for text in stand_ins.values())
             if not is_about_a_token:
                 fix = "correct the corresponding argument"
                 yield Finding("settings", function, "The function would not start", str(error), fix)
-    size = sum(len(f"{name}{value}".encode()) for name, value in variables.items())
+
+
+def check_variables_size(function: Resource) -> Iterator[Finding]:
+    """The variables fit. Lambda measures them as one JSON object, so each quote in a value counts twice."""
+    variables = _samples_of_variables(function)
+    size = len(json.dumps(variables, separators=(",", ":"), ensure_ascii=False).encode())
     if size > LAMBDA_MAX_ENV_BYTES:
         largest = max(variables, key=lambda name: len(variables[name]))
-        value = f"The environment variables have at least {size} bytes"
         limit = f"Lambda allows {LAMBDA_MAX_ENV_BYTES}. The largest is {largest}"
         fix = "shorten it, for example by listing fewer tenants, event types or destinations"
-        yield Finding("settings", function, value, limit, fix)
+        if largest == settings.ConsumerSettings.variable("load_from"):
+            fix = "pass once_per to load_from(), which names each bucket only once, or use a second pipeline"
+        yield Finding("settings", function, f"The environment variables have about {size} bytes", limit, fix)
+
+
+def exceeds_limit_as_text(function: Resource) -> bool:
+    """Whether the names and the literal parts of the values alone are too large, which is an error by default."""
+    given = _variables_of(function)
+    size = sum(len(f"{name}{PLACEHOLDER.sub(str(_FIRST_STAND_IN), value)}".encode()) for name, value in given.items())
+    return size > LAMBDA_MAX_ENV_BYTES
+
+
+def _variables_of(function: Resource) -> dict[str, str]:
+    try:
+        given: dict[str, object] = function.get("Environment.Variables", {})
+    except UnknownValueError:  # `check_settings` reports it.
+        return {}
+    return {name: str(value) for name, value in given.items() if value is not None}
+
+
+def _samples_of_variables(function: Resource) -> dict[str, str]:
+    return {name: sample_of(function.template, value) for name, value in _variables_of(function).items()}
 
 
 def _has_variables(variables: Mapping[str, str], prefix: str) -> bool:

@@ -10,7 +10,7 @@ from claim_check_cdk.rules.deployments import FUNCTION, Deployment
 from claim_check_cdk.rules.findings import Finding, rule
 from claim_check_cdk.rules.functions import LAMBDA_DEFAULT_SECONDS, runs_entry_point
 from claim_check_cdk.rules.queues import QUEUE, check_visibility, number_of
-from claim_check_cdk.rules.template import Resource, Templates
+from claim_check_cdk.rules.template import Resource, Templates, UnknownValueError
 
 _MAPPING: Final = "AWS::Lambda::EventSourceMapping"
 
@@ -38,12 +38,7 @@ def check_mappings(deployment: Deployment) -> Iterator[Finding]:
             mapping for mapping in mappings if templates.referenced(mapping.raw("EventSourceArn"), QUEUE) is queue
         ]
         if not mappings and runs_entry_point(function):
-            limit = f"must have one for '{queue.construct.node.path}', or its messages expire unprocessed"
-            fix = (
-                "keep the mapping, and pass another queue as queue. If another pipeline's producer_environment() has "
-                "overwritten its variables, publish through an Outbox instead"
-            )
-            yield Finding("event-source", function, "no event source mapping for its queue", limit, fix)
+            yield from _report_missing_mapping(templates, function, queue)
     for mapping in mappings:
         yield from _check_exists(mapping, function)
         yield from _check_partial_failures(mapping)
@@ -53,21 +48,55 @@ def check_mappings(deployment: Deployment) -> Iterator[Finding]:
             yield from _check_visibility(mapping, function, queue)
 
 
+@rule
+def _report_missing_mapping(templates: Templates, function: Resource, queue: Resource) -> Iterator[Finding]:
+    for mapping in _enabled_mappings_of(templates, queue):
+        if _name_of_function(mapping).startswith("${?"):
+            raise UnknownValueError(mapping, "FunctionName")
+    limit = f"must have one for '{queue.construct.node.path}', or its messages expire unprocessed"
+    fix = (
+        "keep the mapping, and pass another queue as queue. If another pipeline's producer_environment() has "
+        "overwritten its variables, publish through an Outbox instead"
+    )
+    yield Finding("event-source", function, "no event source mapping for its queue", limit, fix)
+
+
+def check_no_pipe(templates: Templates, queue: Resource) -> Iterator[Finding]:
+    """No pipe takes messages from the queue of a consumer."""
+    for pipe in templates.of_type("AWS::Pipes::Pipe"):
+        if templates.referenced(pipe.raw("Source"), QUEUE) is queue and pipe.raw("DesiredState") != "STOPPED":
+            limit = "must not be a pipeline's queue, because its consumer never sees the messages that the pipe takes"
+            fix = "publish to a topic, and subscribe both the pipeline and a queue of your own to it"
+            yield Finding("event-source", pipe, f"Source = '{queue.construct.node.path}'", limit, fix)
+
+
 def check_mappings_of_imported_functions(templates: Templates, queue: Resource) -> Iterator[Finding]:
     """The same for a pipeline's queue whose consumer has no settings in this app."""
-    for mapping in templates.of_type(_MAPPING):
-        is_of_queue = templates.referenced(mapping.raw("EventSourceArn"), QUEUE) is queue
-        is_disabled = str(mapping.raw("Enabled")).lower() == "false"
-        if is_of_queue and not is_disabled and _function_of(templates, mapping) is None:
+    for mapping in _enabled_mappings_of(templates, queue):
+        if _function_of(templates, mapping) is None:
             yield from _check_partial_failures(mapping)
             yield from _check_filter(mapping)
 
 
+def _enabled_mappings_of(templates: Templates, queue: Resource) -> Iterator[Resource]:
+    for mapping in templates.of_type(_MAPPING):
+        is_of_queue = templates.referenced(mapping.raw("EventSourceArn"), QUEUE) is queue
+        if is_of_queue and str(mapping.raw("Enabled")).lower() != "false":
+            yield mapping
+
+
+def _name_of_function(mapping: Resource) -> str:
+    """The function that a mapping names, without a qualifier and without the beginning of an ARN."""
+    return str(mapping.raw("FunctionName")).rpartition(":function:")[2].partition(":")[0]
+
+
 def _function_of(templates: Templates, mapping: Resource) -> Resource | None:
     """The function that a mapping invokes, directly or through an alias or a version; None if it is imported."""
-    name = str(mapping.raw("FunctionName")).partition(":")[0]
+    name = _name_of_function(mapping)
     qualified = templates.referenced(name, "AWS::Lambda::Alias", "AWS::Lambda::Version")
-    return templates.referenced(qualified.raw("FunctionName") if qualified else name, FUNCTION)
+    functions = [function for function in templates.of_type(FUNCTION) if function.template is mapping.template]
+    named = next((function for function in functions if function.raw("FunctionName") == name), None)
+    return named or templates.referenced(qualified.raw("FunctionName") if qualified else name, FUNCTION)
 
 
 @rule

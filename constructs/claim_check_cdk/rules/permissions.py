@@ -3,40 +3,38 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from fnmatch import fnmatchcase
 from typing import Any, Final
 
 from claim_check.object_keys import PAYLOAD_PREFIX
 from claim_check.settings import ConsumerSettings, IngestSettings, RelaySettings
+from claim_check_cdk.rules.deployed_names import arn_of, matches
 from claim_check_cdk.rules.deployments import Deployment
 from claim_check_cdk.rules.findings import Finding, rule
 from claim_check_cdk.rules.queues import QUEUE
-from claim_check_cdk.rules.resource_policies import covers, listed, statements_on
+from claim_check_cdk.rules.resource_policies import BUCKET, applies_to_all, covers, listed, principals_of, statements_on
+from claim_check_cdk.rules.services import KEY, SENDING_KEY_ACTIONS
 from claim_check_cdk.rules.tables import TABLES
-from claim_check_cdk.rules.template import Resource, Templates, UnknownValueError
+from claim_check_cdk.rules.template import Resource, Templates, UnknownValueError, parse_json
 
 _ROLE: Final = "AWS::IAM::Role"
 _MANAGED_POLICY: Final = "AWS::IAM::ManagedPolicy"
-_BUCKET: Final = "AWS::S3::Bucket"
-_KEY: Final = "AWS::KMS::Key"
 
 _CONSUME: Final = ("sqs:ChangeMessageVisibility", "sqs:DeleteMessage", "sqs:ReceiveMessage")
 _WRITE_ROWS: Final = ("dynamodb:PutItem", "dynamodb:UpdateItem")
+_SEND: Final = {QUEUE: "sqs:SendMessage", "AWS::SNS::Topic": "sns:Publish", "AWS::Events::EventBus": "events:PutEvents"}
 
 
 @rule
 def check_permissions(deployment: Deployment) -> Iterator[Finding]:
     """Some statement allows each action that the deployment needs, and none denies it unconditionally."""
     templates = deployment.templates
-    host = deployment.host
-    role = host and templates.referenced(host.raw("Role") or host.raw("TaskRoleArn"), _ROLE)
+    role = _role_of(deployment)
     needs = list(_needs(deployment))
     if role is None or not needs:
         return
     statements = list(_statements_of(templates, role))
     for resource, action in needs:
-        of_resource = resource.objects("KeyPolicy.Statement") or statements_on(templates, resource)
-        for_role = [statement for statement in of_resource if _names_principal(statement, role)]
+        for_role = [statement for statement in statements_on(templates, resource) if _names_principal(statement, role)]
         relevant = [statement for statement in (*statements, *for_role) if covers(statement, action)]
         matching = [statement for statement in relevant if _names_resource(statement, resource)]
         if any(statement.get("Effect") == "Deny" and "Condition" not in statement for statement in matching):
@@ -55,12 +53,49 @@ def check_permissions(deployment: Deployment) -> Iterator[Finding]:
         yield Finding("permissions", role, f"{action} = {state}", limit, fix)
 
 
+@rule
+def check_isolation(deployment: Deployment) -> Iterator[Finding]:
+    """A consumer that assumes a role for each tenant can't read payloads with its own role."""
+    if deployment.setting(ConsumerSettings, "payload_role") is None or (role := _role_of(deployment)) is None:
+        return
+    bucket = deployment.resource(ConsumerSettings, "bucket", BUCKET)
+    names = [deployment.setting(ConsumerSettings, "bucket"), *([arn_of(bucket)] if bucket else [])]
+    prefixes = [f"{name}/{PAYLOAD_PREFIX}" for name in names]
+    for statement in _statements_of(deployment.templates, role):
+        if statement.get("Effect") != "Allow" or not covers(statement, "s3:GetObject"):
+            continue
+        for pattern in listed(statement.get("Resource")):
+            objects = str(pattern).rpartition(":::")[2]
+            if any(objects.startswith(prefix) or matches(prefix, objects) for prefix in prefixes):
+                limit = "must not be allowed with isolate_tenants, or the handler can read other tenants' payloads"
+                fix = (
+                    "remove the grant, such as grant_publish(); to write payloads, call "
+                    "pipeline.bucket.grant_put(pipeline.payload_role) and use message.derive"
+                )
+                yield Finding("tenant-isolation", role, "s3:GetObject on the payloads = allowed", limit, fix)
+
+
+def _role_of(deployment: Deployment) -> Resource | None:
+    host = deployment.host
+    return host and deployment.templates.referenced(host.raw("Role") or host.raw("TaskRoleArn"), _ROLE)
+
+
+def _destinations_of(relay: Deployment) -> Iterator[Resource]:
+    """The queues, topics and event buses of this app that a relay sends to."""
+    destinations = parse_json(relay.setting(RelaySettings, "destinations"))
+    for destination in destinations.values() if isinstance(destinations, dict) else ():
+        match destination:
+            case {"producer": {"queue_url": address}} if resource := relay.templates.referenced(address, *_SEND):
+                yield resource
+
+
 def _needs(deployment: Deployment) -> Iterator[tuple[Resource, str]]:
     """Actions on resources of this app, including the keys that encrypt them."""
     needs: list[tuple[Resource | None, tuple[str, ...]]] = []
     kind = deployment.consumes
     if deployment.is_relay:
         needs.append((deployment.resource(RelaySettings, "table", *TABLES), _WRITE_ROWS))
+        needs += [(destination, (_SEND[destination.type],)) for destination in _destinations_of(deployment)]
     if kind is not None:
         table = "inbox_table" if kind is ConsumerSettings else "ledger_table"
         needs.append((deployment.queue, _CONSUME))
@@ -68,12 +103,13 @@ def _needs(deployment: Deployment) -> Iterator[tuple[Resource, str]]:
         needs.append((deployment.resource(kind, table, *TABLES), _WRITE_ROWS))
         assumes_role = kind is not IngestSettings and deployment.setting(kind, "payload_role")
         if deployment.setting(kind, "payload_access") != "none" and not assumes_role:
-            needs.append((deployment.resource(kind, "bucket", _BUCKET), ("s3:GetObject",)))
+            needs.append((deployment.resource(kind, "bucket", BUCKET), ("s3:GetObject",)))
     for resource, actions in needs:
         if resource is not None:
             yield from ((resource, action) for action in actions)
-            keys = (deployment.templates.referenced(name, _KEY) for name in _key_names(resource))
-            yield from ((key, "kms:Decrypt") for key in keys if key is not None)
+            keys = (deployment.templates.referenced(name, KEY) for name in _key_names(resource))
+            key_actions = SENDING_KEY_ACTIONS if actions[0] in _SEND.values() else ("kms:Decrypt",)
+            yield from ((key, action) for key in keys if key is not None for action in key_actions)
 
 
 def _key_names(resource: Resource) -> Iterator[object]:
@@ -96,18 +132,22 @@ def _statements_of(templates: Templates, role: Resource) -> Iterator[dict[str, A
 
 
 def _names_principal(statement: dict[str, Any], role: Resource) -> bool:
-    principal = statement.get("Principal")
-    names = listed(principal.get("AWS") if isinstance(principal, dict) else principal)
-    return "*" in names or role.reference("Arn") in names
+    """A denial for an account applies to all its roles, but a permission only lets the account pass it on."""
+    names = principals_of(statement, "AWS")
+    if statement.get("Effect") == "Deny":
+        accounts = {name.removesuffix(":root").rpartition(":")[2] for name in names}
+        if not accounts.isdisjoint(role.template.spellings_of("AWS::AccountId")):
+            return True
+    return "*" in names or arn_of(role) in names
 
 
 def _names_resource(statement: dict[str, Any], resource: Resource) -> bool:
-    arn = resource.reference("Arn")
+    if statement.get("Effect") == "Deny":
+        return applies_to_all(statement, resource)
+    arn = arn_of(resource)
     patterns = [str(pattern) for pattern in listed(statement.get("Resource"))]
-    if resource.type != _BUCKET:
-        return any(fnmatchcase(arn, pattern) for pattern in patterns)
-    if statement.get("Effect") == "Deny":  # of all payloads
-        return any(fnmatchcase(f"{arn}/{PAYLOAD_PREFIX}", pattern) for pattern in patterns)
+    if resource.type != BUCKET:
+        return any(matches(arn, pattern) for pattern in patterns)
     return any(pattern == "*" or pattern.startswith(f"{arn}/") for pattern in patterns)
 
 

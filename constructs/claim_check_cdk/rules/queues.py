@@ -20,6 +20,7 @@ VISIBILITY_FACTOR: Final = 6
 
 _DEFAULT_RECEIVE_COUNT: Final = 10
 _DEFAULTS: Final = {
+    "DelaySeconds": 0,
     "MaximumMessageSize": SQS_MAX_MESSAGE_BYTES,
     "MessageRetentionPeriod": 4 * DAY,
     "VisibilityTimeout": 30,
@@ -37,11 +38,11 @@ def receive_count_of(queue: Resource) -> int:
 
 
 def at_most(queue: Resource, name: str, limit: int) -> int:
-    """A numeric property; ``limit``, the most that SQS allows, if only a deployment knows it."""
+    """A numeric property; if only a deployment knows it, the most that its parameter or SQS (``limit``) allows."""
     try:
         return number_of(queue, name)
     except UnknownValueError:
-        return limit
+        return min(queue.template.maximum_of(queue.raw(name)) or limit, limit)
 
 
 def check_pair(templates: Templates, queue: Resource, dead_letter_queue: Resource) -> Iterator[Finding]:
@@ -49,6 +50,26 @@ def check_pair(templates: Templates, queue: Resource, dead_letter_queue: Resourc
     yield from _check_dead_letter_retention(queue, dead_letter_queue)
     yield from _check_dead_letter_size(queue, dead_letter_queue)
     yield from _check_redrive_permission(templates, queue, dead_letter_queue)
+    yield from _check_no_redrive(dead_letter_queue)
+
+
+@rule
+def _check_no_redrive(dead_letter_queue: Resource) -> Iterator[Finding]:
+    if dead_letter_queue.raw(DEAD_LETTER_TARGET) is not None:
+        limit = "must not be set on a dead-letter queue: reading a message counts as a receive, so SQS moves it on"
+        fix = "leave it out; to keep messages longer, archive them with a DlqMonitor"
+        yield Finding("dead-letter-queue", dead_letter_queue, "RedrivePolicy is set", limit, fix)
+
+
+def check_retention(queue: Resource) -> Iterator[Finding]:
+    """A message is still there when its delay ends, and when it becomes visible again."""
+    kept = at_most(queue, "MessageRetentionPeriod", SQS_MAX_RETENTION_SECONDS)
+    for name in ("DelaySeconds", "VisibilityTimeout"):
+        hidden = str(queue.raw(name) or _DEFAULTS[name])
+        if hidden.isdecimal() and kept <= int(hidden):
+            limit = f"must be more than {name} = {hidden} s, or SQS deletes messages while they are hidden"
+            value = f"MessageRetentionPeriod = {format_seconds(kept)}"
+            yield Finding("message-retention", queue, value, limit, "pass a longer retention")
 
 
 @rule

@@ -1,16 +1,18 @@
-"""Rules for the policy of a bucket or a queue."""
+"""Reads the policies of resources, and checks what they must deny."""
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from fnmatch import fnmatchcase
+from itertools import combinations
 from typing import Any, Final
 
+from claim_check.object_keys import PAYLOAD_PREFIX
+from claim_check_cdk.rules.deployed_names import matches, spelled_arns
 from claim_check_cdk.rules.findings import Finding, rule
-from claim_check_cdk.rules.template import Resource, Templates
+from claim_check_cdk.rules.template import Resource, Templates, UnknownValueError, parse_json
 
-AWS_MANAGED_SQS_KEY: Final = "alias/aws/sqs"
-"""The AWS-managed key of SQS: its policy cannot be changed, so no service can send to a queue that it encrypts."""
+BUCKET: Final = "AWS::S3::Bucket"
 
 
 def listed(value: Any) -> list[Any]:  # noqa: ANN401 - JSON
@@ -28,62 +30,69 @@ def covers(statement: dict[str, Any], action: str) -> bool:
 
 
 def _policies_of(templates: Templates, resource: Resource) -> Iterator[Resource]:
-    for policy in templates.of_type("AWS::S3::BucketPolicy", "AWS::SQS::QueuePolicy"):
-        if resource.reference() in listed(policy.raw("Bucket") or policy.raw("Queues")):
+    for policy in templates.of_type("AWS::S3::BucketPolicy", "AWS::SQS::QueuePolicy", "AWS::SNS::TopicPolicy"):
+        if resource.reference() in listed(policy.raw("Bucket") or policy.raw("Queues") or policy.raw("Topics")):
             yield policy
 
 
 def statements_on(templates: Templates, resource: Resource) -> Iterator[dict[str, Any]]:
-    """The statements of the policies that are attached to a bucket or a queue."""
+    """The statements of the policy of a key, a table, a bucket, a queue or a topic."""
+    yield from resource.objects("KeyPolicy.Statement")
+    for holder in (resource.properties, *resource.objects("Replicas")):
+        inline = resource.expect(holder.get("ResourcePolicy") or {}, dict, "ResourcePolicy")
+        document = resource.expect(parse_json(inline.get("PolicyDocument") or {}), dict, "ResourcePolicy")
+        yield from (resource.expect(one, dict, "ResourcePolicy") for one in listed(document.get("Statement")))
     for policy in _policies_of(templates, resource):
         policy.require_beside(resource)
         yield from policy.objects("PolicyDocument.Statement")
 
 
-def denies(templates: Templates, resource: Resource, action: str, *, operator: str, key: str, value: str) -> bool:
-    """Whether the policy of a resource denies an action under a condition."""
+def principals_of(statement: dict[str, Any], kind: str) -> list[str]:
+    """The principals of one kind, ``AWS`` or ``Service``, that a statement names; ``*`` is of the kind ``AWS``."""
+    principal = statement.get("Principal")
+    by_kind = principal if isinstance(principal, dict) else {"AWS": principal}
+    return [str(name) for name in listed(by_kind.get(kind))]
+
+
+def applies_to_all(statement: dict[str, Any], resource: Resource) -> bool:
+    """Whether a statement's ``Resource`` includes a resource; for a bucket, all of its payloads."""
+    patterns = listed(statement.get("Resource"))
+    arns = spelled_arns(resource)
+    if resource.type == BUCKET:
+        arns = {f"{arn}/{PAYLOAD_PREFIX}" for arn in arns}
+    return any(matches(arn, pattern) for arn in arns for pattern in patterns)
+
+
+def denies(
+    templates: Templates, resource: Resource, action: str, *, operators: Collection[str], key: str, value: str
+) -> bool:
+    """Whether the policy of a resource denies an action on all its contents, under a condition."""
     for statement in statements_on(templates, resource):
         conditions = resource.expect(statement.get("Condition", {}), dict, "policy")
-        values = resource.expect(conditions.get(operator, {}), dict, "policy").get(key)
-        has_condition = value in [str(member).lower() for member in listed(values)]
+        tests = [resource.expect(conditions.get(operator, {}), dict, "policy") for operator in operators]
+        has_condition = value in [str(member).lower() for test in tests for member in listed(test.get(key))]
         if statement.get("Effect") == "Deny" and covers(statement, action) and has_condition:
-            return True
+            if "Resource" not in statement or applies_to_all(statement, resource):
+                return True
+            if any(str(pattern).startswith("${?") for pattern in listed(statement["Resource"])):
+                raise UnknownValueError(resource, "policy")
     return False
 
 
 @rule
 def check_tls(templates: Templates, resource: Resource, action: str) -> Iterator[Finding]:
     """The policy denies an action without TLS."""
-    if not denies(templates, resource, action, operator="Bool", key="aws:SecureTransport", value="false"):
+    operators = ("Bool", "BoolIfExists")
+    if not denies(templates, resource, action, operators=operators, key="aws:SecureTransport", value="false"):
         limit = "must deny them, or data can travel unencrypted"
         fix = "keep enforce_ssl=True, and add statements with add_to_resource_policy() instead of replacing the policy"
         yield Finding("encryption", resource, "its policy allows requests without TLS", limit, fix)
 
 
 def check_single_policy(templates: Templates, resource: Resource) -> Iterator[Finding]:
-    """One resource sets the policy of a bucket or a queue."""
-    count = len(list(_policies_of(templates, resource)))
-    if count > 1:
+    """One resource sets the policy. Two different conditions may exclude each other; `statements_on` warns of them."""
+    conditions = [policy.condition for policy in _policies_of(templates, resource)]
+    if any(None in pair or pair[0] == pair[1] for pair in combinations(conditions, 2)):
         limit = "must have only one, because each replaces the statements of the others"
         fix = "add statements with add_to_resource_policy()"
-        yield Finding("permissions", resource, f"{count} policy resources", limit, fix)
-
-
-@rule
-def check_service_can_send(templates: Templates, queue: Resource, service: str) -> Iterator[Finding]:
-    """The key and the policy of a queue let a service, such as ``sns.amazonaws.com``, deliver to it."""
-    limit = f"must let {service} send, or its events never arrive"
-    if AWS_MANAGED_SQS_KEY in str(queue.raw("KmsMasterKeyId")):
-        fix = "leave the key out (SSE-SQS), or pass a customer managed key as encryption_key"
-        yield Finding("permissions", queue, f"KmsMasterKeyId = {AWS_MANAGED_SQS_KEY}", limit, fix)
-    sending = [statement for statement in statements_on(templates, queue) if covers(statement, "sqs:SendMessage")]
-    if not any(statement.get("Effect") == "Allow" and _names_service(statement, service) for statement in sending):
-        fix = "add statements with add_to_resource_policy() instead of replacing the policy"
-        yield Finding("permissions", queue, "its policy has no statement for the service", limit, fix)
-
-
-def _names_service(statement: dict[str, Any], service: str) -> bool:
-    principal = statement.get("Principal")
-    if not isinstance(principal, dict):
-        return principal == "*"
-    return service in listed(principal.get("Service")) or "*" in listed(principal.get("AWS"))
+        yield Finding("permissions", resource, f"{len(conditions)} policy resources", limit, fix)

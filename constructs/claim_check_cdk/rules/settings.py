@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 
 from claim_check.backoff import receives_for_retries, retention_for_retries
 from claim_check.environment import Settings
@@ -12,8 +12,8 @@ from claim_check_cdk.rules import queues
 from claim_check_cdk.rules.deployments import FUNCTION, Deployment, deployments
 from claim_check_cdk.rules.findings import Finding, rule
 from claim_check_cdk.rules.functions import check_host
-from claim_check_cdk.rules.mappings import check_mappings, check_mappings_of_imported_functions
-from claim_check_cdk.rules.permissions import check_permissions
+from claim_check_cdk.rules.mappings import check_mappings, check_mappings_of_imported_functions, check_no_pipe
+from claim_check_cdk.rules.permissions import check_isolation, check_permissions
 from claim_check_cdk.rules.tables import check_tables
 from claim_check_cdk.rules.template import Resource, Templates
 from claim_check_cdk.shared.durations import format_seconds
@@ -21,11 +21,14 @@ from claim_check_cdk.shared.durations import format_seconds
 
 def check_deployments(templates: Templates) -> Iterator[Finding]:
     """Run every rule that follows from settings. They apply whichever construct made the resources."""
-    for deployment in deployments(templates):
+    found = list(deployments(templates))
+    yield from _check_consumer_names(found)
+    for deployment in found:
         yield from check_host(deployment)
         yield from check_mappings(deployment)
         yield from check_tables(deployment)
         yield from check_permissions(deployment)
+        yield from check_isolation(deployment)
         yield from _check_destination(deployment)
         yield from _check_archived_in_time(deployment)
         kind = deployment.consumes
@@ -35,6 +38,30 @@ def check_deployments(templates: Templates) -> Iterator[Finding]:
             yield from _check_receive_count(deployment, queue, kind)
             yield from _check_receives_for_retries(deployment, queue, kind)
             yield from _check_retention_for_retries(deployment, queue, kind)
+            if deployment.host is not None:  # A pipeline without a consumer leaves its queue to whatever you connect.
+                yield from check_no_pipe(templates, queue)
+
+
+def _check_consumer_names(found: Sequence[Deployment]) -> Iterator[Finding]:
+    """The consumers of different queues have different names, or different inboxes."""
+    first_users: dict[tuple[str, ...], tuple[Resource, str]] = {}
+    for deployment in found:
+        resource = deployment.host or deployment.queue
+        if deployment.consumes is not ConsumerSettings or resource is None:
+            continue
+        name, table, queue_url = (
+            str(deployment.setting(ConsumerSettings, field)) for field in ("consumer", "inbox_table", "queue_url")
+        )
+        stack = resource.template.stack
+        place = stack.node.path if "${?" in name + table else stack.environment  # Each stack has its own parameters.
+        first, its_queue_url = first_users.setdefault((place, table, name), (resource, queue_url))
+        if its_queue_url != queue_url:
+            limit = (
+                f"'{first.construct.node.path}' has the same name and the same inbox, so each would skip the other's "
+                "events as duplicates"
+            )
+            value = f"{ConsumerSettings.variable('consumer')} = {name}"
+            yield Finding("consumer-name", resource, value, limit, "pass a different consumer_name to each pipeline")
 
 
 @rule

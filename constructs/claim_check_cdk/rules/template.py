@@ -24,6 +24,8 @@ _T = TypeVar("_T")
 
 PLACEHOLDER: Final = re.compile(r"\$\{[?\d][^}]*\}")
 _REFERENCE: Final = re.compile(r"\$\{(\d+)/(\w+)(?:\.[\w.]+)?\}")
+_DYNAMIC_REFERENCE: Final = re.compile(r"\{\{resolve:(?:\$\{[^}]*\}|[^}])*\}\}")
+_SUB_VARIABLE: Final = re.compile(r"\$\{([^}]*)\}")
 
 
 class UnknownValueError(Exception):
@@ -45,6 +47,8 @@ class Resource:
         self.logical_id = logical_id
         self.type: str = template.body["Resources"][logical_id]["Type"]
         self.condition: str | None = template.body["Resources"][logical_id].get("Condition")
+        self.deletion_policy: object = template.body["Resources"][logical_id].get("DeletionPolicy")
+        self.update_replace_policy: object = template.body["Resources"][logical_id].get("UpdateReplacePolicy")
 
     def reference(self, attribute: str | None = None) -> str:
         """The placeholder of its ``Ref``, or of an attribute."""
@@ -103,6 +107,10 @@ class Resource:
         return self.template.constructs.get(self.logical_id, self.template.stack)
 
 
+def _unknown(expression: object) -> str:
+    return f"${{?{hashlib.sha256(json.dumps(expression).encode()).hexdigest()[:12]}}}"
+
+
 def parse_json(value: Any) -> Any:  # noqa: ANN401 - JSON
     """What a string of JSON contains; any other value as it is."""
     try:
@@ -116,9 +124,9 @@ class Template:
 
     def __init__(self, templates: Templates, stack: Stack, parent: Template | None) -> None:
         """Render the stack; ``parent`` is the template that nests it."""
-        self._templates = templates
+        self.templates = templates
         self._number = len(templates.all)
-        self._parent = parent
+        self.parent = parent
         self.stack = stack
         self.body = _render(stack)
         self.resources = {
@@ -154,6 +162,8 @@ class Template:
         """A part of this template, with strings in place of intrinsic functions."""
         if isinstance(value, list):
             return [self.flatten(member) for member in value if member != {"Ref": "AWS::NoValue"}]
+        if isinstance(value, str):
+            return _DYNAMIC_REFERENCE.sub(lambda match: _unknown(match[0]), value)
         if not isinstance(value, dict):
             return value
         if value == {"Ref": "AWS::NoValue"}:
@@ -161,30 +171,58 @@ class Template:
         if not any(key == "Ref" or key.startswith("Fn::") for key in value):
             return {key: self.flatten(member) for key, member in value.items()}
         followed = self._follow(value)
-        if followed is not None:
-            return followed
-        return f"${{?{hashlib.sha256(json.dumps(value).encode()).hexdigest()[:12]}}}"
+        return _unknown(value) if followed is None else followed
+
+    def spellings_of(self, pseudo_parameter: str) -> set[str]:
+        """The placeholder of ``AWS::AccountId``, ``AWS::Region`` or ``AWS::Partition``, and its value, if known."""
+        stack = self.stack
+        values = {"AWS::AccountId": stack.account, "AWS::Region": stack.region, "AWS::Partition": stack.partition}
+        return {_unknown({"Ref": pseudo_parameter}), self.flatten(stack.resolve(values[pseudo_parameter]))}
+
+    def maximum_of(self, placeholder: object) -> int | None:
+        """The largest value that a parameter allows; None if the placeholder is no parameter, or it has no limit."""
+        for name, parameter in self.body.get("Parameters", {}).items():
+            limits = [parameter["MaxValue"]] if "MaxValue" in parameter else parameter.get("AllowedValues", [])
+            are_numbers = limits and all(str(limit).isdecimal() for limit in limits)
+            if are_numbers and self.flatten({"Ref": name}) == placeholder:
+                return max(map(int, limits))
+        return None if self.parent is None else self.parent.maximum_of(placeholder)
+
+    def _substitute(self, arguments: str | list[Any]) -> str:
+        """The result of ``Fn::Sub``."""
+        text, variables = (arguments, {}) if isinstance(arguments, str) else arguments
+
+        def value_of(match: re.Match[str]) -> str:
+            if match[1].startswith("!"):
+                return f"${{{match[1][1:]}}}"
+            name, _, attribute = match[1].partition(".")
+            reference = {"Fn::GetAtt": [name, attribute]} if attribute else {"Ref": name}
+            return str(self.flatten(variables.get(match[1], reference)))
+
+        return str(self.flatten(_SUB_VARIABLE.sub(value_of, text)))
 
     def _follow(self, function: Mapping[str, Any]) -> Any:  # noqa: ANN401 - JSON
         followed = None
         match function:
             case {"Fn::Join": [str(separator), list(parts)]}:
-                followed = separator.join(str(part) for part in self.flatten(parts))
+                followed = self.flatten(separator.join(str(part) for part in self.flatten(parts)))
+            case {"Fn::Sub": str() | [str(), dict()] as arguments}:
+                followed = self._substitute(arguments)
             case {"Fn::Select": [6, {"Fn::Split": [":", arn]}]}:  # the name in the ARN of an alias or a version
                 followed = self.flatten(arn)
             case {"Ref": str(name)} if name in self.resources:
                 followed = self.reference(name)
-            case {"Ref": str(name)} if self._parent is not None:
-                (holder,) = (key for key, nested in self._parent.nested.items() if nested is self)
-                followed = self._parent.flatten(
-                    self._parent.body["Resources"][holder]["Properties"].get("Parameters", {}).get(name)
+            case {"Ref": str(name)} if self.parent is not None:
+                (holder,) = (key for key, nested in self.parent.nested.items() if nested is self)
+                followed = self.parent.flatten(
+                    self.parent.body["Resources"][holder]["Properties"].get("Parameters", {}).get(name)
                 )
             case {"Fn::GetAtt": [str(name), str(attribute)]} if name in self.nested:
                 followed = self.nested[name].output(attribute.removeprefix("Outputs."))
             case {"Fn::GetAtt": [str(name), str(attribute)]}:
                 followed = self.reference(name, attribute)
             case {"Fn::ImportValue": str(name)}:
-                followed = self._templates.exported(name, environment=self.stack.environment)
+                followed = self.templates.exported(name, environment=self.stack.environment)
             case {"Fn::GetStackOutput": {"StackName": str(stack_name), "OutputName": str(name), **place}}:
                 sources = self._stacks_named(stack_name, place)
                 followed = sources[0].output(name) if len(sources) == 1 else None
@@ -195,7 +233,7 @@ class Template:
         region = place.get("Region")
         if region in (None, {"Ref": "AWS::Region"}):
             region = self.stack.region
-        named = [other for other in self._templates.all if other.stack.stack_name == name]
+        named = [other for other in self.templates.all if other.stack.stack_name == name]
         if "RoleArn" not in place:
             named = [other for other in named if other.stack.account == self.stack.account]
         return [other for other in named if other.stack.region == region]
@@ -245,7 +283,7 @@ class Templates:
 
     def resource_of(self, construct: IConstruct) -> Resource | None:
         """The resource of a construct such as ``sqs.Queue``; None if it is imported, or of another stage."""
-        cfn = construct.node.default_child
+        cfn = construct if isinstance(construct, CfnResource) else construct.node.default_child
         if not isinstance(cfn, CfnResource):
             return None
         stack = cfn.stack

@@ -24,20 +24,36 @@ def acknowledge(construct: IConstruct, *findings: str, reason: str) -> None:
     Validations.of(construct).acknowledge(*(Acknowledgment(id=finding, reason=reason) for finding in findings))
 
 
+def acknowledge_arn(policy: IConstruct, arn: str, *, reason: str) -> None:
+    """Acknowledge that a policy or a role has an ARN with a wildcard."""
+    acknowledge(policy, f"AwsSolutions-IAM5[Resource::{_flat(Stack.of(policy).resolve(arn))}]", reason=reason)
+
+
 def default_policy(grantee: iam.IGrantable) -> IConstruct | None:
     """The policy that grants add their statements to; None if the principal is not a role of this app."""
     principal = grantee.grant_principal
     return principal.node.try_find_child("DefaultPolicy") if isinstance(principal, Construct) else None
 
 
+def owner_of_policies(grantee: iam.IGrantable) -> IConstruct | None:
+    """The role or user that has the `default_policy`, and the policies into which the CDK moves what doesn't fit."""
+    policy = default_policy(grantee)
+    return None if policy is None else policy.node.scope
+
+
 def acknowledge_objects(grantee: iam.IGrantable, bucket: s3.IBucket, pattern: str, reason: str) -> None:
     """Acknowledge that the policy of a grantee contains a pattern of object keys, such as ``payloads/*``."""
-    policy = default_policy(grantee)
-    if policy is not None:
-        stack = Stack.of(policy)
+    owner = owner_of_policies(grantee)
+    if owner is not None:
+        stack = Stack.of(owner)
         keys = _flat(stack.resolve(pattern)) if is_token(pattern) else pattern
         for name in _names_of(bucket, stack):
-            acknowledge(policy, f"AwsSolutions-IAM5[Resource::{name}/{keys}]", reason=reason)
+            acknowledge(owner, f"AwsSolutions-IAM5[Resource::{name}/{keys}]", reason=reason)
+
+
+def has_strong_references(stack: Stack) -> bool:
+    """Whether a stack's references to other stacks become exports."""
+    return stack.node.try_get_context(_REFERENCE_STRENGTH) in {None, "strong", "both"}
 
 
 def _names_of(bucket: s3.IBucket, stack: Stack) -> Iterable[str]:
@@ -48,8 +64,7 @@ def _names_of(bucket: s3.IBucket, stack: Stack) -> Iterable[str]:
         yield _flat(stack.resolve(bucket.bucket_arn))
         return
     yield f"<{home.get_logical_id(resource)}.Arn>"
-    strong = stack.node.try_get_context(_REFERENCE_STRENGTH) in {None, "strong", "both"}
-    if home is not stack and home.nested_stack_parent is None and strong:
+    if home is not stack and home.nested_stack_parent is None and has_strong_references(stack):
         # The grant itself refers to this export; asking for it early does not add another one.
         imported = stack.resolve(home.export_value(bucket.bucket_arn))
         yield str(imported["Fn::ImportValue"])

@@ -90,6 +90,11 @@ def accept(value: object, annotation: Any, *, token_unit: str | None = None) -> 
     raise Refused(_shown(value), f"must be {' or '.join(map(_in_words, kinds))}", _fix(value, kinds))
 
 
+def as_path(path: Path | str | None) -> Path | None:
+    """Narrow an argument that can be given as a string."""
+    return None if path is None else Path(path)
+
+
 def alternatives_of(annotation: Any) -> tuple[Any, ...]:  # noqa: ANN401 - a type
     """The types of a union; any other type alone."""
     return get_args(annotation) if get_origin(annotation) in {Union, types.UnionType} else (annotation,)

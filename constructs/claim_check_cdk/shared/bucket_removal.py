@@ -2,12 +2,17 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from typing import Final
 
 import jsii
 from aws_cdk import AspectPriority, Aspects, CfnDeletionPolicy, IAspect
 from aws_cdk import aws_s3 as s3
 from constructs import IConstruct
+
+from claim_check_cdk.rules.buckets import check_not_emptied
+from claim_check_cdk.rules.findings import Finding, check_final_template
+from claim_check_cdk.rules.template import Templates
 
 _PRIORITY: Final = AspectPriority.READONLY - 1
 """After each aspect that may set the removal policy, and before those that only check."""
@@ -24,6 +29,13 @@ def empty_if_destroyed(bucket: s3.Bucket) -> None:
     resource = bucket.node.default_child
     assert isinstance(resource, s3.CfnBucket)  # noqa: S101 - narrows jsii's type
     Aspects.of(resource).add(_EmptyIfDestroyed(bucket), priority=_PRIORITY)
+
+    def check(templates: Templates) -> Iterator[Finding]:  # Aspects can't see overrides.
+        final = templates.resource_of(bucket)
+        if final is not None:
+            yield from check_not_emptied(templates, final)
+
+    check_final_template(bucket, check)
 
 
 @jsii.implements(IAspect)

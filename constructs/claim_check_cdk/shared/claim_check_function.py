@@ -23,9 +23,11 @@ from claim_check.settings import SETTING_PREFIX, OutboxSettings, ProducerSetting
 from claim_check_cdk._compat import setting
 from claim_check_cdk.rules.findings import Finding, check_final_template
 from claim_check_cdk.rules.imports import check_imports, modules_loaded
+from claim_check_cdk.rules.services import SENDING_KEY_ACTIONS, check_log_group_key
 from claim_check_cdk.rules.template import Templates
 from claim_check_cdk.shared import likely_secrets, wheels
-from claim_check_cdk.shared.acknowledgements import ALL_RESOURCES, acknowledge
+from claim_check_cdk.shared.acknowledgements import ALL_RESOURCES, acknowledge, acknowledge_arn
+from claim_check_cdk.shared.argument_types import as_path
 from claim_check_cdk.shared.arguments import checks_arguments
 from claim_check_cdk.shared.bundling import Bundle, bundle, has_function, placeholder
 from claim_check_cdk.shared.code_folders import how_to_find, importable_names, is_root, named
@@ -35,7 +37,7 @@ from claim_check_cdk.shared.policy_size import check_policies_at_synth
 from claim_check_cdk.shared.postgres_store import PostgresStore
 from claim_check_cdk.shared.requirements import requirements_of
 from claim_check_cdk.shared.service_access import needs_resource_policy
-from claim_check_cdk.shared.validation import InvalidSettingsError, Mistake, Mistakes, describe
+from claim_check_cdk.shared.validation import InvalidSettingsError, Mistake, Mistakes, describe, is_imported
 
 CONSUMER_HANDLER: Final = "claim_check.handlers.consumer"
 BUILD_DIR_CONTEXT: Final = "claim-check:build-dir"
@@ -62,7 +64,6 @@ _OWN_OPTIONS: Final = {
     "dead_letter_queue": "leave it out",
     "ephemeral_storage_size": "pass ephemeral_storage",
     "handler": "pass handler",
-    "log_group": "pass log_retention",
     "memory_size": "pass memory_size_mib",
     "role": (
         "grant permissions to the construct's own role, or create the function yourself and pass it to add_consumer()"
@@ -85,7 +86,7 @@ class ClaimCheckFunction(Construct):
     Attributes:
         function: The underlying Lambda function.
         role: The execution role. Statements that you add to it are deployed before the function and its event sources.
-        log_group: The log group that the function writes to.
+        log_group: The log group that the function writes to. An imported one has only the members of ``ILogGroup``.
         bundle: The built asset, or a placeholder if ``aws:cdk:bundling-stacks`` excludes this stack.
     """
 
@@ -95,8 +96,8 @@ class ClaimCheckFunction(Construct):
         construct_id: str,
         *,
         handler: str = CONSUMER_HANDLER,
-        handler_package: Path | None = None,
-        requirements_lock: Path | None = None,
+        handler_package: Path | str | None = None,
+        requirements_lock: Path | str | None = None,
         environment: Mapping[str, str] | None = None,
         timeout: cdk.Duration | None = None,
         memory_size_mib: int = 512,
@@ -131,8 +132,8 @@ class ClaimCheckFunction(Construct):
                 asset includes psycopg.
             log_retention: How long CloudWatch Logs keeps the logs. Defaults to one month.
             function_options: Additional arguments for ``aws_lambda.Function``, such as ``vpc``, ``layers``,
-                ``architecture``, or ``runtime`` (Python 3.11 or newer). By default, the function runs Python 3.14 on
-                arm64, outside a VPC.
+                ``architecture``, ``runtime`` (Python 3.11 or newer), or ``log_group``, which keeps its own retention.
+                By default, the function runs Python 3.14 on arm64, outside a VPC.
 
         Raises:
             InvalidSettingsError: One or more arguments are invalid. The message lists each one with its fix.
@@ -149,9 +150,10 @@ class ClaimCheckFunction(Construct):
         }
         if ":" in handler:
             handler = ".".join(module_and_function(handler))
+        handler_package = as_path(handler_package)
         folder = handler_package and named(handler_package)
         root = folder if folder and is_root(folder, modules_loaded(handler, environment or {})) else None
-        requirements = requirements_lock or (requirements_of(root) if root else None)
+        requirements = as_path(requirements_lock) or (requirements_of(root) if root else None)
         _check(mistakes, handler, handler_package, requirements, options, as_root=root is not None)
         mistakes.raise_all()
         options["environment"] = {**(options.get("environment") or {}), **(environment or {})}
@@ -167,9 +169,10 @@ class ClaimCheckFunction(Construct):
             postgres=store is not None,
         )
         self.node.add_metadata(_SOURCES_METADATA, dict(self.bundle.sources))
-        self.log_group = logs.LogGroup(
+        self.log_group: logs.LogGroup = options.pop("log_group", None) or logs.LogGroup(
             self, "LogGroup", retention=log_retention, removal_policy=cdk.RemovalPolicy.RETAIN_ON_UPDATE_OR_DELETE
         )
+        check_final_template(self.log_group, self._check_log_group)
         self.role = self._make_role(tracing=tracing, in_vpc=options.get("vpc") is not None)
         self.function = lambda_.Function(
             self,
@@ -189,6 +192,8 @@ class ClaimCheckFunction(Construct):
         if cdk.Stack.of(self).bundling_required and (folder or requirements):
             self._check_size(self.bundle.size(), "handler_package" if requirements is None else "requirements_lock")
             self._warn_of_old_boto3()
+            for problem in self.bundle.warnings:
+                cdk.Annotations.of(self).add_warning_v2("claim-check:dependencies", problem)
             if warning := likely_secrets.warning_about(self.bundle.own_files):
                 cdk.Annotations.of(self).add_warning_v2("claim-check:likely-secret", warning)
             self._check_imports_at_synth(handler, requirements)
@@ -238,6 +243,11 @@ class ClaimCheckFunction(Construct):
 
         check_final_template(self.function, check)
 
+    def _check_log_group(self, templates: Templates) -> Iterator[Finding]:
+        resource = templates.resource_of(self.log_group)
+        if resource is not None:
+            yield from check_log_group_key(templates, resource)
+
     def _warn_of_old_boto3(self) -> None:
         versions = wheels.versions_in(self.bundle.path)
         problems = [wheels.unsupported(name, versions[name]) for name in ("boto3", "botocore") if name in versions]
@@ -274,6 +284,9 @@ class ClaimCheckFunction(Construct):
         policies = {
             "Logs": _allow(["logs:CreateLogStream", "logs:PutLogEvents"], self.log_group.log_group_arn),
         }
+        if log_key := getattr(self.log_group.node.default_child, "kms_key_id", None):
+            through_logs = {"StringEquals": {"kms:ViaService": f"logs.{cdk.Stack.of(self).region}.amazonaws.com"}}
+            policies["LogKey"] = _allow(list(SENDING_KEY_ACTIONS), log_key, conditions=through_logs)
         reasons = []
         if tracing:
             policies["Tracing"] = _allow(["xray:PutTelemetryRecords", "xray:PutTraceSegments"], "*")
@@ -286,6 +299,8 @@ class ClaimCheckFunction(Construct):
         role = iam.Role(self, "Role", assumed_by=iam.ServicePrincipal("lambda.amazonaws.com"), inline_policies=policies)
         if reasons and role.node.default_child is not None:
             acknowledge(role.node.default_child, *ALL_RESOURCES, reason=" ".join(reasons))
+        if is_imported(self.log_group):
+            acknowledge_arn(role, self.log_group.log_group_arn, reason="The log streams of the function's log group.")
         return role
 
 
@@ -414,6 +429,14 @@ def _check_options(mistakes: Mistakes, options: Mapping[str, Any]) -> None:
         repr(options["architecture"]),
         "must be a lambda_.Architecture",
         "use lambda_.Architecture.ARM_64 or X86_64",
+    )
+    log_group = options.get("log_group")
+    mistakes.require(
+        log_group is None or hasattr(log_group, "log_group_arn"),
+        "log_group",
+        repr(log_group),
+        "must be a logs.ILogGroup",
+        "pass a logs.LogGroup, or import one with logs.LogGroup.from_log_group_name()",
     )
     runtime = options["runtime"]
     is_runtime = isinstance(runtime, lambda_.Runtime)

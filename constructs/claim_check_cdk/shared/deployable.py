@@ -3,14 +3,15 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
+from dataclasses import replace
 from typing import Final
 
 from aws_cdk import aws_lambda as lambda_
 
 from claim_check import settings
 from claim_check.environment import Settings
-from claim_check_cdk.rules.findings import Finding, check_final_template, errors_if_declared
-from claim_check_cdk.rules.functions import check_settings
+from claim_check_cdk.rules.findings import Finding, Severity, check_final_template, errors_if_declared
+from claim_check_cdk.rules.functions import check_settings, check_variables_size, exceeds_limit_as_text
 from claim_check_cdk.rules.settings import check_deployments
 from claim_check_cdk.rules.template import Resource, Templates
 from claim_check_cdk.shared.policy_size import check_policies_at_synth as check_policies_at_synth  # noqa: PLC0414 - copied constructs import it from here
@@ -48,6 +49,9 @@ def check_settings_at_synth(
         if resource is not None:
             findings = check_settings(resource, kinds, is_configured=is_configured)
             yield from errors_if_declared(findings, check_declared(resource))
+            for finding in check_variables_size(resource):
+                is_error = exceeds_limit_as_text(resource.without_overrides())
+                yield replace(finding, severity=Severity.ERROR_BY_DEFAULT) if is_error else finding
 
     check_final_template(function, check)
     check_final_template(function, check_deployments)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from typing import Any, Final
 
 from aws_cdk import Duration, RemovalPolicy, Stack
@@ -12,10 +12,13 @@ from aws_cdk import aws_lambda as lambda_
 from aws_cdk import aws_sqs as sqs
 from constructs import Construct
 
+from claim_check_cdk.rules.bucket_events import check_pattern
+from claim_check_cdk.rules.findings import Finding, check_final_template
+from claim_check_cdk.rules.template import Templates
 from claim_check_cdk.shared.acknowledgements import acknowledge
 from claim_check_cdk.shared.claim_check_function import ClaimCheckFunction
 from claim_check_cdk.shared.durations import EVENTBRIDGE_DELIVERY_SECONDS
-from claim_check_cdk.shared.service_access import let_service_encrypt, let_service_send
+from claim_check_cdk.shared.service_access import grant_key, let_service_encrypt, let_service_send
 
 EVENTS_SERVICE: Final = "events.amazonaws.com"
 _RETRIES: Final = 185
@@ -84,6 +87,12 @@ class EventRule(Construct):
         for receiver in (dead_letter_queue, queue):
             if receiver is not None:
                 let_service_send(receiver, service=EVENTS_SERVICE, source_arn=source, account=account)
+        check_final_template(self, self._check_pattern)
+
+    def _check_pattern(self, templates: Templates) -> Iterator[Finding]:
+        final = templates.resource_of(self.rule)
+        if final is not None:
+            yield from check_pattern(templates, final)
 
 
 def _name_or_arn(bus: events.IEventBus, stack: Stack) -> str:
@@ -113,7 +122,7 @@ class ScheduledFunction:
         if store := function.get("store"):
             store.reserve(scope, 1)
         if encryption_key is not None:  # Lambda sends failed runs to the queue under the function's own role.
-            encryption_key.grant(self.construct, "kms:Decrypt", "kms:GenerateDataKey")
+            grant_key(self.construct, encryption_key, "kms:Decrypt", "kms:GenerateDataKey")
         self.schedule = EventRule(
             scope,
             "Schedule",

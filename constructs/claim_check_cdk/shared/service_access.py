@@ -9,11 +9,12 @@ from aws_cdk import Annotations, IResource, Stack
 from aws_cdk import aws_iam as iam
 from aws_cdk import aws_kms as kms
 from aws_cdk import aws_sqs as sqs
-from constructs import Construct
+from constructs import Construct, IConstruct
 
 from claim_check_cdk.rules.findings import Finding, check_final_template
-from claim_check_cdk.rules.resource_policies import AWS_MANAGED_SQS_KEY, check_service_can_send
+from claim_check_cdk.rules.services import AWS_MANAGED_KEYS, AWS_MANAGED_SQS_KEY, check_service_can_send
 from claim_check_cdk.rules.template import Templates
+from claim_check_cdk.shared.acknowledgements import acknowledge_arn, owner_of_policies
 from claim_check_cdk.shared.tokens import known
 from claim_check_cdk.shared.validation import Mistakes, is_imported
 
@@ -73,8 +74,26 @@ def with_key(grant: iam.Grant, grantee: iam.IGrantable, key: kms.IKey | None, *a
     """A grant, and the use of the key that encrypts the resource, if there is one."""
     if key is None or not actions:
         return grant
+    return grant.combine(grant_key(grantee, key, *actions))
+
+
+def grant_key(grantee: iam.IGrantable, key: kms.IKey, *actions: str) -> iam.Grant:
+    """Allow the use of a key, even if it is imported by its alias: without a feature flag, the CDK drops that grant."""
     needs_resource_policy(grantee, key, *actions)
-    return grant.combine(key.grant(grantee, *actions))
+    grant = key.grant(grantee, *actions)
+    is_alias = is_imported(key) and key.key_arn.endswith(f":{key.key_id}")
+    if not is_alias:
+        return grant
+    any_key = Stack.of(key).format_arn(service="kms", resource="key", resource_name="*")
+    if not grant.success and not key.key_id.startswith(AWS_MANAGED_KEYS):  # whose policies allow the whole account
+        has_alias = {"ForAnyValue:StringEquals": {"kms:ResourceAliases": key.key_id}}
+        grant = iam.Grant.add_to_principal(
+            grantee=grantee, actions=list(actions), resource_arns=[any_key], conditions=has_alias
+        )
+    owner = owner_of_policies(grantee)
+    if owner is not None:
+        acknowledge_arn(owner, any_key, reason="A condition limits the statement to the key with one alias.")
+    return grant
 
 
 def let_service_send(queue: sqs.IQueue, *, service: str, source_arn: str, account: str | None = None) -> None:
@@ -96,7 +115,9 @@ def let_service_send(queue: sqs.IQueue, *, service: str, source_arn: str, accoun
     def check(templates: Templates) -> Iterator[Finding]:
         resource = templates.resource_of(queue)
         if resource is not None:
-            yield from check_service_can_send(templates, resource, service)
+            yield from check_service_can_send(
+                templates, resource, service, knows_key=queue.encryption_master_key is not None
+            )
 
     check_final_template(queue, check)
 
@@ -133,12 +154,17 @@ def let_service_encrypt(
         resources=["*"],  # in a key's policy this is the key itself
         conditions=_only(source_arn, account),
     )
+    add_to_key_policy(scope, key, statement, service=service)
+
+
+def add_to_key_policy(scope: IConstruct, key: kms.IKey, statement: iam.PolicyStatement, *, service: str) -> None:
+    """Add the statement that lets a service send with a key, or warn if the key is imported."""
     if not key.add_to_resource_policy(statement).statement_added:
         Annotations.of(scope).add_warning_v2(
             f"claim-check:key-policy:{service}",
             f"encryption_key '{key.node.path}' is imported, so this app can't change its policy. The policy must "
             f"allow {service} to call kms:Decrypt and kms:GenerateDataKey, or no messages arrive: "
-            f"{Stack.of(scope).to_json_string(statement.to_statement_json())}",
+            f"{json.dumps(statement.to_statement_json(), separators=(',', ':'))}",
         )
 
 

@@ -238,7 +238,7 @@ def test_current_code_reaches_former_names_only_through_the_hooks() -> None:
 FOR_A_QUEUE = {
     "claim_check": "backoff limits object_keys",
     "claim_check_cdk.pipeline": "retained_for_queues retention_plan",
-    "claim_check_cdk.rules": "findings queues resource_policies retention template",
+    "claim_check_cdk.rules": "deployed_names findings queues resource_policies retention services template",
     "claim_check_cdk.shared": (
         "acknowledgements argument_types arguments durations registry service_access tokens validation"
     ),

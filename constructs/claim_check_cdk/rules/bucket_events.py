@@ -1,0 +1,85 @@
+"""Rules for the way from a bucket to a queue: its notifications, and the EventBridge rules."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator
+from typing import Final
+
+from aws_cdk import Token
+
+from claim_check.limits import (
+    EVENTBRIDGE_MAX_WILDCARD_RULES,
+    EVENTBRIDGE_PATTERN_CHARACTERS,
+    S3_NOTIFICATIONS_PER_BUCKET,
+)
+from claim_check_cdk.rules.deployed_names import sample_of
+from claim_check_cdk.rules.findings import Finding, rule
+from claim_check_cdk.rules.template import Resource, Templates, parse_json
+
+_NOTIFICATIONS: Final = "NotificationConfiguration"
+
+
+@rule
+def check_notifies_event_bridge(templates: Templates, bucket: Resource) -> Iterator[Finding]:
+    """A bucket sends its events to EventBridge, by its own property or by the CDK's custom resource."""
+    custom = [
+        resource.raw(f"{_NOTIFICATIONS}.EventBridgeConfiguration") is not None
+        for resource in templates.of_type("Custom::S3BucketNotifications")
+        if resource.raw("BucketName") == bucket.reference()
+    ]
+    name = f"{_NOTIFICATIONS}.EventBridgeConfiguration"
+    is_enabled = bucket.raw(name) is not None and bucket.get(f"{name}.EventBridgeEnabled", default=True)
+    if not is_enabled and not any(custom):
+        limit = "must be on, or its files never reach the queue"
+        fix = f"add to the bucket's {_NOTIFICATIONS} instead of replacing it"
+        yield Finding("event-source", bucket, "EventBridge notifications = off", limit, fix)
+
+
+def check_name(bucket: Resource, expected: object) -> Iterator[Finding]:
+    """A bucket has the name by which another stack refers to it."""
+    if bucket.raw("BucketName") != expected:
+        limit = "must be the name that its construct was given, or its files never reach the queue"
+        yield Finding("event-source", bucket, f"BucketName = {bucket.raw('BucketName')}", limit, "pass bucket_name")
+
+
+@rule
+def check_notification_count(bucket: Resource) -> Iterator[Finding]:
+    """S3 accepts the number of a bucket's notifications."""
+    count = sum(len(bucket.objects(f"{_NOTIFICATIONS}.{kind}Configurations")) for kind in ("Lambda", "Queue", "Topic"))
+    if count > S3_NOTIFICATIONS_PER_BUCKET:
+        limit = f"S3 allows {S3_NOTIFICATIONS_PER_BUCKET}, and an S3Ingest needs several for each filter"
+        fix = "pass fewer filters, or set through='eventbridge'"
+        yield Finding("quota", bucket, f"{count} notifications", limit, fix)
+
+
+def check_pattern(templates: Templates, event_rule: Resource) -> Iterator[Finding]:
+    """EventBridge accepts the size of a rule's pattern, and its wildcards."""
+    size = len(sample_of(event_rule.template, _pattern_of(event_rule)))
+    if size > EVENTBRIDGE_PATTERN_CHARACTERS:
+        limit = f"EventBridge allows {EVENTBRIDGE_PATTERN_CHARACTERS} by default"
+        fix = "select fewer prefixes or values, or have AWS raise the quota and acknowledge this finding"
+        yield Finding("quota", event_rule, f"EventPattern has about {size} characters", limit, fix)
+    if not _has_wildcard(event_rule):
+        return
+    with_wildcards = filter(_has_wildcard, templates.of_type(event_rule.type))
+    on_its_bus = [other for other in with_wildcards if _bus_of(other) == _bus_of(event_rule)]
+    if len(on_its_bus) > EVENTBRIDGE_MAX_WILDCARD_RULES:
+        limit = f"EventBridge allows {EVENTBRIDGE_MAX_WILDCARD_RULES}"
+        fix = "a prefix with a suffix needs a wildcard, so leave out the suffix, or use fewer buckets"
+        yield Finding("quota", on_its_bus[-1], f"{len(on_its_bus)} rules with wildcards on its event bus", limit, fix)
+
+
+def _pattern_of(event_rule: Resource) -> str:
+    return json.dumps(parse_json(event_rule.raw("EventPattern")), separators=(",", ":"), ensure_ascii=False)
+
+
+def _has_wildcard(event_rule: Resource) -> bool:
+    return '{"wildcard":' in _pattern_of(event_rule)
+
+
+def _bus_of(event_rule: Resource) -> tuple[str, str]:
+    """Stacks without an account and a Region may be deployed to different ones."""
+    stack = event_rule.template.stack
+    is_anywhere = Token.is_unresolved(stack.account) or Token.is_unresolved(stack.region)
+    return stack.node.path if is_anywhere else stack.environment, str(event_rule.raw("EventBusName") or "default")

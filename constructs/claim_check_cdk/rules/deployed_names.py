@@ -1,0 +1,94 @@
+"""The names and ARNs that resources will have, as far as a template shows them."""
+
+from __future__ import annotations
+
+import re
+from itertools import product
+from typing import Final, NamedTuple
+
+from claim_check_cdk.rules.template import PLACEHOLDER, Resource, Template
+
+
+class _Naming(NamedTuple):
+    """``arn`` is what follows the partition; ``longest`` is the length to which CloudFormation cuts a name."""
+
+    name_property: str
+    arn: str
+    longest: int
+
+
+_TABLE: Final = _Naming("TableName", "dynamodb:{region}:{account}:table/{name}", 255)
+_NAMINGS: Final = {
+    "AWS::DynamoDB::GlobalTable": _TABLE,
+    "AWS::DynamoDB::Table": _TABLE,
+    "AWS::Events::EventBus": _Naming("Name", "events:{region}:{account}:event-bus/{name}", 256),
+    "AWS::IAM::Role": _Naming("RoleName", "iam::{account}:role/{name}", 64),
+    "AWS::KMS::Key": _Naming("KeyId", "kms:{region}:{account}:key/{name}", 36),
+    "AWS::S3::Bucket": _Naming("BucketName", "s3:::{name}", 63),
+    "AWS::SNS::Topic": _Naming("TopicName", "sns:{region}:{account}:{name}", 256),
+    "AWS::SQS::Queue": _Naming("QueueName", "sqs:{region}:{account}:{name}", 80),
+}
+
+_RANDOM_SUFFIX: Final = "x" * 12
+_SAMPLES: Final = {"AWS::Partition": "aws", "AWS::Region": "us-east-1", "AWS::AccountId": "123456789012"}
+_WILDCARDS: Final = {"*": ".*", "?": "."}
+
+
+def arn_of(resource: Resource) -> str:
+    """The placeholder of a resource's ARN."""
+    return resource.reference() if resource.type == "AWS::SNS::Topic" else resource.reference("Arn")
+
+
+def spelled_arns(resource: Resource) -> set[str]:
+    """The ways in which a policy can write the ARN of a resource."""
+    naming = _NAMINGS[resource.type]
+    template = resource.template
+    names = {resource.reference(), resource.reference(naming.name_property), resource.raw(naming.name_property)}
+    parts = product(
+        template.spellings_of("AWS::Partition") | {"aws"},
+        template.spellings_of("AWS::Region"),
+        template.spellings_of("AWS::AccountId"),
+        names - {None},
+    )
+    spelled = {
+        f"arn:{partition}:{naming.arn.format(region=region, account=account, name=name)}"
+        for partition, region, account, name in parts
+    }
+    return {arn_of(resource), *spelled}
+
+
+def matches(arn: str, pattern: object) -> bool:
+    """Whether a resource pattern of a policy matches an ARN. Placeholders match only themselves."""
+    pieces = re.findall(rf"{PLACEHOLDER.pattern}|.", str(pattern))
+    return re.fullmatch("".join(_WILDCARDS.get(piece) or re.escape(piece) for piece in pieces), arn) is not None
+
+
+def sample_of(template: Template, value: object) -> str:
+    """A string about as long as the deployed value. A part of unknown length, such as a parameter, counts as empty."""
+    return PLACEHOLDER.sub(lambda match: _sample_of_placeholder(template, match[0]), str(value))
+
+
+def _sample_of_placeholder(template: Template, placeholder: str) -> str:
+    resource = template.templates.referenced(placeholder, *_NAMINGS)
+    if resource is None:
+        if placeholder == template.flatten({"Ref": "AWS::StackName"}):
+            return _stack_name(template)
+        return next((text for name, text in _SAMPLES.items() if placeholder == template.flatten({"Ref": name})), "")
+    naming = _NAMINGS[resource.type]
+    home = resource.template
+    generated = f"{_stack_name(home)}-{resource.logical_id}-{_RANDOM_SUFFIX}"[: naming.longest]
+    name = sample_of(home, resource.raw(naming.name_property) or generated)
+    region = sample_of(home, home.flatten(home.stack.resolve(home.stack.region)))
+    account = _SAMPLES["AWS::AccountId"]
+    if placeholder == arn_of(resource):
+        return f"arn:aws:{naming.arn.format(region=region, account=account, name=name)}"
+    if resource.type == "AWS::SQS::Queue" and placeholder != resource.reference("QueueName"):
+        return f"https://sqs.{region}.amazonaws.com/{account}/{name}"
+    return name
+
+
+def _stack_name(template: Template) -> str:
+    if template.parent is None:
+        return template.stack.stack_name
+    (holder,) = (key for key, nested in template.parent.nested.items() if nested is template)
+    return f"{_stack_name(template.parent)}-{holder}-{_RANDOM_SUFFIX}"

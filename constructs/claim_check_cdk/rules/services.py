@@ -1,0 +1,97 @@
+"""Rules for what AWS services must be allowed: to send to a queue or a topic, and to use its key."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from fnmatch import fnmatchcase
+from typing import Any, Final
+
+from claim_check_cdk.rules.findings import Finding, rule
+from claim_check_cdk.rules.resource_policies import covers, principals_of, statements_on
+from claim_check_cdk.rules.template import Resource, Templates, UnknownValueError
+
+AWS_MANAGED_KEYS: Final = "alias/aws/"
+"""How the aliases of AWS managed keys begin. Their policies can't be changed, and allow no other service."""
+
+AWS_MANAGED_SQS_KEY: Final = f"{AWS_MANAGED_KEYS}sqs"
+CLOUDWATCH: Final = "cloudwatch.amazonaws.com"
+KEY: Final = "AWS::KMS::Key"
+
+SENDING_KEY_ACTIONS: Final = ("kms:Decrypt", "kms:GenerateDataKey")
+"""What a sender needs on the key of a queue or a topic."""
+
+
+@rule
+def check_service_can_send(
+    templates: Templates, queue: Resource, service: str, *, knows_key: bool
+) -> Iterator[Finding]:
+    """The key and the policy of a queue let a service, such as ``sns.amazonaws.com``, deliver to it.
+
+    ``knows_key`` says that the construct has a key, and so has warned if that is imported.
+    """
+    limit = f"must let {service} send, or its events never arrive"
+    if not _allows(statements_on(templates, queue), service, "sqs:SendMessage"):
+        fix = "add statements with add_to_resource_policy() instead of replacing the policy"
+        yield Finding("permissions", queue, "its policy has no statement for the service", limit, fix)
+    fix = "leave the key out (SSE-SQS), or pass a customer managed key as encryption_key"
+    yield from _check_key(templates, queue, service, limit=limit, fix=fix, knows_key=knows_key)
+
+
+@rule
+def check_alarms_can_publish(templates: Templates, topic: Resource, *, knows_key: bool) -> Iterator[Finding]:
+    """The key and the policy of a topic let CloudWatch publish. The default policy does."""
+    limit = f"must let {CLOUDWATCH} publish, or no alarm notifies anyone"
+    statements = list(statements_on(templates, topic))
+    if statements and not _allows(statements, CLOUDWATCH, "sns:Publish"):
+        fix = f"allow {CLOUDWATCH} to call sns:Publish in that policy, or create the topic with enforce_ssl=True"
+        yield Finding("permissions", topic, "its policy has no statement for the service", limit, fix)
+    fix = "pass a customer managed key as the topic's master_key"
+    yield from _check_key(templates, topic, CLOUDWATCH, limit=limit, fix=fix, knows_key=knows_key)
+
+
+@rule
+def check_log_group_key(templates: Templates, log_group: Resource) -> Iterator[Finding]:
+    """CloudWatch Logs can use the key of a log group. The CDK doesn't grant this."""
+    key = _key_named(templates, log_group.raw("KmsKeyId"))
+    if key is not None and not _allows(statements_on(templates, key), "logs.*amazonaws.com", "kms:Encrypt"):
+        limit = "must let CloudWatch Logs use it, or the log group can't be created"
+        fix = 'call key.grant_encrypt_decrypt(iam.ServicePrincipal(f"logs.{stack.region}.amazonaws.com"))'
+        yield Finding("permissions", log_group, f"KmsKeyId = '{key.construct.node.path}'", limit, fix)
+
+
+def _check_key(
+    templates: Templates, resource: Resource, service: str, *, limit: str, fix: str, knows_key: bool
+) -> Iterator[Finding]:
+    name = resource.raw("KmsMasterKeyId")
+    if name is None:
+        return
+    _, managed, owner = str(name).partition(AWS_MANAGED_KEYS)
+    key = _key_named(templates, name)
+    if managed:
+        yield Finding("permissions", resource, f"KmsMasterKeyId = {managed}{owner}", limit, fix)
+    elif key is not None:
+        statements = list(statements_on(templates, key))
+        missing = [action for action in SENDING_KEY_ACTIONS if not _allows(statements, service, action)]
+        if missing:
+            fix = f"allow the service to call {' and '.join(missing)} in the key's policy"
+            yield Finding("permissions", resource, f"KmsMasterKeyId = '{key.construct.node.path}'", limit, fix)
+    elif not knows_key:
+        raise UnknownValueError(resource, f"the permission of {service} on its key")
+
+
+def _key_named(templates: Templates, name: object) -> Resource | None:
+    """The key of this app that an ID, an ARN or an alias names."""
+    for alias in templates.of_type("AWS::KMS::Alias"):
+        if str(name).rpartition(":")[2] in {alias.reference(), alias.raw("AliasName")}:
+            return templates.referenced(alias.raw("TargetKeyId"), KEY)
+    return templates.referenced(name, KEY)
+
+
+def _allows(statements: Iterable[dict[str, Any]], service: str, action: str) -> bool:
+    """Whether some statement allows an action to a service, whose name can have wildcards. Conditions are ignored."""
+    return any(
+        "*" in principals_of(statement, "AWS")
+        or any(fnmatchcase(name, service) for name in principals_of(statement, "Service"))
+        for statement in statements
+        if statement.get("Effect") == "Allow" and covers(statement, action)
+    )

@@ -1,0 +1,61 @@
+"""Refers to a bucket of another stack by its name, so that its stack may depend on this one.
+
+See `docs/internals/decisions.md#a-drop-bucket-in-another-stack-is-named-not-referenced`.
+"""
+
+from __future__ import annotations
+
+from aws_cdk import Aws, Stack, Stage
+from aws_cdk import aws_s3 as s3
+from constructs import Construct
+
+from claim_check_cdk.shared.acknowledgements import has_strong_references
+from claim_check_cdk.shared.validation import validate_at_synth
+
+
+def refer_by_name(scope: Construct, bucket: s3.IBucket) -> s3.IBucket:
+    """The bucket imported by its name, if another stack of this account and Region names it; otherwise the bucket."""
+    cfn = bucket.node.default_child
+    stack = _outermost(Stack.of(scope))
+    home = _outermost(Stack.of(bucket))
+    is_neighbor = home is not stack and home.environment == stack.environment and Stage.of(home) is Stage.of(stack)
+    if not isinstance(cfn, s3.CfnBucket) or not is_neighbor:
+        return bucket
+    name = _portable(cfn.stack.resolve(cfn.bucket_name))
+    if name is None:
+        return bucket
+    if has_strong_references(stack) and cfn.stack is home:
+        # Stacks that version 0.4 deployed import these, and CloudFormation can't remove an export that is in use.
+        home.export_value(bucket.bucket_name)
+        home.export_value(bucket.bucket_arn)
+
+    def keep_order() -> list[str]:
+        if not _depends_on(home, stack):
+            stack.add_dependency(home, "It loads files from a bucket of that stack.")
+        return []
+
+    validate_at_synth(scope, keep_order)  # Only then has the CDK turned references into dependencies.
+    return s3.Bucket.from_bucket_attributes(scope, "Named", bucket_name=name, encryption_key=bucket.encryption_key)
+
+
+def _portable(resolved: object) -> str | None:
+    """A name as a string that means the same in each stack of an account and a Region; None if there is none."""
+    match resolved:
+        case str():
+            return resolved
+        case {"Ref": "AWS::AccountId"}:
+            return Aws.ACCOUNT_ID
+        case {"Ref": "AWS::Region"}:
+            return Aws.REGION
+        case {"Fn::Join": [str(separator), list(parts)]}:
+            names = [_portable(part) for part in parts]
+            return None if None in names else separator.join(map(str, names))
+    return None
+
+
+def _outermost(stack: Stack) -> Stack:
+    return stack if stack.nested_stack_parent is None else _outermost(stack.nested_stack_parent)
+
+
+def _depends_on(stack: Stack, other: Stack) -> bool:
+    return any(needed is other or _depends_on(needed, other) for needed in stack.dependencies)

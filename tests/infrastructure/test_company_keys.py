@@ -1,0 +1,145 @@
+"""A company's own topic, key, and log group: each works, or synthesis says why it wouldn't."""
+
+import aws_cdk as cdk
+import pytest
+from aws_cdk import aws_events as events
+from aws_cdk import aws_iam as iam
+from aws_cdk import aws_kms as kms
+from aws_cdk import aws_logs as logs
+from aws_cdk import aws_sns as sns
+from aws_cdk.assertions import Annotations, Match, Template
+
+from claim_check_cdk import AlarmTopic, ClaimCheckPipeline, DlqMonitor, InvalidSettingsError, Outbox
+from tests.infrastructure.test_final_template import cfn_at, new_stack, pipeline, rules_of, warnings_of
+from tests.support.templates import findings, only, resources, statements
+
+CLOUDWATCH = {"Service": "cloudwatch.amazonaws.com"}
+KEY_ARN = "arn:aws:kms:eu-west-1:111122223333:key/1234"
+
+
+def notify(topic):
+    """Give two pipelines the topic, and return their stack."""
+    stack = cdk.Stack.of(topic)
+    for name in ("Orders", "Invoices"):
+        ClaimCheckPipeline(stack, name, alarm_topic=topic)
+    return stack
+
+
+def actions_of_cloudwatch(policy):
+    return [statement["Action"] for statement in policy["Statement"] if statement["Principal"] == CLOUDWATCH]
+
+
+@pytest.mark.parametrize("own", [True, False], ids=["own topic", "AlarmTopic"])
+def test_alarms_can_publish_to_an_encrypted_topic_that_enforces_tls(own):
+    stack = new_stack()
+    key = kms.Key(stack, "Key")
+    if own:
+        notify(sns.Topic(stack, "Topic", enforce_ssl=True, master_key=key))
+    else:
+        notify(AlarmTopic(stack, "Topic", encryption_key=key).topic)
+    template = Template.from_stack(stack)
+    assert actions_of_cloudwatch(only(template, "AWS::SNS::TopicPolicy")["PolicyDocument"]) == ["sns:Publish"]
+    assert actions_of_cloudwatch(only(template, "AWS::KMS::Key")["KeyPolicy"]) == [
+        ["kms:Decrypt", "kms:GenerateDataKey*"]
+    ]
+    assert rules_of(stack) == set()
+
+
+def test_a_topic_keeps_its_default_policy():
+    stack = notify(sns.Topic(new_stack(), "Topic"))
+    assert resources(Template.from_stack(stack), "AWS::SNS::TopicPolicy") == {}
+    assert rules_of(stack) == set()
+
+
+def test_a_later_policy_that_locks_alarms_out_is_reported():
+    topic = sns.Topic(new_stack(), "Topic")
+    stack = notify(topic)
+    topic.grant_publish(iam.ServicePrincipal("budgets.amazonaws.com"))
+    assert rules_of(stack) == {"permissions"}
+
+
+def test_a_topic_key_that_cannot_be_granted_is_reported():
+    stack = new_stack()
+    notify(sns.Topic(stack, "Topic", master_key=kms.Alias.from_alias_name(stack, "Key", "alias/aws/sns")))
+    assert rules_of(stack) == {"permissions"}
+    stack = new_stack()
+    notify(sns.Topic(stack, "Topic", master_key=kms.Key.from_key_arn(stack, "Key", KEY_ARN)))
+    assert len(Annotations.from_stack(stack).find_warning("*", Match.string_like_regexp("key-policy:cloudwatch"))) == 1
+
+
+def test_an_imported_topic_gets_a_note():
+    stack = notify(sns.Topic.from_topic_arn(new_stack(), "Topic", "arn:aws:sns:eu-west-1:111122223333:alarms"))
+    assert len(Annotations.from_stack(stack).find_info("*", Match.string_like_regexp("must allow cloudwatch"))) == 1
+
+
+def key_actions_by_role(**context):
+    stack = new_stack(**context)
+    key = kms.Alias.from_alias_name(stack, "Key", "alias/company")
+    tested = pipeline(stack, encryption_key=key)
+    Outbox(stack, "Outbox", destinations={"orders": tested}, encryption_key=key)
+    DlqMonitor(stack, "Monitor", queue=tested.queue, consumer_name="Tested", encryption_key=key)
+    assert [rule for rule, _ in findings(stack) if "kms" in rule] == []
+    return {
+        name: sorted(str(one) for one in statements(policy) if "alias/company" in str(one.get("Condition")))
+        for name, policy in resources(Template.from_stack(stack), "AWS::IAM::Policy").items()
+    }
+
+
+def test_a_key_imported_by_alias_is_granted_without_the_flag_of_the_cdk():
+    granted = key_actions_by_role()
+    assert all(granted.values())
+    assert granted == key_actions_by_role(**{"@aws-cdk/aws-kms:applyImportedAliasPermissionsToPrincipal": True})
+
+
+@pytest.mark.parametrize("source", [sns.Topic, events.EventBus])
+def test_a_key_that_the_service_cannot_use_is_reported(source):
+    stack = new_stack()
+    ClaimCheckPipeline(stack, "Tested", alarms=False).subscribe(source(stack, "Source"))
+    cfn_at(stack, "Tested/Queue/Queue").add_property_override("KmsMasterKeyId", kms.Key(stack, "Key").key_arn)
+    ((name, text),) = warnings_of(stack)
+    assert (name, "kms:Decrypt and kms:GenerateDataKey" in text) == ("permissions", True)
+
+
+def test_a_key_of_the_dlq_that_the_consumer_can_only_decrypt_with_is_reported():
+    stack = new_stack()
+    key = kms.Key(stack, "Key")
+    key.grant_decrypt(pipeline(stack).function)
+    cfn_at(stack, "Tested/Queue/DeadLetterQueue").add_property_override("KmsMasterKeyId", key.key_arn)
+    ((_, text),) = warnings_of(stack)
+    assert "kms:GenerateDataKey = not allowed" in text
+
+
+@pytest.mark.parametrize("is_granted, rules", [(True, set()), (False, {"permissions"})])
+def test_a_function_writes_to_the_log_group_that_it_is_given(is_granted, rules):
+    stack = new_stack()
+    key = kms.Key(stack, "Key")
+    if is_granted:
+        key.grant_encrypt_decrypt(iam.ServicePrincipal(f"logs.{stack.region}.amazonaws.com"))
+    pipeline(stack, function_options={"log_group": logs.LogGroup(stack, "Logs", encryption_key=key)})
+    template = Template.from_stack(stack)
+    (name,) = resources(template, "AWS::Logs::LogGroup")
+    assert only(template, "AWS::Lambda::Function")["LoggingConfig"]["LogGroup"] == {"Ref": name}
+    writing, encrypting, _ = (statements(policy)[0] for policy in only(template, "AWS::IAM::Role")["Policies"])
+    assert writing["Resource"] == {"Fn::GetAtt": [name, "Arn"]}
+    assert (encrypting["Resource"], "kms:ViaService" in str(encrypting)) == (stack.resolve(key.key_arn), True)
+    assert rules_of(stack) == rules
+
+
+def test_an_imported_log_group_adds_no_finding_of_cdk_nag():
+    stack = new_stack()
+    pipeline(stack, function_options={"log_group": logs.LogGroup.from_log_group_name(stack, "Logs", "/company")})
+    assert [rule for rule, _ in findings(stack) if "IAM5" in rule] == []
+
+
+@pytest.mark.parametrize(
+    "arguments, name",
+    [
+        ({"function_options": {"log_group": "/company"}}, "log_group"),
+        ({"max_concurrency": 1}, "max_concurrency"),
+        ({"max_concurrency": 1001}, "max_concurrency"),
+    ],
+)
+def test_a_value_that_the_cdk_would_reject_is_named(arguments, name):
+    with pytest.raises(InvalidSettingsError) as caught:
+        pipeline(new_stack(), **arguments)
+    assert [mistake.argument for mistake in caught.value.mistakes] == [name]

@@ -1,0 +1,130 @@
+"""``load_from`` at the limits of Lambda and EventBridge, and with a bucket in another stack."""
+
+import json
+
+import aws_cdk as cdk
+import pytest
+from aws_cdk import aws_s3 as s3
+from aws_cdk.assertions import Template
+
+from claim_check.errors import InvalidSetting
+from claim_check.settings import ConsumerSettings, DropLocation
+from tests.infrastructure.test_final_template import (
+    STRICT,
+    cfn_at,
+    new_app,
+    new_stack,
+    pipeline,
+    rules_of,
+    warnings_of,
+    without_function,
+)
+from tests.support.templates import findings, flags, only
+
+VARIABLE = "CLAIM_CHECK_LOAD_FROM"
+REQUIRED = ConsumerSettings.to_environment(
+    consumer="orders", bucket="payloads", queue_url="q", inbox_table="inbox", inbox_ttl_seconds=86_400
+)
+
+
+def with_partners(count, *, context=None, **options):
+    stack = new_stack(**context or {})
+    tested = pipeline(stack)
+    bucket = s3.Bucket(stack, "Drops", versioned=True)
+    for number in range(count):
+        name = f"partner-{number:02}"
+        tested.load_from(bucket, prefix=f"incoming/{name}/", suffix=".csv", tenant_id=name, **options)
+    return stack
+
+
+@pytest.mark.parametrize("context", [STRICT, flags() | STRICT], ids=["without flags", "with flags"])
+def test_as_many_partners_fit_as_the_limits_page_says(context):
+    stack = with_partners(45, context=context, once_per="name")
+    assert rules_of(stack) == set()
+    assert [found for found in findings(stack) if "IAM" in found[0]] == []
+
+
+def test_a_pattern_that_is_too_long_is_reported():
+    ((name, text),) = warnings_of(with_partners(47, once_per="name"))
+    assert (name, "EventBridge allows 2048" in text) == ("quota", True)
+
+
+def test_the_variables_hold_60_partners():
+    assert rules_of(with_partners(60, once_per="name")) == {"quota"}
+
+
+def test_variables_are_measured_as_lambda_does():
+    """The names and values have only 3.5 kB, but quotes are escaped, and the bucket's name is long."""
+    texts = [text for name, text in warnings_of(with_partners(26)) if name == "settings"]
+    assert ["pass once_per" in text for text in texts] == [True]
+    assert rules_of(with_partners(20)) == {"once-per"}
+
+
+@pytest.mark.parametrize("once_per", [None, "name"])
+def test_the_consumer_reads_the_locations_that_were_added(once_per):
+    stack = new_stack()
+    tested = without_function(stack)
+    buckets = {name: s3.Bucket.from_bucket_name(stack, name, name) for name in ("drops", "lonely")}
+    locations = [
+        DropLocation("drops", "acme", "acme/", ".csv", "FileDropped", once_per),
+        DropLocation("drops", "globex", "globex/", ".csv", "FileDropped", once_per),
+        DropLocation("drops", "acme", "acme/", ".json", "Orders", None),
+        DropLocation("drops", "initech", "", ".xml", "FileDropped", once_per),
+        DropLocation("lonely", "acme", "", "", "Orders", once_per),
+    ]
+    for location in locations:
+        tested.load_from(**location._asdict() | {"bucket": buckets[location.bucket]})
+    written = tested.consumer_environment()[VARIABLE]
+    assert set(ConsumerSettings.from_environment(REQUIRED | {VARIABLE: written}).load_from) == set(locations)
+    if once_per:
+        assert written.count('"drops"') == 1
+    else:
+        fields_of_0_4 = {"bucket", "tenant_id", "prefix", "suffix", "event_type"}
+        assert all(entry.keys() <= fields_of_0_4 for entry in json.loads(written))
+
+
+@pytest.mark.parametrize("groups", ["acme", ["acme"], [{"suffix": ".csv"}], [{"tenant_by_prefix": {"a/": 1}}]], ids=str)
+def test_malformed_groups_are_rejected(groups):
+    with pytest.raises(InvalidSetting, match=VARIABLE):
+        ConsumerSettings.from_environment(REQUIRED | {VARIABLE: json.dumps([{"bucket": "drops", "groups": groups}])})
+
+
+@pytest.mark.parametrize("count, rules", [(30, set()), (31, {"quota"})])
+def test_too_many_rules_with_wildcards_are_reported(count, rules):
+    stack = new_stack()
+    for number in range(count - 1):
+        pattern = {"detail": {"key": [{"wildcard": "a*b"}]}}
+        cdk.CfnResource(stack, f"Rule{number}", type="AWS::Events::Rule", properties={"EventPattern": pattern})
+    bucket = s3.Bucket(stack, "Drops")
+    without_function(stack).load_from(bucket, prefix="a/", suffix=".csv", tenant_id="acme", once_per="name")
+    assert rules_of(stack) == rules
+
+
+def in_two_stacks(name="drops"):
+    app = new_app()
+    code, data = cdk.Stack(app, "Code"), cdk.Stack(app, "Data")
+    tested = pipeline(code)
+    tested.load_from(s3.Bucket(data, "Drops", bucket_name=name), tenant_id="acme", once_per="name")
+    return tested, code, data
+
+
+@pytest.mark.parametrize("name", ["drops", f"drops-{cdk.Aws.ACCOUNT_ID}"], ids=["literal", "with the account"])
+def test_the_stack_of_a_named_bucket_can_depend_on_the_pipeline(name):
+    tested, code, data = in_two_stacks(name)
+    cdk.CfnOutput(data, "Queue", value=tested.queue.queue.queue_url)
+    pattern = only(Template.from_stack(code), "AWS::Events::Rule")["EventPattern"]
+    assert pattern["detail"]["bucket"]["name"] == [code.resolve(name)]
+    assert (data.dependencies, code.dependencies) == ([code], [])
+    assert rules_of(data) == set()
+
+
+def test_otherwise_the_stack_of_the_bucket_comes_first_and_keeps_its_exports():
+    _, code, data = in_two_stacks()
+    assert len(Template.from_stack(data).find_outputs("*")) == 2
+    assert code.dependencies == [data]
+
+
+def test_a_name_that_an_override_changes_is_reported():
+    *_, data = in_two_stacks()
+    cfn_at(data, "Drops").add_property_override("BucketName", "other")
+    assert rules_of(data) == {"event-source"}
