@@ -378,7 +378,7 @@ def test_each_acknowledgement_of_a_pipeline(sample: Sample) -> None:
             "Serverless-LambdaStarPermissions",
         ],
         "Stack/Plain/Consumer/Function/Resource": ["Serverless-LambdaDLQ"],
-        "Stack/Plain/Consumer/Role/DefaultPolicy": [f"AwsSolutions-IAM5[Resource::<{bucket}.Arn>/payloads/*]"],
+        "Stack/Plain/Consumer/Role": [f"AwsSolutions-IAM5[Resource::<{bucket}.Arn>/payloads/*]"],
         "Stack/Plain/EventSource": ["Serverless-LambdaEventSourceMappingDestination"],
     }
     assert all(len(reason) > 40 for rules in sample.acknowledged.values() for reason in rules.values())

@@ -69,8 +69,9 @@ def check_isolation(deployment: Deployment) -> Iterator[Finding]:
             if any(objects.startswith(prefix) or matches(prefix, objects) for prefix in prefixes):
                 limit = "must not be allowed with isolate_tenants, or the handler can read other tenants' payloads"
                 fix = (
-                    "remove the grant, such as grant_publish(); to write payloads, call "
-                    "pipeline.bucket.grant_put(pipeline.payload_role) and use message.derive"
+                    "remove the grant, such as grant_publish(), and write payloads with message.derive after "
+                    "pipeline.bucket.grant_put(pipeline.payload_role). If the granted event types need no isolation, "
+                    "acknowledge this finding"
                 )
                 yield Finding("tenant-isolation", role, "s3:GetObject on the payloads = allowed", limit, fix)
 

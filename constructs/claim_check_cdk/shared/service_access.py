@@ -159,13 +159,16 @@ def let_service_encrypt(
 
 def add_to_key_policy(scope: IConstruct, key: kms.IKey, statement: iam.PolicyStatement, *, service: str) -> None:
     """Add the statement that lets a service send with a key, or warn if the key is imported."""
-    if not key.add_to_resource_policy(statement).statement_added:
-        Annotations.of(scope).add_warning_v2(
-            f"claim-check:key-policy:{service}",
-            f"encryption_key '{key.node.path}' is imported, so this app can't change its policy. The policy must "
-            f"allow {service} to call kms:Decrypt and kms:GenerateDataKey, or no messages arrive: "
-            f"{json.dumps(statement.to_statement_json(), separators=(',', ':'))}",
-        )
+    if key.add_to_resource_policy(statement).statement_added:
+        return
+    warning = (
+        f"encryption_key '{key.node.path}' is imported, so this app can't change its policy. The policy must "
+        f"allow {service} to call kms:Decrypt and kms:GenerateDataKey, or no messages arrive: "
+    )
+    # The statement has new tokens each time, so the CDK would not recognize a repetition.
+    if not any(str(entry.data).startswith(warning) for entry in scope.node.metadata):
+        needed = Stack.of(scope).to_json_string(statement.to_statement_json())
+        Annotations.of(scope).add_warning_v2(f"claim-check:key-policy:{service}", f"{warning}{needed}")
 
 
 def _only(source_arn: str | None, account: str | None) -> dict[str, dict[str, str]]:
