@@ -145,17 +145,17 @@ def test_the_acknowledged_findings_are_exactly_these(sample: Sample) -> None:
         "Documents/AccessLogs/Bucket": ["AwsSolutions-S1"],
         "Documents/Pipeline/Queue/DeadLetterQueue": ["Serverless-SQSRedrivePolicy"],
         "Documents/Pipeline/Consumer/Role/Resource": x_ray,
-        "Documents/Pipeline/Consumer/Role/DefaultPolicy": [
+        "Documents/Pipeline/Consumer/Role": [
             "AwsSolutions-IAM5[Resource::<OldClientsBucket5650BBA7.Arn>/*]",
             objects,
         ],
         "Documents/Pipeline/Consumer/Function/Resource": ["Serverless-LambdaDLQ"],
         "Documents/Pipeline/EventSource": ["Serverless-LambdaEventSourceMappingDestination"],
         "Documents/Producer/Role/Resource": x_ray,
-        "Documents/Producer/Role/DefaultPolicy": [objects],
+        "Documents/Producer/Role": [objects],
         "Documents/Producer/Function/Resource": ["Serverless-LambdaDLQ"],
         "Documents/Reconciler/Function/Role/Resource": x_ray,
-        "Documents/Reconciler/Function/Role/DefaultPolicy": [objects],
+        "Documents/Reconciler/Function/Role": [objects],
         "Documents/Reconciler/Undelivered": ["AwsSolutions-SQS3", "Serverless-SQSRedrivePolicy"],
     }
 
@@ -163,7 +163,10 @@ def test_the_acknowledged_findings_are_exactly_these(sample: Sample) -> None:
 def test_every_acknowledgement_is_needed(sample: Sample, monkeypatch: pytest.MonkeyPatch) -> None:
     """Without its acknowledgements the stack has exactly the findings that they answer, on those constructs."""
     monkeypatch.setattr(cdk.Validations, "acknowledge", lambda *_: None)
-    found = {(rule, path.removesuffix("/Resource")) for rule, path in findings(documents_stack())}
+    found = {
+        (rule, path.removesuffix("/Resource").removesuffix("/DefaultPolicy"))
+        for rule, path in findings(documents_stack())
+    }
     # cdk-nag sees by itself that a log bucket is one, if the bucket that logs there is in the same stack.
     found.add(("AwsSolutions-S1", "Documents/AccessLogs/Bucket"))
     # It sees, too, that a queue ends the chain, if a function of the same stack names it as its own.

@@ -496,16 +496,16 @@ def test_each_acknowledgement_stands_on_one_construct(sample: Sample) -> None:
     iam5 = "AwsSolutions-IAM5[Resource::<{}.Arn>/{}]"
     assert rules == {
         "Stack/Logs/Bucket": ["AwsSolutions-S1"],
-        "Stack/Writer/DefaultPolicy": [iam5.format(plain, "payloads/*")],
-        "Stack/Reader/DefaultPolicy": [iam5.format(plain, "payloads/*")],
-        "Stack/FullWriter/DefaultPolicy": [iam5.format(full, "payloads/*")],
-        "Stack/FullReader/DefaultPolicy": [iam5.format(full, "payloads/*")],
-        "Stack/Scoped/DefaultPolicy": sorted(
+        "Stack/Writer": [iam5.format(plain, "payloads/*")],
+        "Stack/Reader": [iam5.format(plain, "payloads/*")],
+        "Stack/FullWriter": [iam5.format(full, "payloads/*")],
+        "Stack/FullReader": [iam5.format(full, "payloads/*")],
+        "Stack/Scoped": sorted(
             iam5.format(plain, f"payloads/tenants/{tenant}/{kind}/*")
             for tenant in ("t-1", "t-2")
             for kind in ("A", "B")
         ),
-        "Stack/Tenant/DefaultPolicy": [iam5.format(plain, "payloads/tenants/*/A/*")],
+        "Stack/Tenant": [iam5.format(plain, "payloads/tenants/*/A/*")],
     }
 
 

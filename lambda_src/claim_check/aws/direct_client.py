@@ -175,8 +175,8 @@ class DirectClient:
             request = self._signed(operation, parameters)
             headers = {**request.headers, "User-Agent": USER_AGENT}
             add_recursion_detection_header({"headers": headers})  # Lambda counts the turns of a loop in this header
-        except (AttributeError, LookupError, TypeError) as error:  # as after a change to botocore's internals
-            raise _RejectedError("the request could not be signed") from error
+        except (AttributeError, LookupError, TypeError) as cause:  # as after a change to botocore's internals
+            raise _RejectedError("the request could not be signed") from cause
         response = self._pool.urlopen(
             "POST", self._url.path or "/", body=request.data, headers=headers, retries=False, redirect=False
         )
