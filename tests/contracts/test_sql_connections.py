@@ -126,7 +126,9 @@ def test_only_transactions_change_settings_behind_a_proxy(behind_tls, host, uses
     timeouts = []
 
     def handle(_, tx):
-        for name in ("statement_timeout", "lock_timeout", "transaction_timeout"):
+        has_whole = tx.connection.info.server_version >= 17_00_00
+        whole = "transaction_timeout" if has_whole else "idle_in_transaction_session_timeout"
+        for name in ("statement_timeout", "lock_timeout", whole):
             timeouts.extend(tx.connection.execute(f"SHOW {name}").fetchone())
 
     assert process_twice(database, handle)["Processed"] == 1

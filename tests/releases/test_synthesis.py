@@ -155,7 +155,7 @@ def replaced_own_rule(stack):
 
 def rule_that_archives_old_versions(stack):
     glacier = s3.NoncurrentVersionTransition(storage_class=s3.StorageClass.GLACIER, transition_after=ONE_DAY)
-    payloads(stack).add_lifecycle_rule(noncurrent_version_transitions=[glacier])
+    payloads(stack, versioned=True).add_lifecycle_rule(noncurrent_version_transitions=[glacier])
 
 
 def rule_for_dropped_files(stack):

@@ -34,7 +34,11 @@ def run(program, *arguments):
 run("initdb", "--auth=trust", "--encoding=utf8", "--username=postgres", "--no-sync")
 with open(os.path.join(data, "postgresql.conf"), "a") as settings:
     settings.write(f"listen_addresses = ''\nport = 5432\nunix_socket_directories = '{folder}'\n")
-run("pg_ctl", "start", "--wait")
+log = os.path.join(data, "log")
+try:
+    run("pg_ctl", "start", "--wait", "--log", log)
+except subprocess.CalledProcessError:
+    sys.exit(open(log, errors="replace").read())
 try:
     os.write(sys.stdout.fileno(), b"started\n")
     sys.stdin.read()
