@@ -120,7 +120,7 @@ def dynamodb_seconds(path: str) -> list[float]:
     def plain() -> None:
         rows = _rows(s3)
         while batch := list(islice(rows, PUTS_PER_TRANSACTION)):
-            items = [{"id": {"S": row["id"]}, "cents": {"N": row["cents"]}} for row in batch]
+            items = [{"id": {"S": f"acme#{row['id']}"}, "cents": {"N": row["cents"]}} for row in batch]
             total = {
                 "TableName": "files",
                 "Key": {"id": {"S": "file"}},
@@ -140,7 +140,7 @@ def postgres_seconds(path: str, url: str) -> list[float]:
     database(url).execute(
         b"CREATE TABLE sale (id text PRIMARY KEY, sold_on date, price numeric, quantity int, note text)"
     )
-    database(url).execute(b"CREATE TABLE loaded_file (id text, rows int)")
+    database(url).execute(b"CREATE TABLE loaded_file (tenant text, id text, rows int)")
     s3 = boto3.client("s3")
     connection = psycopg.connect(url)
 

@@ -29,7 +29,7 @@ FAIL = "SELECT 1 / 0"
 
 @pytest.fixture(scope="module", autouse=True)
 def tables(database):
-    database.execute(b"CREATE TABLE upload (id text PRIMARY KEY, bytes int)")
+    database.execute(b"CREATE TABLE upload (id text PRIMARY KEY, bytes int, tenant text)")
     database.execute(f"CREATE FUNCTION write() RETURNS void LANGUAGE sql AS $$ {INSERT} $$".encode())
 
 
@@ -264,7 +264,7 @@ def test_the_example_works_in_any_order_with_other_writes(deliver, database, ord
             connection.execute(INSERT_OTHER)
 
     def handle(tx):
-        message = SimpleNamespace(message_id="event", read=lambda: b"content")
+        message = SimpleNamespace(tenant_id="t-1", message_id="event", read=lambda: b"content")
         steps = {
             "example": lambda: load("postgres/session.py").handle(message, tx),
             "insert": lambda: tx.connection.execute(INSERT),
@@ -407,7 +407,7 @@ def test_a_savepoint_of_the_recipe_undoes_the_writes_of_others_and_its_session_n
             with suppress(ZeroDivisionError), session.begin_nested():
                 tx.connection.execute(INSERT)
                 raise ZeroDivisionError
-            session.add(recipe.Upload(id="added", bytes=1))
+            session.add(recipe.Upload(tenant="t-1", id="added", bytes=1))
 
     row, uploads = deliver(steps)
     assert (row.state, uploads) == ("COMPLETED", ["added"])

@@ -40,7 +40,9 @@ Handler = Callable[[Message, Transaction], object]
 @pytest.fixture(scope="module", autouse=True)
 def tables(database: Database) -> None:
     """Tables of an application."""
-    database.execute(b"CREATE TABLE upload (id text, bytes int, UNIQUE (id) DEFERRABLE INITIALLY DEFERRED)")
+    database.execute(
+        b"CREATE TABLE upload (id text, bytes int, tenant text, UNIQUE (id) DEFERRABLE INITIALLY DEFERRED)"
+    )
     database.execute(b"CREATE TABLE total (id int PRIMARY KEY, uploads int)")
     database.execute(b"INSERT INTO total VALUES (1, 0)")
 
@@ -192,7 +194,7 @@ def test_handlers_use_pipelines_copy_and_cursors_of_the_server(pipeline: Pipelin
 
     def copied(message: Message, tx: Transaction) -> None:
         message.read()
-        with tx.connection.cursor().copy("COPY upload FROM STDIN") as copy:
+        with tx.connection.cursor().copy("COPY upload (id, bytes) FROM STDIN") as copy:
             copy.write_row(("c", 1))
         with tx.connection.cursor("names") as cursor:
             assert len(cursor.execute("SELECT id FROM upload").fetchmany(2)) == 2

@@ -59,7 +59,7 @@ def test_your_own_image_consumes_a_pipeline(tmp_path: Path) -> None:
     assert function["PackageType"] == "Image"
     assert function["Environment"]["Variables"]["CLAIM_CHECK_CONSUMER"] == "Scans"
     scans = load("own_function/function/scans.py")
-    assert testing.run(scans.handle, b"scan").rows("scans") == [{"id": "event-1", "size": 4}]
+    assert testing.run(scans.handle, b"scan").rows("scans") == [{"id": "tenant-1#event-1", "size": 4}]
 
 
 def actions(template: dict[str, Any], kinds: str, about: str) -> set[str]:
@@ -230,7 +230,7 @@ def test_whole_payloads() -> None:
         (example.count_rows, b"article\r\ntea\r\nmilk", {"rows": 2}),
         (example.list_archive, documents.archive(), {"names": ["first.txt", "scan.bin", "last.txt"]}),
     ]:
-        assert testing.run(handler, content).rows("files") == [{"id": "event-1", **row}]
+        assert testing.run(handler, content).rows("files") == [{"id": "tenant-1#event-1", **row}]
 
 
 @pytest.mark.slow

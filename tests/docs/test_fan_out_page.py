@@ -41,7 +41,9 @@ def test_one_event_reaches_three_pipelines_and_the_one_that_fails_is_redriven_al
         sent = run_command(aws, "send", str(order), *event, **json.loads(stack.outputs["Publisher"]))
         assert sent.returncode == 0, sent.stderr
         shipping, variables = function_of(aws, "Shipping")
-        wait_until(lambda: results(aws, variables) == {"invoice#order-1", "order#order-1"}, what="the other two")
+        wait_until(
+            lambda: results(aws, variables) == {"invoice#shop-1#order-1", "order#shop-1#order-1"}, what="the other two"
+        )
 
         def dead_lettered() -> str:
             status = json.loads(run_command(aws, "status", "--json").stdout)
@@ -55,7 +57,7 @@ def test_one_event_reaches_three_pipelines_and_the_one_that_fails_is_redriven_al
         )
         done = run_command(aws, "dlq", "redrive", "--go", "--consumer", "Shipping")
         assert done.returncode == 0, done.stdout + done.stderr
-        assert results(aws, variables) == {"invoice#order-1", "order#order-1", "shipment#order-1"}
+        assert results(aws, variables) == {"invoice#shop-1#order-1", "order#shop-1#order-1", "shipment#shop-1#order-1"}
         assert dead_lettered() == ""
 
         # An event that SNS could not deliver to one pipeline is sent to it as the runbook says.
@@ -66,4 +68,4 @@ def test_one_event_reaches_three_pipelines_and_the_one_that_fails_is_redriven_al
         target = ("--consumer", "Shipping", "--dlq-url", undelivered, "--to", queue)
         done = run_command(aws, "dlq", "redrive", "--go", *target)
         assert done.returncode == 0, done.stdout + done.stderr
-        assert "shipment#order-2" in results(aws, variables)
+        assert "shipment#shop-1#order-2" in results(aws, variables)

@@ -86,7 +86,7 @@ def test_cloudformation_deploys_it_without_the_cdk(embedded_aws: EmbeddedAws, ma
         Event(tenant_id="t-1", event_type="OrdersUploaded", message_id="orders", payload=file, content_type="text/csv")
     )
     rows = wait_until(lambda: aws.dynamodb.scan(TableName="uploads")["Items"], what="the row")
-    assert rows == [{"id": {"S": "orders"}, "lines": {"N": "2"}}]
+    assert rows == [{"id": {"S": "t-1#orders"}, "lines": {"N": "2"}}]
 
 
 @pytest.mark.parametrize(

@@ -3,7 +3,7 @@
 from claim_check import Message, PermanentError, Table, Transaction
 from claim_check.testing import run
 
-FILES = Table("files", partition_key="name")
+FILES = Table("files", partition_key="id")
 
 
 class EmptyFile(PermanentError):
@@ -13,12 +13,13 @@ class EmptyFile(PermanentError):
 def handle(message: Message, tx: Transaction) -> None:
     if not message.content_length:
         raise EmptyFile("the file is empty")
-    tx.put(FILES, {"name": message.message_id, "size": len(message.read())})
+    key = f"{message.tenant_id}#{message.message_id}"  # an ID is unique only within its tenant
+    tx.put(FILES, {"id": key, "size": len(message.read())})
 
 
 def test_a_file_becomes_a_row() -> None:
-    result = run(handle, b"%PDF-1.7", message_id="contract")
-    assert result.rows("files") == [{"name": "contract", "size": 8}]
+    result = run(handle, b"%PDF-1.7", tenant_id="acme", message_id="contract")
+    assert result.rows("files") == [{"id": "acme#contract", "size": 8}]
 
 
 def test_an_empty_file_is_dead_lettered() -> None:

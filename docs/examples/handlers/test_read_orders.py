@@ -21,17 +21,18 @@ class Order:
 
 
 def handle(message: Message, tx: Transaction) -> None:
+    tenant = message.tenant_id
     orders = message.rows(Order, format=ACME, max_rejects=10)
     for order in orders:
-        tx.put(ORDERS, {"id": order.order_id, "placedOn": order.placed_on, "price": order.price})
+        tx.put(ORDERS, {"id": f"{tenant}#{order.order_id}", "placedOn": order.placed_on, "price": order.price})
     rejected = [{"line": reject.line, "reason": reject.reason, "cells": reject.cells} for reject in orders.rejects]
-    tx.put(FILES, {"id": message.message_id, "rows": len(orders), "rejected": rejected})
+    tx.put(FILES, {"id": f"{tenant}#{message.message_id}", "rows": len(orders), "rejected": rejected})
 
 
 def test_a_file_from_acme() -> None:
     lines = ["Order ID;Placed on;Price;Note", "A-1;01.02.2026;1.250;NULL", "A-2;01.02.2026;free;", "Total;;1.250;"]
-    result = run(handle, "\r\n".join(lines).encode())
-    assert result.rows("orders") == [{"id": "A-1", "placedOn": "2026-02-01", "price": 1250}]
+    result = run(handle, "\r\n".join(lines).encode(), tenant_id="acme")
+    assert result.rows("orders") == [{"id": "acme#A-1", "placedOn": "2026-02-01", "price": 1250}]
     assert result.rows("files")[0]["rejected"] == [
         {"line": 3, "reason": "column 'price' is not a number", "cells": ["A-2", "01.02.2026", "free", ""]}
     ]

@@ -10,13 +10,13 @@ FILES = Table("files", partition_key="id")
 
 def add_prices(message: Message, tx: Transaction) -> None:
     total = sum(line["price"] for line in message.json(parse_float=Decimal))
-    tx.put(FILES, {"id": message.message_id, "total": total})
+    tx.put(FILES, {"id": f"{message.tenant_id}#{message.message_id}", "total": total})
 
 
 def count_rows(message: Message, tx: Transaction) -> None:
-    tx.put(FILES, {"id": message.message_id, "rows": len(message.rows())})
+    tx.put(FILES, {"id": f"{message.tenant_id}#{message.message_id}", "rows": len(message.rows())})
 
 
 def list_archive(message: Message, tx: Transaction) -> None:
     with zipfile.ZipFile(message.open()) as archive:
-        tx.put(FILES, {"id": message.message_id, "names": archive.namelist()})
+        tx.put(FILES, {"id": f"{message.tenant_id}#{message.message_id}", "names": archive.namelist()})

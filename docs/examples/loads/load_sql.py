@@ -27,4 +27,4 @@ def save(sales: list[Sale], tx: Transaction) -> None:
 
 def handle(message: Message, tx: Transaction) -> None:
     count = tx.load(message.rows(Sale, format=SALES), save)
-    tx.connection.execute("INSERT INTO loaded_file VALUES (%s, %s)", [message.message_id, count])
+    tx.connection.execute("INSERT INTO loaded_file VALUES (%s, %s, %s)", [message.tenant_id, message.message_id, count])

@@ -17,11 +17,12 @@ class Order:
 
 
 def handle(message: Message, tx: Transaction) -> None:
-    file = {"id": message.message_id}
+    tenant = message.tenant_id  # IDs are unique only within a tenant
+    file = {"id": f"{tenant}#{message.message_id}"}
 
     def save(orders: list[Order], tx: Transaction) -> None:
         for order in orders:
-            tx.put(ORDERS, order)
+            tx.put(ORDERS, {"id": f"{tenant}#{order.id}", "cents": order.cents})
         cents = sum(order.cents for order in orders)
         tx.update(FILES, file, "ADD cents :cents", values={":cents": cents})
 

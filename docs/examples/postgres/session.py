@@ -15,6 +15,7 @@ class Base(DeclarativeBase): ...
 
 class Upload(Base):
     __tablename__ = "upload"
+    tenant: Mapped[str] = mapped_column(primary_key=True)
     id: Mapped[str] = mapped_column(primary_key=True)
     bytes: Mapped[int]
 
@@ -36,4 +37,4 @@ def send_savepoint(session: Session, transaction: SessionTransaction) -> None:
 
 def handle(message: Message, tx: Transaction) -> None:
     with session_in(tx) as session:
-        session.add(Upload(id=message.message_id, bytes=len(message.read())))
+        session.add(Upload(tenant=message.tenant_id, id=message.message_id, bytes=len(message.read())))

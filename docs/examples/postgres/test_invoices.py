@@ -12,13 +12,14 @@ DATABASE = os.environ.get("TEST_DATABASE", "postgresql://localhost/test")
 
 
 def handle(message: Message, tx: Transaction) -> None:
-    tx.connection.execute("INSERT INTO invoice (id, size) VALUES (%s, %s)", [message.message_id, len(message.read())])
+    row = [message.tenant_id, message.message_id, len(message.read())]
+    tx.connection.execute("INSERT INTO invoice (tenant, id, size) VALUES (%s, %s, %s)", row)
 
 
 def test_an_invoice_is_stored_once_despite_a_crash() -> None:
     with psycopg.connect(DATABASE, autocommit=True) as connection:
         connection.execute("DROP TABLE IF EXISTS invoice")
-        connection.execute("CREATE TABLE invoice (id text, size int)")
+        connection.execute("CREATE TABLE invoice (tenant text, id text, size int)")
         result = run(handle, b"%PDF-1.7", message_id="2026-07", database=DATABASE, crashes=1)
         assert (result.attempts, result.error) == (2, None)
         assert connection.execute("SELECT id, size FROM invoice").fetchall() == [("2026-07", 8)]

@@ -8,7 +8,7 @@ SCANS = Table("scans", partition_key="id")
 
 def handle(message: Message, tx: Transaction) -> None:
     """Record the size of a scan."""
-    tx.put(SCANS, {"id": message.message_id, "size": len(message.read())})
+    tx.put(SCANS, {"id": f"{message.tenant_id}#{message.message_id}", "size": len(message.read())})
 
 
 handler = claim_check.lambda_handler(handle)

@@ -1,0 +1,103 @@
+"""An ID is unique only within a tenant, so the examples must keep two tenants' events with one ID apart."""
+
+from __future__ import annotations
+
+import re
+
+import pytest
+
+from claim_check import Event
+from claim_check.testing import run_batch
+from tests.support import documents
+from tests.support.examples import load
+from tests.support.pages import EXAMPLES
+from tests.support.sql_loads import url_with_empty_table
+
+TENANTS = ("acme", "globex")
+ORDER = b'{"cents": 5, "price": 5, "country": "DE"}'
+ORDERS = b"id,cents\no-1,5\n"
+
+IN_DYNAMODB = {
+    "chained/steps/index.py:handle": b"two words",
+    "debugging/reproduce.py:handle": ORDER,
+    "fan_out/orders/invoicing.py:handle": ORDER,
+    "fan_out/orders/shipping.py:handle": ORDER,
+    "fan_out/orders/statistics.py:handle": ORDER,
+    "first_pipeline/invoices/handler.py:handle": ORDERS,
+    "handlers/slow.py:handle": b"page",
+    "handlers/test_book_file.py:handle": b"file",
+    "handlers/test_derive.py:handle": b"scan",
+    "handlers/test_read_orders.py:handle": b"Order ID;Placed on;Price\nA-1;01.02.2026;5\nTotal;;5\n",
+    "handlers/whole_file.py:add_prices": b'[{"price": 1}]',
+    "handlers/whole_file.py:count_rows": ORDERS,
+    "handlers/whole_file.py:list_archive": documents.archive(),
+    "loads/test_load_orders.py:handle": ORDERS,
+    "outbox/expecting.py:handle": b"invoice",
+    "own_function/function/scans.py:handle": b"scan",
+    "quickstart/test_orders.py:handle": ORDERS,
+    "template/uploads.py:handle": ORDERS,
+}
+"""Each handler, and a payload that it accepts."""
+
+IN_POSTGRES = {
+    "loads/load_sql.py:handle": ("loaded_file", b"id,sold_on,price,quantity,note\ns-1,2026-03-04,1.5,2,\n"),
+    "postgres/session.py:handle": ("upload", b"file"),
+    "postgres/test_invoices.py:handle": ("invoice", b"file"),
+    "postgres/uploads/__init__.py:handle": ("upload", b"file"),
+}
+"""Each handler, its table with a row for each event, and a payload."""
+
+TABLES = b"""
+DROP TABLE IF EXISTS sale, loaded_file, upload, invoice;
+CREATE TABLE sale (id text, sold_on date, price numeric, quantity int, note text);
+CREATE TABLE loaded_file (tenant text, id text, rows int, PRIMARY KEY (tenant, id));
+CREATE TABLE upload (tenant text, id text, bytes int, PRIMARY KEY (tenant, id));
+CREATE TABLE invoice (tenant text, id text, size int, PRIMARY KEY (tenant, id));
+"""
+
+
+def handler_of(name):
+    path, _, function = name.partition(":")
+    return getattr(load(path), function)
+
+
+def event_of(tenant, payload):
+    return Event("Sent", tenant_id=tenant, message_id="2026-07", payload=payload, domain_ref={"documentId": "d-1"})
+
+
+@pytest.mark.filterwarnings("ignore:.*evaluated")
+@pytest.mark.parametrize("name", IN_DYNAMODB)
+def test_two_tenants_write_to_different_items(name, monkeypatch):
+    for variable in ("TEXTS_TABLE", "RESULTS_TABLE", "INVOICES_TABLE", "TABLE_NAME"):
+        monkeypatch.setenv(variable, "rows")
+    monkeypatch.setenv("COUNTRIES", "DE")
+
+    def items_of(tenant):
+        writes = run_batch(handler_of(name), [event_of(tenant, IN_DYNAMODB[name])]).writes
+        return {(write.table, *write.key.values()) for write in writes}
+
+    ours, theirs = map(items_of, TENANTS)
+    assert len(ours) == len(theirs) > 0
+    assert ours & theirs == set()
+
+
+@pytest.mark.integration
+@pytest.mark.parametrize("name", IN_POSTGRES)
+def test_two_tenants_get_a_row_each(name, database):
+    table, payload = IN_POSTGRES[name]
+    url = url_with_empty_table(database)
+    database.execute(TABLES)
+    run_batch(handler_of(name), [event_of(tenant, payload) for tenant in TENANTS], database=url)
+    rows = database.execute(f"SELECT tenant, id FROM {table} ORDER BY tenant".encode())  # noqa: S608 - a constant
+    assert rows == [(tenant, "2026-07") for tenant in TENANTS]
+
+
+def test_every_example_that_writes_an_id_is_listed():
+    sources = {path.relative_to(EXAMPLES).as_posix(): path.read_text() for path in EXAMPLES.rglob("*.py")}
+    writing = {
+        path
+        for path, source in sources.items()
+        if "message.message_id" in source and re.search(r"tx\.(put|update|connection)", source)
+    }
+    listed = {name.partition(":")[0] for name in IN_DYNAMODB | IN_POSTGRES}
+    assert {path for path in writing if not path.startswith("readme/")} == listed
