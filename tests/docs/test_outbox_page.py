@@ -12,7 +12,7 @@ from claim_check.outbox.relay import OUTAGE_SECONDS
 from tests.support.examples import kinds, load
 from tests.support.harness import Fakes
 from tests.support.outbox_world import ORDERS, OutboxWorld
-from tests.support.pages import EXAMPLES, template_of
+from tests.support.pages import BEHAVIOR, EXAMPLES, section, template_of
 
 PAGE = Path(__file__).parents[2] / "docs" / "guides" / "outbox.md"
 
@@ -55,6 +55,5 @@ def test_a_handler_is_shown_what_is_on_record() -> None:
 
 
 def test_the_pages_figures_are_the_codes() -> None:
-    text = PAGE.read_text()
-    assert f"up to {items._MOST_BEFORE:,} messages" in text
-    assert f"after {OUTAGE_SECONDS} seconds" in text
+    assert f"up to {items._MOST_BEFORE:,} messages" in section(BEHAVIOR, "Outbox")
+    assert f"after {OUTAGE_SECONDS} seconds" in PAGE.read_text()

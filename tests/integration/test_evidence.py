@@ -45,5 +45,5 @@ def test_each_handler_has_the_default_memory_and_storage(assembly, name):
 def test_the_page_states_how_long_files_are_kept(assembly: Path) -> None:
     (bucket,) = resources(assembly, "AWS::S3::Bucket", "Payloads")
     days = max(one.get("ExpirationInDays", 0) for one in bucket["LifecycleConfiguration"]["Rules"])
-    page = (PROJECT / "docs" / "guides" / "fan-out.md").read_text(encoding="utf-8")
+    page = (PROJECT / "docs" / "deploy" / "example-stacks.md").read_text(encoding="utf-8")
     assert re.findall(r"that is (\d+) days", page) == [str(days)]

@@ -20,6 +20,7 @@ from tests.support.effort import EVERYTHING
 ROOT = Path(__file__).resolve().parents[2]
 DOCS = ROOT / "docs"
 EXAMPLES = DOCS / "examples"
+BEHAVIOR = DOCS / "reference" / "behavior.md"
 FORMER_NAMES = "upgrade-from-0.1.md"
 """The one page that names what today's code does not have."""
 
@@ -58,6 +59,11 @@ def blocks() -> list[Block]:
 def prose(page: Path) -> str:
     """A page without its fenced blocks."""
     return re.sub(r"^```.*?^```$", "", page.read_text(encoding="utf-8"), flags=re.DOTALL | re.MULTILINE)
+
+
+def section(page: Path, heading: str) -> str:
+    """The prose under a second-level heading."""
+    return prose(page).split(f"\n## {heading}\n")[1].partition("\n## ")[0]
 
 
 @cache
