@@ -22,7 +22,7 @@ from claim_check.worker import queue
 from claim_check_cdk.pipeline import fargate_worker, worker_scaling, worker_size
 from claim_check_ops.cli import app
 from tests.support.harness import Fakes
-from tests.support.pages import BEHAVIOR, DOCS, section, ROOT
+from tests.support.pages import BEHAVIOR, DOCS, ROOT, section
 from tests.support.worker_world import make_worker
 
 EXAMPLE = DOCS / "examples" / "worker"
