@@ -1,0 +1,106 @@
+"""What the example app adds to the plain stack: Extended Client messages, a reconciler, and the resources of 0.1.
+
+A fork can delete this file and create `PlainDocumentsStack` in ``app.py`` instead. On a stack that is already deployed,
+that removes the resources defined here, so check ``cdk diff`` first.
+"""
+
+from __future__ import annotations
+
+from typing import Any, Final
+
+from aws_cdk import CfnOutput, Duration
+from constructs import Construct
+
+from claim_check.metrics import Metric
+from claim_check_cdk import ArchiveOptions, DlqMonitor, ExtendedClientBucket, ForeignMessages, Reconciler, UploadApi
+from stacks.documents_stack import CONSUMER, PlainDocumentsStack
+from stacks.settings import Settings
+
+RECONCILER: Final = "documents-reconciler"
+FOREIGN_TENANT: Final = "old-clients"
+FOREIGN_EVENT_TYPE: Final = "DocumentUploaded"
+RECONCILIATION: Final = {
+    "Payloads by what is known of them": [
+        Metric.RECONCILED_OPEN,
+        Metric.RECONCILED_COMPLETED,
+        Metric.RECONCILED_UNKNOWN,
+        Metric.RECONCILED_FOREIGN,
+    ],
+    "Dead pointers": [Metric.DEAD_POINTERS],
+    "Unknown, percent": [Metric.UNKNOWN_SHARE, Metric.UNKNOWN_GROWTH],
+}
+"""Graphs of the reconciler's metrics."""
+
+
+class DocumentsStack(PlainDocumentsStack):
+    """The plain stack with a reconciler. Its pipeline also accepts messages from Amazon's Extended Clients.
+
+    Those messages have no checksum, and are accepted for any tenant. Don't copy that unless you have such producers.
+
+    Attributes:
+        old_clients: The bucket that Extended Clients write their payloads to.
+        reconciler: Compares the payloads with the rows that refer to them.
+    """
+
+    def __init__(self, scope: Construct, construct_id: str, *, settings: Settings, **stack: Any) -> None:  # noqa: ANN401 - cdk.StackProps
+        """Create the stack."""
+        self._keeps_0_1 = settings.keeps_0_1  # the base class calls `_publishers`, which reads it
+        super().__init__(scope, construct_id, settings=settings, **stack)
+        self.reconciler = Reconciler(
+            self,
+            "Reconciler",
+            name=RECONCILER,
+            bucket=self.pipeline.bucket,
+            consumers=[self.pipeline],
+            **self.common,
+        )
+        self.dashboard.add_alarms(self.reconciler.alarms.values())
+        self.dashboard.add_measured(
+            "Reconciliation",
+            RECONCILIATION,
+            service=self.reconciler.service,
+            statistic="Maximum",
+            period=Duration.hours(1),
+        )
+        CfnOutput(self, "ReconcilerFunctionName", value=self.reconciler.function.function_name)
+        CfnOutput(self, "OldClientsBucketName", value=self.old_clients.bucket.bucket_name)
+        if self._keeps_0_1:
+            self._keep_resources_of_0_1(self._uploads)
+
+    def _foreign_messages(self) -> ForeignMessages:
+        """Create the Extended Clients' bucket, and accept messages that point to it."""
+        self.old_clients = ExtendedClientBucket(self, "OldClients", access_logs_bucket=self.access_logs)
+        return ForeignMessages(
+            tenant_id=FOREIGN_TENANT,
+            event_type=FOREIGN_EVENT_TYPE,
+            buckets=[self.old_clients],
+            any_tenant=True,
+            allow_unverified=True,
+            plain_bodies=False,
+        )
+
+    def _publishers(self) -> list[str]:
+        """Create the upload API of 0.1 if the stack keeps it, because the dashboard needs its name."""
+        if not self._keeps_0_1:
+            return super()._publishers()
+        self._uploads = UploadApi(self, "UploadApi", pipeline=self.pipeline, **self.common)
+        return [*super()._publishers(), self._uploads.service]
+
+    def _keep_resources_of_0_1(self, uploads: UploadApi) -> None:
+        """Version 0.1 had an upload API and an archive here, and kept payloads long enough for both."""
+        monitor = DlqMonitor(
+            self,
+            "DlqArchive",
+            queue=self.pipeline.queue,
+            inbox=self.pipeline.inbox,
+            consumer_name=CONSUMER,
+            archive=ArchiveOptions(access_logs_bucket=self.access_logs),
+            **self.common,
+        )
+        self.dashboard.add_alarms(uploads.alarms.values())
+        self.dashboard.add_dead_letters(monitor)
+        assert monitor.archive_bucket is not None  # noqa: S101 - it has an archive
+        CfnOutput(self, "ArchiveBucketName", value=monitor.archive_bucket.bucket_name)
+        CfnOutput(self, "ArchiveFunctionName", value=monitor.function.function_name)
+        CfnOutput(self, "UploadApiUrl", value=uploads.url)
+        CfnOutput(self, "UploadFunctionName", value=uploads.function.function_name)
