@@ -11,7 +11,7 @@ def main() -> None:
     try:
         from claim_check_ops.cli import app  # noqa: PLC0415 - imports what only the extras install
     except ModuleNotFoundError as error:
-        sys.exit(f"{error}. Fix: pip install 'claim-check-sqs[cli]'")
+        sys.exit(f"{error}. Fix: install the cli extra. In a clone of the repository, run: pip install '.[cli]'")
     finally:
         gc.freeze()
         gc.enable()

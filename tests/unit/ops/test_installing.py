@@ -18,7 +18,7 @@ from claim_check_ops.local import CdkCliError, cdk_cli
 def test_without_its_extra_the_command_names_it(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.delitem(sys.modules, "claim_check_ops.cli", raising=False)
     monkeypatch.setitem(sys.modules, "typer", None)
-    with pytest.raises(SystemExit, match=r"typer.* Fix: pip install 'claim-check-sqs\[cli\]'"):
+    with pytest.raises(SystemExit, match=r"typer.* Fix: .*clone.*pip install '\.\[cli\]'"):
         main()
 
 
