@@ -25,8 +25,9 @@ than the absolute times. To estimate the cost of your own workload, use [`claim-
 
 ![A bar for each comparison on this page. Bars to the right favor this library.](images/benchmarks.svg)
 
-In the tables, the ratio is this library's result divided by the other side's, from the same run. Timings vary between \
-runs, so a ratio from 0.9 to 1.1 counts as about equal.
+In the tables, the ratio is this library's result divided by the other side's, from the same run. A ratio from 0.9 to \
+1.1 is labeled about equal. Ratios of CPU time vary by about 20% between runs on the same machine, so a label for a \
+ratio between about 0.75 and 1.35 can change in the next run.
 """
 
 _METHOD: Final = """\

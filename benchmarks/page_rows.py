@@ -7,7 +7,7 @@ from enum import StrEnum
 from typing import Final
 
 _EQUAL: Final = (0.9, 1.1)
-"""Timings vary this much between runs."""
+"""Ratios in this range are labeled about equal. Ratios of CPU time vary by about twice as much between runs."""
 
 
 class Section(StrEnum):

@@ -165,10 +165,10 @@ OUTBOX_MAX_INLINE_BYTES: Final = 256 * KIB
 """Largest message that an outbox row holds with its payload inside: an item of DynamoDB has up to 400 KB."""
 
 DEFAULT_OUTBOX_SECONDS: Final = 86_400
-"""How old a row may be when it is sent; an older one is dead-lettered."""
+"""How old a row may be when it is sent; an older one is marked as failed."""
 
 DEFAULT_OUTBOX_ATTEMPTS: Final = 10
-"""Refusals by the queue after which a row is dead-lettered."""
+"""Rejections by the destination after which a row is marked as failed."""
 
 LEDGER_TTL_SECONDS: Final = 45 * DAY_SECONDS
 """Retention of a tombstone where none is computed: two queues' longest retention, a redrive, and a margin."""
