@@ -16,6 +16,7 @@ import re
 import runpy
 import sys
 import textwrap
+import tomllib
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import redirect_stdout
 from pathlib import Path
@@ -39,6 +40,9 @@ REFERENCE: Final = ROOT / "docs" / "reference"
 
 PRINTED: Final = {ROOT / "docs" / "images" / "scaling.svg": "docs/examples/scaling/chart.py"}
 """Files that a script prints."""
+
+HIDDEN: Final = tomllib.loads((ROOT / "docs" / "site" / "hidden_members.toml").read_text(encoding="utf-8"))
+"""For each class, the members that only the library calls."""
 
 GROUPED: Final = {"ClaimCheckPipeline", "S3Ingest"}
 """Constructs with so many arguments that the reference groups them."""
@@ -147,12 +151,14 @@ def api(name: str) -> str:
     if not inspect.isclass(documented):
         return "\n\n".join((*parts, _call(member, documented, described(documented))))
     parts += explanation(documented)
-    constructor = vars(documented).get("__init__")
+    hidden = HIDDEN.get(name, [])
+    constructor = None if "__init__" in hidden else vars(documented).get("__init__")
     has_fields = dataclasses.is_dataclass(documented)
     if constructor and (arguments := described(documented if has_fields else constructor)):
         parts.append(_call(member, constructor, arguments))
     ours = [vars(kind) for kind in reversed(documented.__mro__) if kind.__module__.startswith("claim_check")]
-    public = {name: getattr(documented, name) for names in ours for name in names if not name.startswith("_")}
+    shown = [name for names in ours for name in names if not name.startswith("_") and name not in hidden]
+    public = {name: getattr(documented, name) for name in shown}
     attributes = {} if has_fields else described(documented)
     attributes |= {name: summary(value) for name, value in public.items() if isinstance(value, property)}
     if attributes:
@@ -260,7 +266,7 @@ def alarms() -> str:
     """Every alarm of the example application, and those of a FIFO queue that blocks and subscribes to a topic."""
     sys.path.append(str(ROOT))  # a script's path has its own folder only
     documents, orders, ingest = (
-        importlib.import_module(f"stacks.{name}_stack") for name in ("documents", "orders", "ingest")
+        importlib.import_module(f"stacks.{name}") for name in ("documents_extras", "orders_stack", "ingest_stack")
     )
     app = App(context=json.loads((ROOT / "cdk.json").read_text(encoding="utf-8"))["context"])
     chosen = importlib.import_module("stacks.settings").Settings.from_context(app.node)

@@ -5,6 +5,7 @@ GitHub: a link to a folder shows its files, ``<!-- api: NAME -->`` … ``<!-- /a
 that name, made from its docstrings, and ``llms.txt`` lists all pages.
 """
 
+import json
 import re
 import shutil
 import subprocess
@@ -19,6 +20,7 @@ PAGES: Final = WORK / "pages"
 SITE: Final = ROOT / ".build" / "site"
 SETTINGS: Final = ROOT / "docs" / "site" / "zensical.toml"
 STYLES: Final = SETTINGS.with_name("site.css")
+HIDDEN: Final = tomllib.loads(SETTINGS.with_name("hidden_members.toml").read_text(encoding="utf-8"))
 MERMAID: Final = ROOT / ".build" / "docs-tools" / "node_modules" / "@mermaid-js" / "tiny" / "dist" / "mermaid.tiny.js"
 
 _LINK: Final = re.compile(r"(?<=\]\()(?P<path>[^)#\s:]+)(?=[)#])")
@@ -61,9 +63,21 @@ def first_sentence(page: Path) -> str:
     return ""
 
 
+def directive(match: re.Match[str]) -> str:
+    """What asks mkdocstrings for the reference of a name: its members go one level below the heading before it."""
+    heading = re.findall(r"^#+(?= )", _FENCE.sub("", match.string[: match.start()]), re.MULTILINE)[-1]
+    hidden = HIDDEN.get(match["name"], [])
+    options = {
+        "heading_level": len(heading) + 1,
+        "filters": ["!^_", *(f"!^{member}$" for member in hidden)],
+        "merge_init_into_class": "__init__" not in hidden,
+    }
+    return f"::: {match['name']}\n    options: {json.dumps(options)}\n"
+
+
 def stage(page: Path) -> None:
     """Copy a page to where the site is built, and with it every file that it links to."""
-    text = _API.sub(r"::: \g<name>\n", page.read_text(encoding="utf-8"))
+    text = _API.sub(directive, page.read_text(encoding="utf-8"))
 
     def follow(match: re.Match[str]) -> str:
         target = (page.parent / match["path"]).resolve()

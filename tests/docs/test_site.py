@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import pkgutil
 import re
 import runpy
 import threading
+import tomllib
 from collections.abc import Iterator
 from functools import partial
 from http.server import SimpleHTTPRequestHandler, ThreadingHTTPServer
@@ -120,3 +122,40 @@ def test_diagrams_are_drawn_and_nothing_comes_from_another_server(site: str, bro
         browser.wait("document.querySelector('div.mermaid')?.offsetHeight > 100")
     loaded = browser.evaluate("performance.getEntriesByType('resource').map(entry => entry.name)")
     assert [address for address in loaded if not address.startswith((site, "data:", "blob:"))] == []
+
+
+def headings(browser: Browser) -> dict[str, str]:
+    """The tag of each heading of the open page, by its ID."""
+    return dict(
+        browser.evaluate("[...document.querySelectorAll('article :is(h2, h3, h4)')].map(h => [h.id, h.tagName])")
+    )
+
+
+def test_methods_are_nested_under_their_class(site: str, browser: Browser) -> None:
+    browser.open(f"{site}/docs/reference/library.html")
+    found = headings(browser)
+    assert (found["message"], found["claim_check.consume.message.Message.rows"]) == ("H3", "H4")
+    browser.open(f"{site}/docs/reference/constructs.html")
+    found = headings(browser)
+    assert found["claimcheckpipeline"] == "H2"
+    assert found["claim_check_cdk.pipeline.claim_check_pipeline.ClaimCheckPipeline.grant_publish"] == "H3"
+
+
+def test_every_name_in_the_library_reference_has_a_type(site: str, browser: Browser) -> None:
+    """Fix: annotate the attribute where the class assigns it."""
+    browser.open(f"{site}/docs/reference/library.html")
+    rows = browser.evaluate(
+        "[...document.querySelectorAll('tr.doc-section-item')].map(row => [...row.cells].map(c => c.innerText.trim()))"
+    )
+    assert ["message_id", "str"] in [row[:2] for row in rows]
+    assert [row for row in rows if not all(row[:2])] == []
+
+
+def test_members_that_only_the_library_calls_are_hidden_but_exist(site: str, browser: Browser) -> None:
+    hidden = tomllib.loads((DOCS / "site" / "hidden_members.toml").read_text(encoding="utf-8"))
+    members = [(owner, name) for owner, names in hidden.items() for name in names]
+    assert [member for member in members if not hasattr(pkgutil.resolve_name(member[0]), member[1])] == []
+    browser.open(f"{site}/docs/reference/library.html")
+    assert {".".join(member) for member in members} & headings(browser).keys() == set()
+    for text in (browser.evaluate("document.body.innerText"), (DOCS / "reference" / "library.md").read_text()):
+        assert re.findall(r"(?i)only the (?:library|consumer) (?:calls|uses|does) this", text) == []

@@ -77,9 +77,9 @@ class Consumer:
             visibility_seconds: The queue's visibility timeout, or 0 if unknown.
             runtime: Provides the clock, logs, and metrics.
         """
-        self.processor = processor
-        self.queue_url = queue_url
-        self.fifo = is_fifo(queue_url)
+        self.processor: MessageProcessor[Any] = processor
+        self.queue_url: str = queue_url
+        self.fifo: bool = is_fifo(queue_url)
         self._queue = queue
         self._concurrency = concurrency
         self._visibility = visibility_seconds

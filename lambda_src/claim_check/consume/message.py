@@ -17,6 +17,7 @@ from claim_check.payloads.verified_stream import VerifiedStream, open_stream, pa
 from claim_check.runtime import Deadline
 
 if TYPE_CHECKING:
+    from datetime import datetime
     from logging import Logger, LoggerAdapter
 
     from claim_check.consume.message_log import MessageLog
@@ -84,25 +85,25 @@ class Message:
         delivery: Delivery | None = None,
     ) -> None:
         """Create a message; only the consumer does this. ``stream`` is None if payload access is ``none``."""
-        self.message_id = envelope.message_id
-        self.event_type = envelope.event_type
-        self.event_version = envelope.event_version
-        self.tenant_id = envelope.tenant_id
-        self.correlation_id = envelope.correlation_id
-        self.idempotency_key = envelope.idempotency_key
-        self.occurred_at = envelope.occurred_at
-        self.published_at = envelope.published_at
-        self.domain_ref = envelope.domain_ref
+        self.message_id: str = envelope.message_id
+        self.event_type: str = envelope.event_type
+        self.event_version: int = envelope.event_version
+        self.tenant_id: str = envelope.tenant_id
+        self.correlation_id: str | None = envelope.correlation_id
+        self.idempotency_key: str = envelope.idempotency_key
+        self.occurred_at: datetime | None = envelope.occurred_at
+        self.published_at: datetime | None = envelope.published_at
+        self.domain_ref: Mapping[str, str | int] = envelope.domain_ref
         if isinstance(self.domain_ref, dict):  # another call of the handler must not see this one's changes
             self.domain_ref = copy(self.domain_ref)
-        self.payload = envelope.payload
-        self.content_type = envelope.payload.content_type
-        self.content_length = envelope.payload.content_length
-        self.verified = envelope.payload.verified
-        self.attempt = attempt
-        self.effect_token = effect_token
-        self.redriven = redriven
-        self.last_error = last_error
+        self.payload: Inline | Claim | UnverifiedClaim = envelope.payload
+        self.content_type: str = envelope.payload.content_type
+        self.content_length: int = envelope.payload.content_length
+        self.verified: bool = envelope.payload.verified
+        self.attempt: int = attempt
+        self.effect_token: str = effect_token
+        self.redriven: bool = redriven
+        self.last_error: str | None = last_error
         self._stream = stream
         self._deadline = deadline
         self._read_limit = read_limit
