@@ -12,11 +12,13 @@ import subprocess
 import sys
 from collections.abc import Iterator
 from dataclasses import dataclass
+from decimal import Decimal
 from pathlib import Path
 from typing import Any
 
 import pytest
 
+from claim_check import Event, Producer
 from claim_check.aws.session import shared
 from claim_check.settings import PRODUCER_OUTPUT
 from claim_check_ops.init import PROJECT
@@ -208,6 +210,16 @@ def test_the_example_of_the_readme_counts_a_file_once(tutorial: Tutorial, monkey
         runpy.run_path(str(README / "publish.py"), run_name="__main__")
         wait_until(lambda: is_empty(tutorial.aws, queue), what="the end of the message")
     assert tutorial.aws.dynamodb.scan(TableName=table)["Items"] == [{"pk": {"S": "acme"}, "amount": {"N": "195.75"}}]
+
+    semicolons = b"shop;amount\na;1.250,50\nb;2.000,00\n"
+    Producer.from_stack("Sales").publish(
+        Event("SalesReported", tenant_id="globex", message_id="2026-07", payload=semicolons, content_type="text/csv")
+    )
+    wait_until(lambda: is_empty(tutorial.aws, queue), what="the end of another tenant's message with the same ID")
+    totals = {
+        row["pk"]["S"]: Decimal(row["amount"]["N"]) for row in tutorial.aws.dynamodb.scan(TableName=table)["Items"]
+    }
+    assert totals == {"acme": Decimal("195.75"), "globex": Decimal("3250.50")}
 
 
 @pytest.mark.parametrize("page", [PAGE, PROJECT / "README.md"], ids=lambda page: page.name)

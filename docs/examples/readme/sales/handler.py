@@ -1,6 +1,7 @@
 """Adds the amounts in a CSV file to its tenant's total."""
 
 import os
+from dataclasses import dataclass
 from decimal import Decimal
 
 from claim_check import Message, Table, Transaction
@@ -8,6 +9,11 @@ from claim_check import Message, Table, Transaction
 TOTALS = Table(os.environ["TOTALS_TABLE"], partition_key="pk")
 
 
+@dataclass
+class Sale:
+    amount: Decimal
+
+
 def handle(message: Message, tx: Transaction) -> None:
-    amount = sum(Decimal(row["amount"]) for row in message.rows())
+    amount = sum(sale.amount for sale in message.rows(Sale))
     tx.update(TOTALS, {"pk": message.tenant_id}, "ADD amount :n", values={":n": amount})

@@ -1,0 +1,63 @@
+"""The README's assertion, fork, handler, and tables. `test_tutorial.py` deploys its example."""
+
+from __future__ import annotations
+
+import re
+import shutil
+import sys
+from pathlib import Path
+
+import aws_cdk as cdk
+import pytest
+from aws_cdk.assertions import Template
+
+from claim_check import testing
+from claim_check_cdk import ClaimCheckPipeline, MessageQueue
+from tests.support.examples import load
+from tests.support.pages import EXAMPLES, ROOT, blocks
+
+PAGE = ROOT / "README.md"
+TEXT = PAGE.read_text(encoding="utf-8")
+
+
+def test_the_assertion_passes() -> None:
+    load("readme/test_template.py").test_payloads_outlive_their_messages()
+
+
+def test_the_sum_is_the_default_retention_plan() -> None:
+    queue = MessageQueue(cdk.Stack(), "Queue", function_timeout=cdk.Duration.minutes(3))
+    (sentence,) = re.findall(r"With the defaults, that's (.*?)\*\*\.", TEXT)
+    terms = re.findall(r"(?:source|dlq|processing|before_send|triage) +(\d+) ", queue.retention_plan().table())
+    before_send, source, dlq, processing, triage = terms
+    (days,) = re.findall(r"rounded up: (\d+) d", queue.retention_plan().table())
+    assert re.findall(r"\d+", sentence) == ["2", source, dlq, processing, before_send, triage, days]
+
+
+def test_the_fork_replaces_the_pipelines_queue(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    (source,) = re.findall(r"copy `(\S+)` to `team_queue.py`", TEXT)
+    copy = (ROOT / source).read_text(encoding="utf-8").replace("class MessageQueue(", "class TeamQueue(")
+    (tmp_path / "team_queue.py").write_text(copy, encoding="utf-8")
+    shutil.copytree(EXAMPLES / "readme" / "sales", tmp_path / "sales")
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.syspath_prepend(tmp_path)
+    (snippet,) = (block.text for block in blocks() if block.page == PAGE and "TeamQueue" in block.text)
+    stack = cdk.Stack(cdk.App(context={"aws:cdk:bundling-stacks": []}), "Sales")
+    try:
+        exec(snippet, {"cdk": cdk, "stack": stack, "Path": Path, "ClaimCheckPipeline": ClaimCheckPipeline})  # noqa: S102 - our own page
+    finally:
+        sys.modules.pop("team_queue", None)
+    queues = Template.from_stack(stack).find_resources("AWS::SQS::Queue")
+    assert [name[:5] for name in queues] == ["Queue", "Queue"], "the copy's queue and DLQ, and none of the pipeline's"
+
+
+def test_the_handler_rejects_numbers_that_could_mean_two_things(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("TOTALS_TABLE", "totals")
+    handle = load("readme/sales/handler.py").handle
+    result = testing.run(handle, b"shop;amount\na;1.250\nb;2.000\n", content_type="text/csv")
+    assert result.dead_lettered
+    assert "ambiguous" in str(result.error)
+
+
+def test_every_example_stack_is_listed() -> None:
+    stacks = {f"stacks/{path.name}" for path in (ROOT / "stacks").glob("*_stack.py")} - {"stacks/app_stack.py"}
+    assert set(re.findall(r"^\| \[`\w+`\]\((stacks/\w+\.py)\)", TEXT, re.MULTILINE)) == stacks
