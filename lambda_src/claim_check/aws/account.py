@@ -1,4 +1,10 @@
-"""Which account and Region a process works in, and what to do if its shell does not lead there."""
+"""Which account and Region a process works in, and what to do if its shell does not lead there.
+
+The CDK prefers ``AWS_REGION``, and boto3 ignores it. If the library preferred it too, a program with two different
+Region settings would publish in one Region while its own boto3 clients worked in the other, and an upgrade would point
+existing scripts at different stacks. The library uses ``AWS_REGION`` only when boto3 finds no Region, and warns if the
+two disagree.
+"""
 
 from __future__ import annotations
 

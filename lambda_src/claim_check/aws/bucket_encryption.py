@@ -1,7 +1,10 @@
 """Encryption headers for buckets whose policy denies writes without them.
 
 The headers only repeat the bucket's default encryption, so they never change how an object is encrypted.
-See docs/internals/decisions.md#encryption-headers-come-from-the-bucket.
+
+A construct can't know how an imported bucket is encrypted, and a wrong guess would override a customer managed key. The
+library reads the bucket's configuration only after a write is denied, so other buckets don't pay for an extra request.
+Presigned uploads always include the headers, because only the client would see the denial.
 """
 
 from __future__ import annotations

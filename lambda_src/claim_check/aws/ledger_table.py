@@ -2,6 +2,10 @@
 
 Rows are spread over a few partitions per bucket, by a hash of the key, with the key itself as sort key: writes spread,
 and the partitions merged give all rows in the order in which S3 lists, by consistent reads and in flat memory.
+
+That lets a reconciliation compare the ledger with the S3 listing in a single pass. An index with one partition would
+double every write, and cap writes at 1,000 per second. The number of partitions can't be changed for an existing
+ledger.
 """
 
 from __future__ import annotations

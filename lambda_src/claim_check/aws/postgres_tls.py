@@ -1,6 +1,9 @@
 """Which certificate a PostgreSQL server of AWS must have.
 
-See docs/internals/decisions.md#the-library-bundles-the-rds-certificates.
+The library bundles the RDS certificates. RDS uses private certificate authorities. AWS documents them only for Lambda's
+Node.js runtimes, and leaves them out of its container images. Bundling them lets functions, workers, and the CLI verify
+the server without downloading anything. The host name determines whether they're used, because a secret can point to
+any server.
 """
 
 from __future__ import annotations

@@ -2,6 +2,10 @@
 
 A session costs more than all its clients together, so a process has one. Timeouts are short and retries few: the
 library retries on top, within bounds that count on `CALL_SECONDS` (`claim_check.retry`).
+
+Clients come from botocore. Importing boto3 also imports s3transfer and ``multiprocessing``, which a consumer never uses
+but which would lengthen every cold start. ``Clients.session`` creates a boto3 session on demand, wrapping the same
+botocore session.
 """
 
 from __future__ import annotations

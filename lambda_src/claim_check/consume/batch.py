@@ -3,6 +3,15 @@
 The messages of an ordering group (a message group on FIFO, an identity on standard queues) are handled one after the
 other, ordering groups side by side. A message whose earlier attempt has no recorded end may have crashed the
 process. It runs alone at the end of the batch, so that a crash does not affect other messages.
+
+The Powertools batch processor isn't used, because it runs a whole batch either sequentially or in parallel, and its
+import would lengthen cold starts.
+
+The response to Lambda identifies failed records by ID. Leaving out a record that has none would delete it, and an empty
+ID would fail the whole batch after the work was done, so the consumer raises ``MalformedBatch`` before it starts.
+
+Each record runs on a thread with a deadline, so one handler that hangs doesn't cost the other records their results.
+The threads use some CPU time, but Lambda time is a small part of the bill.
 """
 
 from __future__ import annotations

@@ -1,8 +1,10 @@
 """Retries that end after a time instead of a number of attempts: ``retry_for``, and the schedule of a webhook.
 
 The time is measured, not derived from a count, because crashes and duplicates bring attempts forward. It begins at the
-first failure, which the inbox row keeps in ``first_seen_at``. See
-docs/internals/decisions.md#retry_for-is-measured-from-the-first-failure.
+first failure, which the inbox row keeps in ``first_seen_at``.
+
+``Retry-After`` and a webhook's open circuit breaker also change the delays. The time has no column of its own, because
+a new one would have broken PostgreSQL consumers until their migration had run.
 """
 
 from __future__ import annotations

@@ -1,4 +1,9 @@
-"""Why a message is in a dead-letter queue, and the copy of it that a redrive sends."""
+"""Why a message is in a dead-letter queue, and the copy of it that a redrive sends.
+
+The copy's deduplication ID comes from the ID that SQS assigned, because anyone who can send to the DLQ can forge
+everything else about a message. Given another message's deduplication ID, SQS would acknowledge the copy without
+delivering it, and the redrive would then delete the original.
+"""
 
 from __future__ import annotations
 

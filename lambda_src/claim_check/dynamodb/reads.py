@@ -2,6 +2,12 @@
 
 A condition can only name attributes; it cannot say that an item has no others. So the absent attributes that matter
 are collected, and a put becomes an update, which does not erase what another writer has added.
+
+That's why granting ``get`` and ``put`` also grants ``UpdateItem``, which allows nothing beyond what those two already
+do.
+
+A version attribute would alter the user's items, and would miss any writer that doesn't know about it. Comparing the
+attributes works with every table and every writer.
 """
 
 from __future__ import annotations

@@ -3,7 +3,10 @@
 With ``once_per``, it is normally the row of its name or content. But a file that was received before the option was
 added has the row of its upload. That event goes on, so that its load resumes and its handler keeps seeing one ID: its
 row stops expiring, and a link to it takes the place of the name's row.
-See docs/internals/decisions.md#a-file-from-before-once_per-keeps-its-event.
+
+To find the old row, the consumer tries the IDs of the object's 100 newest versions, and looks for the key among the
+unfinished rows. That costs a few requests the first time it sees each name. A finished upload whose content is gone
+can't be found this way, which is why ``catch-up --go`` makes those links in advance.
 """
 
 from __future__ import annotations

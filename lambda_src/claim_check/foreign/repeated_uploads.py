@@ -2,6 +2,9 @@
 
 The row is read before the bucket, and changed only if it is still as it was read. So a slow consumer never replaces
 newer content with older.
+
+Notifications arrive in any order, so under ``once_per="name"`` the bucket says which upload is the latest. The
+notification of overwritten content is acknowledged, since the newer upload has its own.
 """
 
 from __future__ import annotations

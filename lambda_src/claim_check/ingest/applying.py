@@ -2,6 +2,9 @@
 
 For each event, the ledger row is read before the bucket, and written only if it has not changed since. So concurrent
 ingesters never replace a newer state with an older one.
+
+That's why the ingester needs no leases. Failures are counted separately for each SQS message, because the receive count
+also goes up during outages.
 """
 
 from __future__ import annotations

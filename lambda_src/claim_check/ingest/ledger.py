@@ -7,6 +7,12 @@ state may be later than any event so far, so that the bucket is read again.
 In a bucket with versions, an old version can still be read, and its event can have a later sequencer than that of the
 current one. Sequencers alone therefore never decide between two versions: see `is_certainly_newer` and
 `Verdict.PROBABLY_STALE`.
+
+The bucket is also read when an event has no sequencer, and because deleting a version makes an older one current
+without any event.
+
+The version recorded in a row may not have been current when it was applied, so an event with an earlier sequencer is
+checked against the bucket before it's treated as stale.
 """
 
 from __future__ import annotations

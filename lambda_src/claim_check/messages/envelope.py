@@ -1,6 +1,11 @@
 """The envelope: the body of an SQS message. It has version 1, or version 2 if its payload is compressed.
 
 `decode` is the inverse of `encode`; it raises one error that names the invalid field.
+
+Fields have length limits, because DynamoDB rejects very long strings and numbers. That failure would look like an
+outage and be retried forever, so a string over 1,024 characters or an integer over 64 bits is an ``InvalidEnvelope``.
+
+``UnverifiedClaim`` has no ``sha256`` attribute, so a type checker catches code that relies on one.
 """
 
 from __future__ import annotations

@@ -2,6 +2,9 @@
 
 Order within a FIFO group comes from the group's own item: every transaction that stages for the group appends to its
 list, and DynamoDB serializes the transactions that write one item. Nothing has to be read for that.
+
+With a counter instead of the list, a transaction would fail whenever another one got there first, and the handler would
+lose its work. The tradeoff is that DynamoDB's item size limits the list's length.
 """
 
 from __future__ import annotations

@@ -5,6 +5,9 @@ and the same body, so that SQS's deduplication or the inbox drops it. It records
 
 A round has one row of each FIFO group at most, and is recorded before the next one begins. So its calls can run in
 parallel without changing the order of a group.
+
+A failed stream record blocks its whole shard. When the queue rejects a message, the relay therefore leaves it for the
+sweep, and fails the record only if the table doesn't respond.
 """
 
 from __future__ import annotations

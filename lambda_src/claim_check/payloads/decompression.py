@@ -3,6 +3,10 @@
 The metadata of an object decides how it is read, so a claim that an application has rebuilt from bucket, key, length
 and SHA-256 still opens it. `Download` compares the result with the claim, and asks for no more than its length. The
 objects of other producers have no such metadata, so their claims decide.
+
+The metadata also decides because a retry with a different compression setting reuses the existing object. A compressed
+claim has ``uncompressedLength`` instead of ``contentLength``, which makes earlier releases reject it rather than
+misread it.
 """
 
 from __future__ import annotations

@@ -1,6 +1,10 @@
 """A payload while it is handled: where its readers get their bytes from.
 
 Sequential reads come from the download. Any other read first copies the payload to a temporary file.
+
+Sequential reads have to work for payloads larger than the disk. The first MiB stays in memory for readers that inspect
+a header. Beyond that, seeking back to the start makes a new request, which must return the same bytes as the first, or
+a good response could mask a bad one.
 """
 
 from __future__ import annotations

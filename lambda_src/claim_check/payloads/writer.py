@@ -6,6 +6,10 @@ day.
 
 A key follows from the payload, however it is stored. An attempt that finds the object of an earlier one uses it, and
 its claim says whether that object is compressed.
+
+A multipart upload starts with a HEAD request, and is never resumed. Without the HEAD request, the producer wouldn't
+learn that the object already exists until it had sent the last part. Resuming would need two more permissions, and the
+object would expire early, because its lifecycle clock starts when the upload does.
 """
 
 from __future__ import annotations

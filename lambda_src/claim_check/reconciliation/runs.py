@@ -2,6 +2,9 @@
 
 Both reconciliations are such runs. What a run has counted is saved together with the last key it is done with, so a run
 that stops anywhere is resumed without counting anything twice.
+
+A schedule resumes a run, because Lambda would stop a function that kept invoking itself, and a bug in such a loop would
+be expensive. Progress is stored in a separate table, so the reconciler never needs write access to an inbox.
 """
 
 from __future__ import annotations

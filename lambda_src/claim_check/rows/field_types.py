@@ -1,4 +1,10 @@
-"""The types that a field can have, and how a cell or a JSON value is converted to each."""
+"""The types that a field can have, and how a cell or a JSON value is converted to each.
+
+Cells are converted here even for Pydantic models. Pydantic isn't in the default bundle, and it would interpret
+``1.234`` or the spreadsheet date ``45293`` without seeing the rest of the column. Using one set of conversions also
+gives dataclasses and Pydantic models the same values. An ambiguous cell fails the whole file rather than its row,
+because ``max_rejects`` would otherwise drop valid data.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,12 @@
-"""The inbox in PostgreSQL: gate and commit take one round trip each."""
+"""The inbox in PostgreSQL: gate and commit take one round trip each.
+
+The inbox update and ``COMMIT`` are sent together to save a round trip. An update that matches no row therefore has to
+raise an error to stop the commit, and the server logs that error as ``division by zero``.
+
+The gate doesn't wait for the disk. If a server crash loses the lease, it has also lost every later commit, so the
+message is simply processed as new. Behind RDS Proxy, the gate does wait, because ``set_config`` would pin the
+connection.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,12 @@
-"""Reads the state of an event from an inbox, and waits for its outcome."""
+"""Reads the state of an event from an inbox, and waits for its outcome.
+
+``EventStates`` lists the attributes that it reads, and its grant allows only those, so an application can't read stored
+messages or error details. Deployed policies deny any new attribute until their stack is redeployed. ``BatchGetItem``
+would save requests, but the emulator doesn't evaluate its projection and would deny it.
+
+A rejected message has no row under its event's key, because it must not take a valid event's identity. You can only
+look up its state by its SQS message ID.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,9 @@
-"""Spans of OpenTelemetry, if the process uses it. Otherwise these functions do nothing."""
+"""Spans of OpenTelemetry, if the process uses it. Otherwise these functions do nothing.
+
+The library creates spans if ``opentelemetry.trace`` has already been imported. A setting could contradict the
+function's layers, and importing the module would lengthen every cold start. Other instrumentation is suppressed while a
+message with a trace context is being sent, because it would overwrite that context.
+"""
 
 from __future__ import annotations
 

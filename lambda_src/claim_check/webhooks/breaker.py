@@ -2,6 +2,10 @@
 
 While deliveries take turns, the next turn belongs to the one with the fewest attempts, and among these to the newest.
 Otherwise events that always fail would take the turns, and an endpoint that accepts all others would stay paused.
+
+An open breaker lets first attempts through. Five failures could mean that the endpoint is down, or only that it fails
+on those five events. One new event shows which. This doesn't apply after a timeout, which ties up a function, or after
+a 429 response.
 """
 
 from __future__ import annotations

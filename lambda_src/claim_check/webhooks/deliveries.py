@@ -2,6 +2,10 @@
 
 A delivery has the fields of its event, with `ENDPOINT` and `STORED` added to the domain reference. If the event uses
 these names itself, they are escaped until the request is made.
+
+A delivery is also marked in its ID. If a name in ``domainRef`` were enough, any publisher could choose an endpoint. A
+new envelope field wouldn't work either, because earlier releases would ignore it and send the message to every
+endpoint.
 """
 
 from __future__ import annotations

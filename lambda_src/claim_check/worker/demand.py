@@ -1,7 +1,11 @@
 """How many messages a worker receives ahead of its handlers, and with how many polls at once.
 
-Both follow what has just happened, so that they need no setting. See
-docs/internals/decisions.md#a-worker-prefetches-only-for-quick-handlers.
+Both follow what has just happened, so that they need no setting.
+
+A prefetched message is hidden from other workers, and handing it back uses up one of its receives. A worker therefore
+prefetches only while a standard queue has a backlog, and never more messages than it processed in the last half second.
+If a message still ends up waiting two seconds, the worker returns it and stops prefetching for a minute. It never
+prefetches from a FIFO queue, where a waiting message would block its whole group.
 """
 
 from __future__ import annotations

@@ -2,7 +2,9 @@
 
 Powertools expects one event at a time, and stores these keys in its formatter. Handlers run in threads, so each
 message gets its own copy of the formatter's ``log_format``.
-See docs/internals/decisions.md#log-keys-belong-to-one-message.
+
+To do that, the library replaces one attribute of the formatter class. A warning would have left the logs wrong. Code
+outside handlers isn't affected.
 """
 
 from __future__ import annotations

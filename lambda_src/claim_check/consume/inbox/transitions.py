@@ -2,6 +2,10 @@
 
 Every write after the gate is guarded by the owner's token (fencing): a worker that lost its lease changes nothing.
 The guard includes the position of a load, so that no write that was made before a commit can set the position back.
+
+A row in ``DEAD_LETTERING`` has a lease. A consumer can stop before it sends the copy to the DLQ, and SQS may later move
+the original there itself. Once redriven, that message has a new ID, and without a lease that expires, it could never
+take over the row. At worst, the DLQ ends up with two copies.
 """
 
 from __future__ import annotations
