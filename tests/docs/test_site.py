@@ -151,10 +151,16 @@ def test_every_name_in_the_library_reference_has_a_type(site: str, browser: Brow
     assert [row for row in rows if not all(row[:2])] == []
 
 
+def has_member(owner: str, name: str) -> bool:
+    """Whether a class defines the name, or its constructor assigns it."""
+    kind = pkgutil.resolve_name(owner)
+    return hasattr(kind, name) or name in kind.__init__.__code__.co_names
+
+
 def test_members_that_only_the_library_calls_are_hidden_but_exist(site: str, browser: Browser) -> None:
     hidden = tomllib.loads((DOCS / "site" / "hidden_members.toml").read_text(encoding="utf-8"))
     members = [(owner, name) for owner, names in hidden.items() for name in names]
-    assert [member for member in members if not hasattr(pkgutil.resolve_name(member[0]), member[1])] == []
+    assert [member for member in members if not has_member(*member)] == []
     browser.open(f"{site}/docs/reference/library.html")
     assert {".".join(member) for member in members} & headings(browser).keys() == set()
     for text in (browser.evaluate("document.body.innerText"), (DOCS / "reference" / "library.md").read_text()):
