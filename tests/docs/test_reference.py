@@ -85,14 +85,21 @@ def test_every_metric_is_described_with_its_unit() -> None:
     assert described == {value: telemetry.unit_of(value) for name, value in vars(Metric).items() if name.isupper()}
 
 
+def states(where: str) -> set[str]:
+    """The states that the table of states lists for the inbox or the outbox."""
+    text = (REFERENCE / "stored-data.md").read_text(encoding="utf-8")
+    return set(re.findall(rf"^\| `(\w+)` \| {where} \|", text, re.MULTILINE))
+
+
 def test_every_attribute_and_state_of_a_row_is_described() -> None:
     inbox = {*tables.attribute_names(InboxRow).values(), tables.OPEN_SHARD, tables.OPEN_SINCE}
-    assert rows("stored-data.md", "Inbox").keys() == inbox | set(InboxState.__args__)  # type: ignore[attr-defined]  # a Literal
+    assert rows("stored-data.md", "Inbox").keys() == inbox
+    assert states("Inbox") == set(InboxState.__args__)  # type: ignore[attr-defined]  # a Literal
     ledger = {*tables.attribute_names(LedgerRow).values(), tables.SORT_KEY} - {"bucket"}
     described = rows("stored-data.md", "S3 ingestion")
     assert ledger <= described.keys()
     assert set(LedgerState.__args__) <= set(re.findall(r"`(\w+)`", described["state"]))  # type: ignore[attr-defined]
-    assert rows("stored-data.md", "Outbox").keys() == set(OutboxState.__args__)  # type: ignore[attr-defined]
+    assert states("Outbox") == set(OutboxState.__args__)  # type: ignore[attr-defined]
 
 
 def test_every_table_of_postgresql_is_described() -> None:

@@ -114,8 +114,9 @@ def test_each_alarm_and_code_says_what_to_check_and_how_to_fix_it() -> None:
 
 
 def test_advice_to_send_an_event_again_warns_that_a_load_can_be_doubled() -> None:
+    """Or it links to the section that explains why."""
     again = re.compile(r"new (ID|event|key)|(publish|upload|send)\w*( \w+){1,3} again", re.IGNORECASE)
-    warning = re.compile(r"(load|process)[\w ]* twice|double a partial load")
+    warning = re.compile(r"(load|process)[\w ]* twice|#a-file-is-partly-loaded\)")
     sections = [text for page in (RUNBOOK, DAY_TO_DAY) for text in re.split(r"^##+ ", page, flags=re.MULTILINE)]
     advising = [text for text in sections if again.search(text)]
     assert advising

@@ -94,6 +94,12 @@ def list_(
     When retention ends, the payload is deleted and the inbox row expires. If SQS itself moved a message, its reason
     comes from the inbox, and is `Untraced` if the inbox has no record of it.
 
+    Your handler's errors are grouped by type and line, and other errors by their message. An ingest has no inbox, so
+    its groups show only error codes.
+
+    For a large archive, the oldest messages are read, and the count is a minimum (`countedAll` is false in the JSON).
+    Pass --all to count everything.
+
     Exits with 0 on success, 1 if an AWS request fails, and 2 on a usage error.
     """
     selection = Selection(
@@ -224,6 +230,24 @@ def export(
 
     The message stays where it is. The payload is read with your credentials, from locations that the consumer trusts,
     and is saved only if it matches its claim. Pass the folder to `claim_check.testing.run_exported`.
+
+    The folder contains these files:
+
+    - `message.json`: the body and attributes, as they were in SQS.
+    - `envelope.json`: the fields that the handler saw, or a `problem` that explains why it can't run.
+    - `payload`: the payload. It's named `unverified-payload` if the producer recorded no SHA-256, as with an Extended
+      Client or an ingest.
+
+    Only the two JSON files are written if the consumer can't parse the body, if the payload is missing or doesn't
+    match its claim, or if the claim points to a location that the consumer may not read. The same goes for an
+    ingest's notification whose object has been replaced or removed, or that isn't about exactly one object. If S3
+    denies access or doesn't respond, nothing is written.
+
+    From a FIFO dead-letter queue, you can export only the first ten messages of each group.
+
+    If the pipeline has no dead-letter queue, the whole inbox is searched for an event ID. If several tenants have a
+    blocking or skipped event with that ID, the command stops and lists their row keys. Pass a row key as the ID to
+    choose one, or to avoid the search.
 
     Exits with 0 on success, 1 if the message was not found, its payload could not be saved, or an AWS request fails,
     2 on a usage error, and 130 if interrupted.

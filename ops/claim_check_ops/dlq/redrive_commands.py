@@ -114,6 +114,21 @@ def redrive(
 
     With --ingest, there is no canary, and the command does not wait for outcomes.
 
+    If several consumers share a dead-letter queue, the `dlq` commands select only the messages from your consumer's
+    queue, and count the rest. If --dlq-url names another dead-letter queue than the consumer's, all of its messages
+    can be selected. A message has no known source if it was sent straight to the dead-letter queue or was too large
+    to carry its reason, and any of the consumers can select it.
+
+    Archived messages are sent first, in order within each FIFO group. Each is removed from the archive once SQS has
+    accepted its copy.
+
+    A running redrive announces itself with a tag on the dead-letter queue. If its process is killed, `status` lists
+    it for five more minutes, and the messages that it was holding stay hidden for as long. Another redrive can't
+    receive them until then.
+
+    If the filters match nothing, the command lists the values that do exist. That counts as a usage error, and so
+    does an --id that several tenants use, unless you add --tenant.
+
     Exits with 0 if all selected messages were handled; 1 if some were left, failed, or could not be received, an --id
     matches nothing, or the redrive stopped; 2 on a usage error, before anything is changed; and 130 if interrupted.
     """

@@ -82,16 +82,54 @@ def replace_(
 ) -> None:
     """Give a dead-lettered event a corrected or restored file. Without --go, print what would be done.
 
-    The event keeps its IDs, tenant, type, domainRef, attributes, and message group. Its old message is deleted, and the
-    consumer ignores any copy of it. The old object stays in S3, and other consumers are not affected.
+    Always pass the whole file, because you can't add rows to a completed event. The preview warns you if the new file
+    is much smaller than the old one, or if a partner has since uploaded a newer file with the same key. Warnings
+    don't stop --go.
 
-    A partial load resumes after its committed items. If the file changes any of them, the consumer writes nothing and
-    dead-letters the event again; you can then replace the file with another one.
+    The event keeps its IDs, tenant, type and version, occurredAt, domainRef, attributes, message group, and effect
+    token. On a FIFO queue, it runs after the messages that are already in its group. Other consumers are not
+    affected, so repeat the command for each one that needs the new file.
 
-    With an event ID and no --tenant, it searches the inbox, and stops unless it can rule out other tenants.
+    The old message is deleted, along with an inline payload. An old object stays in S3 until it expires. A copy of
+    the old message is dead-lettered as `Conflict` if it arrives before the event is completed. After that, it counts
+    as a duplicate, and a redrive deletes it.
 
-    If the command is interrupted, run it again. It needs the permissions of `redrive`, those of a publisher, and write
-    access to the inbox.
+    A partial load resumes after its committed items. The file must begin with those items, in the same order, and you
+    can change anything after them. Otherwise, the consumer writes nothing and dead-letters the event as
+    `InvalidPayload`, and you can replace the file again. In detail:
+
+    - With `message.rows()`, the column names and the cells of the accepted rows are compared. A row that was rejected
+      before the load's position has to stay rejected, so send its correction separately.
+    - Committed dates and numbers must keep their values. If a correction turns `01/02/2026` in an earlier row from
+      February into January, the file is rejected.
+    - If the handler runs several loads, the finished ones can't change at all.
+    - The items must carry their data. A load of offsets or keys continues only with the exact file that it started
+      with.
+    - Data that `apply` takes from outside its items, such as a document's header, isn't compared. If you change it,
+      only the remaining items get the new value.
+
+    For a dropped file, the partner's bucket isn't changed. The handler reads the new content, but `message.payload`
+    still names the dropped object, so a handler that fetches that object itself gets the old content. `find` and
+    `erase` still report the partner's object, unless the consumer has `keep_messages=False`.
+
+    You can't replace the file of:
+
+    - An event that is running, completed, skipped, or erased, or so old that the inbox has forgotten it.
+    - A message that the consumer would reject with any file, a real conflict, or a message whose queue or event is
+      unknown.
+    - A webhook delivery, an ingest notification, or a dropped file with `payload_access="none"`.
+    - A load that `tx.resumable` started, unless the file is identical to the original.
+
+    The new file can't be empty, too large, or of the wrong type for the consumer, and the consumer's role must be
+    able to read it.
+
+    With an event ID and no --tenant, the command searches the inbox, and stops unless it can rule out other tenants.
+    An SQS message ID never needs --tenant.
+
+    If the command is interrupted, run it again. If two operators replace a file at once, the later one wins until the
+    consumer has received a replacement, and the other sees "overtaken" or an error.
+
+    The command needs the permissions of `redrive`, those of a publisher, and write access to the inbox.
 
     Exits with 0 if the event is completed or its load is advancing; 1 if it was not found, failed again, has no outcome
     yet, or an AWS request fails; 2 if the file cannot be replaced and nothing was changed; and 130 if interrupted.

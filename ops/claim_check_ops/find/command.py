@@ -62,12 +62,29 @@ def find(
 ) -> None:
     """Find events in all consumers, outboxes, and dead-letter queues, including completed events.
 
-    Prints one line for each event in each consumer or outbox, the next command for unfinished events, and what was not
-    searched. Files of load_from that a consumer has never received are listed too. A file that you name with --id is
-    also looked for in the rest of its bucket.
+    Prints one line for each event in each consumer or outbox, oldest first, with the time of its last change, its
+    type, size, state, and domainRef. The totals count every match, even beyond --limit. The next command for
+    unfinished events follows, and then what was not searched.
 
-    The command scans the inbox and outbox tables, and reads up to 1,000 messages of each dead-letter queue as `dlq
-    list` does. Messages that wait in a consumer's queue are only counted.
+    Files of load_from that a consumer has never received are listed too. To look up a file, pass its name, its full
+    key, or `s3://BUCKET/KEY` as --id. Case matters. That searches the whole bucket, and is the only way to list a
+    file that is OVERWRITTEN, TOO_OLD, or outside every load_from prefix. With --consumer, a file in another
+    consumer's location is listed as IGNORED.
+
+    DynamoDB tables have no index by tenant or time, so each search scans the inbox and outbox tables, whatever
+    --since says, and you pay for the rows read. Unfinished events are read first, and so are the rows that you name
+    with both --tenant and --id.
+
+    A search has these gaps:
+
+    - Messages that wait in a consumer's queue are counted, but not read.
+    - Only 1,000 messages are read from each dead-letter queue, as `dlq list` does, and only ten from each FIFO group.
+    - domainRef is `(unknown)` for events in progress, sent outbox rows that no consumer has completed, and completed
+      events whose message wasn't kept.
+    - Ingest notifications and direct uploads that were never completed aren't listed. Erased events can't be found by
+      tenant.
+
+    With --json, the `complete` field tells an incomplete search from one that matched nothing.
 
     Exits with 0 if events were found, with 1 if none were or the search is incomplete, with 2 if the command is used
     wrongly.

@@ -206,6 +206,12 @@ def skip(
     Items that tx.load has committed stay, and sending the file again as a new event would load them twice. A rerun
     resumes after them.
 
+    The deadline for a rerun counts from when the event was published, not from the skip. For an inline payload, it's
+    the inbox TTL. For a payload in S3, subtract the retention of the queue and of its dead-letter queue, if it has
+    one. To work out the date, the command reads the queue's attributes and checks the payload. Without those
+    permissions, it can't give you a date. --go skips the event even then, and even if there is no copy or it's too
+    late for a rerun.
+
     Exits with 0 on success, 1 on an AWS error, and 2 if there is no such event.
     """
     with terminal.exit_codes():
@@ -283,6 +289,17 @@ def rerun(
     position.
 
     To continue, run the same command again: events that were completed again are not selected.
+
+    An event can't be older than the inbox TTL, and its payload has to outlast the queue's retention, as for a
+    redrive.
+
+    If the handler stages the same outbox event again in its `tx`, that event isn't sent twice. If its content has
+    changed, it needs a new ID. A skipped event has never been completed, so its handler gets `AlreadyStaged` as it
+    would on a first delivery.
+
+    If an event fails again and blocks its FIFO group, the command prints the `inbox skip` command that frees the
+    group. If someone skips or erases an event while the command is waiting, it's reported as `failed: Skipped` or
+    `failed: Erased`. You can rerun a skipped event again right away.
 
     Exits with 0 if all selected events are done, 1 if some are not or on an AWS error, 2 on a usage error, and 130 if
     interrupted.

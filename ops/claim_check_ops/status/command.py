@@ -41,7 +41,19 @@ def status(
 ) -> None:
     """Show whether everything is healthy: one line for each component, worst first, and what to run next.
 
-    For messages that failed, it names the most frequent errors.
+    Rates are averages over ten minutes. "out" doesn't include dead letters, so it reads too low while another
+    consumer is dead-lettering to the same queue.
+
+    Each problem comes with its three most frequent errors. They are read from the inbox, up to 1,000 rows for each
+    state, so the command never hides messages from a redrive. A count that starts with "about" is an estimate,
+    because some messages have expired or were purged or archived. No error is shown for an ingest, a `Conflict`, or a
+    message that SQS itself moved to the dead-letter queue. Use `dlq list` for those, and for exact counts.
+
+    A queue that no worker polls is only a note for the first four minutes, because a service that scales from zero
+    needs that long to start. This finding is based on SQS metrics, so it lags by a minute or two, or by up to 15
+    minutes if the queue had been inactive for six hours. A stopped worker with an empty queue counts as healthy.
+
+    Notes, such as "2 messages failed and will be retried", don't affect the exit code.
 
     Exits with 0 if everything is healthy. Exits with 1 if something needs attention: messages wait and none is
     completed, the oldest one is too old, invocations fail, a dead-letter queue has messages, work is stuck, a handler

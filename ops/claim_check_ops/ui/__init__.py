@@ -20,6 +20,17 @@ def ui(
 
     The pages use your AWS credentials. They are served to this machine only, and their address contains a secret.
 
+    SQS can't page through a queue, so the console lists a snapshot of up to 1,000 dead letters until you choose "Read
+    all". A consumer's page lists up to 25 unfinished messages in each state, and an outbox's page up to 1,000. A
+    load's progress bar shows committed items, because a load doesn't know its total. It turns gray when the load is
+    paused or overdue.
+
+    A preview reads the whole queue again, and the redrive acts only on the messages in that preview. A FIFO preview
+    covers the first ten messages of each group, so repeat it for a longer group, or use `dlq redrive`. While a
+    redrive is running, the console leaves that queue alone, and searches report themselves as incomplete.
+
+    Press / to search, hover over a time to see it in UTC, and expand "Command" to copy the equivalent CLI command.
+
     Exits with 0, or with 2 if the command is used wrongly.
     """
     from claim_check_ops.ui.server import serve  # noqa: PLC0415 - other commands start without Flask
