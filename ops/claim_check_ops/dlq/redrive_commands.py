@@ -115,7 +115,7 @@ def redrive(
     With --ingest, there is no canary, and the command does not wait for outcomes.
 
     If several consumers share a dead-letter queue, the `dlq` commands select only the messages from your consumer's
-    queue, and count the rest. If --dlq-url names another dead-letter queue than the consumer's, all of its messages
+    queue, and count the rest. If --dlq-url names a dead-letter queue other than the consumer's, all of its messages
     can be selected. A message has no known source if it was sent straight to the dead-letter queue or was too large
     to carry its reason, and any of the consumers can select it.
 

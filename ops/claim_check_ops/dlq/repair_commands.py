@@ -123,8 +123,8 @@ def replace_(
     The new file can't be empty, too large, or of the wrong type for the consumer, and the consumer's role must be
     able to read it.
 
-    With an event ID and no --tenant, the command searches the inbox, and stops unless it can rule out other tenants.
-    An SQS message ID never needs --tenant.
+    Event IDs are unique only within a tenant. Without --tenant, the command searches the inbox, and stops unless it
+    can rule out other tenants. An SQS message ID never needs --tenant.
 
     If the command is interrupted, run it again. If two operators replace a file at once, the later one wins until the
     consumer has received a replacement, and the other sees "overtaken" or an error.

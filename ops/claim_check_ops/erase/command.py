@@ -43,8 +43,28 @@ def erase(
     (including archived ones), and webhook endpoints. Inbox rows are stripped of their data but kept, so that no event
     is processed twice.
 
-    Other consumers' data in the same stores, and payloads in other producers' buckets, are reported but not deleted. To
-    continue an interrupted run, run the same command again.
+    The report contains the tenant, hashes of the event IDs, and the number of items deleted from each place. It also
+    tells you if any of these were left behind:
+
+    - Objects under a legal hold or an Object Lock retention period. Each version is listed with a hash of its key.
+      Release it, and run the command again.
+    - Payloads in another producer's bucket, and files that partners dropped. List their keys with --reveal, and
+      delete them yourself. Save the list, because the inbox no longer has the keys after --go.
+    - Dead-lettered messages that aren't valid envelopes, but contain the tenant or, with --id, the event ID. Delete
+      them with `dlq delete --id`. That command saves copies to a file, so delete the file too.
+    - Dead-lettered messages that another process has received, or that have ten others ahead of them in their FIFO
+      group. Wait, or redrive the messages ahead of them. Then run the command again.
+    - Another consumer's rows and dead-lettered messages in a shared table, database, or dead-letter queue. Run the
+      command for that consumer's stack, or with its environment variables set.
+    - Payloads in a shared bucket that such a consumer also has events for. They're deleted when you erase that
+      consumer's data. With --id, these other consumers are detected only if they're deployed with the constructs and
+      you use --stack.
+
+    Erasing a whole tenant scans the inbox and outbox tables, and the command prints how many read request units that
+    takes. For a pipeline with `on_poison="block"`, it scans the inbox once more, even with --id, to find the copies
+    of rejected messages.
+
+    To continue an interrupted run, run the same command again.
 
     Exits with 0 on success, 1 if something was not deleted or workers could not be looked for, 2 on a usage error, and
     130 if interrupted.

@@ -79,6 +79,26 @@ def plan(
     """Estimate a pipeline's monthly cost, ways to lower it, and its maximum throughput.
 
     You don't need an AWS account. Pass your average rate to estimate the cost, or your peak rate to check the limits.
+
+    The estimate assumes that:
+
+    - The pipeline uses the default settings, the producer calls `publish` once per event, and the handler writes one
+      row to DynamoDB.
+    - A payload of up to about 55 kB is JSON, and travels inside the message. If your small payloads go to S3 instead,
+      pass `--inline 0`.
+    - Your JSON compresses about as well as a typical order with random IDs. This matters because the inbox compresses
+      the messages it keeps, and DynamoDB rounds each write up to a whole KiB. For repetitive JSON of 1.4 kB, the
+      DynamoDB estimate is about 40% too high, while random data can cost more than estimated.
+    - At one message per second or more, the load is steady. Bursty traffic costs an extra 1.25 USD per million
+      messages, because more first attempts are written to the inbox's index.
+    - A function downloads 78 MB per second in total, no matter how many messages it's processing.
+
+    The estimated requests, write units, and stored bytes are within 10% of what the emulator counts. Lambda's
+    duration, batch sizes, and own log lines are calculated, as are traces.
+
+    The estimate leaves out free tiers and volume discounts, the program that publishes (apart from its logs),
+    whatever your handler logs and stores, dashboards, scheduled functions, and what FIFO topics charge for data and
+    deliveries.
     """
     work = Workload(
         rate=rate,
