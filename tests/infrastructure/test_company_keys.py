@@ -1,5 +1,7 @@
 """A company's own topic, key, and log group: each works, or synthesis says why it wouldn't."""
 
+import json
+
 import aws_cdk as cdk
 import pytest
 from aws_cdk import aws_events as events
@@ -7,9 +9,11 @@ from aws_cdk import aws_iam as iam
 from aws_cdk import aws_kms as kms
 from aws_cdk import aws_logs as logs
 from aws_cdk import aws_sns as sns
+from aws_cdk import aws_sqs as sqs
 from aws_cdk.assertions import Annotations, Match, Template
 
 from claim_check_cdk import AlarmTopic, ClaimCheckPipeline, DlqMonitor, InvalidSettingsError, Outbox
+from claim_check_cdk.shared.service_access import let_service_send
 from tests.infrastructure.test_final_template import cfn_at, new_stack, pipeline, rules_of, warnings_of
 from tests.support.templates import findings, only, resources, statements
 
@@ -65,6 +69,37 @@ def test_a_topic_key_that_cannot_be_granted_is_reported():
     stack = new_stack()
     notify(sns.Topic(stack, "Topic", master_key=kms.Key.from_key_arn(stack, "Key", KEY_ARN)))
     assert len(Annotations.from_stack(stack).find_warning("*", Match.string_like_regexp("key-policy:cloudwatch"))) == 1
+
+
+def test_the_warning_about_an_imported_key_has_a_statement_that_its_owner_can_read():
+    stack = new_stack()
+    notify(sns.Topic(stack, "Topic", master_key=kms.Key.from_key_arn(stack, "Key", KEY_ARN)))
+    statement = needed_statement(stack, "key-policy")
+    assert statement["Principal"] == CLOUDWATCH
+    assert statement["Action"] == ["kms:Decrypt", "kms:GenerateDataKey*"]
+
+
+def test_the_warning_about_an_imported_queue_has_a_statement_that_its_owner_can_read():
+    stack = cdk.Stack(new_stack().node.root, "Anywhere")
+    queue = sqs.Queue.from_queue_arn(stack, "Queue", "arn:aws:sqs:eu-west-1:111122223333:files")
+    source = sns.Topic(stack, "Topic").topic_arn
+    let_service_send(queue, service="sns.amazonaws.com", source_arn=source, account=stack.account)
+    assert needed_statement(stack, "queue-policy") == {
+        "Action": "sqs:SendMessage",
+        "Condition": {
+            "ArnLike": {"aws:SourceArn": "<value from the deployed stack>"},
+            "StringEquals": {"aws:SourceAccount": "<AWS::AccountId>"},
+        },
+        "Effect": "Allow",
+        "Principal": {"Service": "sns.amazonaws.com"},
+        "Resource": "arn:aws:sqs:eu-west-1:111122223333:files",
+    }
+
+
+def needed_statement(stack, warning_id):
+    entries = [entry for construct in stack.node.find_all() for entry in construct.node.metadata]
+    (text,) = [entry.data for entry in entries if f"claim-check:{warning_id}" in str(entry.data)]
+    return json.loads(text.partition("no messages arrive: ")[2].partition(" [ack:")[0])
 
 
 def test_an_imported_topic_gets_a_note():

@@ -39,17 +39,18 @@ def check_permissions(deployment: Deployment) -> Iterator[Finding]:
         matching = [statement for statement in relevant if _names_resource(statement, resource)]
         if any(statement.get("Effect") == "Deny" and "Condition" not in statement for statement in matching):
             state = "denied"
+            fix = "remove or narrow the Deny statement in the role's or the resource's policy"
         elif any(statement.get("Effect") == "Allow" for statement in matching):
             continue
         elif _may_be_allowed(templates, role, relevant):
             raise UnknownValueError(role, f"permission for {action}")
         else:
             state = "not allowed"
+            fix = (
+                "keep the construct's grants; if you use a KMS key, pass it as encryption_key so that access to it is "
+                "granted"
+            )
         limit = f"must be allowed, because its function or task is configured to use '{resource.construct.node.path}'"
-        fix = (
-            "keep the construct's grants; if you use a KMS key, pass it as encryption_key so that access to it is "
-            "granted"
-        )
         yield Finding("permissions", role, f"{action} = {state}", limit, fix)
 
 

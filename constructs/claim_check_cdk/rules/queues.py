@@ -69,7 +69,7 @@ def check_retention(queue: Resource) -> Iterator[Finding]:
         if hidden.isdecimal() and kept <= int(hidden):
             limit = f"must be more than {name} = {hidden} s, or SQS deletes messages while they are hidden"
             value = f"MessageRetentionPeriod = {format_seconds(kept)}"
-            yield Finding("message-retention", queue, value, limit, "pass a longer retention")
+            yield Finding("message-retention", queue, value, limit, "pass a longer retention, or remove the override")
 
 
 @rule
@@ -139,7 +139,8 @@ def check_redrive_target(queue: Resource, target: str | None) -> Iterator[Findin
     else:
         limit = "must name the dead-letter queue that the consumer and the alarms use"
     value = "RedrivePolicy = none" if actual is None else "RedrivePolicy = another queue"
-    yield Finding("dead-letter-queue", queue, value, limit, "choose it with dead_letter_queue or fifo.on_poison")
+    fix = "remove the override, and choose the queue with dead_letter_queue or fifo.on_poison"
+    yield Finding("dead-letter-queue", queue, value, limit, fix)
 
 
 @rule

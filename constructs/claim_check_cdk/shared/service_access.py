@@ -15,7 +15,7 @@ from claim_check_cdk.rules.findings import Finding, check_final_template
 from claim_check_cdk.rules.services import AWS_MANAGED_KEYS, AWS_MANAGED_SQS_KEY, check_service_can_send
 from claim_check_cdk.rules.template import Templates
 from claim_check_cdk.shared.acknowledgements import acknowledge_arn, owner_of_policies
-from claim_check_cdk.shared.tokens import known
+from claim_check_cdk.shared.tokens import known, with_placeholders
 from claim_check_cdk.shared.validation import Mistakes, is_imported
 
 
@@ -108,8 +108,7 @@ def let_service_send(queue: sqs.IQueue, *, service: str, source_arn: str, accoun
         Annotations.of(queue).add_warning_v2(
             f"claim-check:queue-policy:{service}",
             f"'{queue.node.path}' is imported, so this app can't change its policy. The policy must allow {service} "
-            "to call sqs:SendMessage, or no messages arrive: "
-            f"{Stack.of(queue).to_json_string(statement.to_statement_json())}",
+            f"to call sqs:SendMessage, or no messages arrive: {_readable(statement, service)}",
         )
 
     def check(templates: Templates) -> Iterator[Finding]:
@@ -161,14 +160,16 @@ def add_to_key_policy(scope: IConstruct, key: kms.IKey, statement: iam.PolicySta
     """Add the statement that lets a service send with a key, or warn if the key is imported."""
     if key.add_to_resource_policy(statement).statement_added:
         return
-    warning = (
-        f"encryption_key '{key.node.path}' is imported, so this app can't change its policy. The policy must "
-        f"allow {service} to call kms:Decrypt and kms:GenerateDataKey, or no messages arrive: "
+    Annotations.of(scope).add_warning_v2(
+        f"claim-check:key-policy:{service}",
+        f"The key '{key.node.path}' is imported, so this app can't change its policy. The policy must allow {service} "
+        f"to call kms:Decrypt and kms:GenerateDataKey, or no messages arrive: {_readable(statement, service)}",
     )
-    # The statement has new tokens each time, so the CDK would not recognize a repetition.
-    if not any(str(entry.data).startswith(warning) for entry in scope.node.metadata):
-        needed = Stack.of(scope).to_json_string(statement.to_statement_json())
-        Annotations.of(scope).add_warning_v2(f"claim-check:key-policy:{service}", f"{warning}{needed}")
+
+
+def _readable(statement: iam.PolicyStatement, service: str) -> str:
+    """A service's statement as JSON that the owner of a policy can complete."""
+    return with_placeholders(json.dumps({**statement.to_statement_json(), "Principal": {"Service": service}}))
 
 
 def _only(source_arn: str | None, account: str | None) -> dict[str, dict[str, str]]:

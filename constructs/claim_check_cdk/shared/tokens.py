@@ -7,6 +7,7 @@ functions make tokens of values that are computed at synthesis, when the whole a
 from __future__ import annotations
 
 import functools
+import re
 from collections.abc import Callable
 from typing import Any, Final, TypeVar
 
@@ -18,6 +19,9 @@ _T = TypeVar("_T")
 
 _LEAST_NUMBER_TOKEN: Final = 1e200
 """The CDK encodes the token of a number as a huge negative one."""
+
+_PSEUDO_PARAMETER: Final = re.compile(r"\$\{Token\[AWS\.(\w+)\.\d+\]\}")
+_TEXT_TOKEN: Final = re.compile(r"\$\{Token\[[^\]]*\]\}")
 
 
 def is_token(value: object) -> bool:
@@ -39,6 +43,11 @@ def is_list_token(value: object) -> bool:
         and Token.is_unresolved(value)
         and not is_token(value[0])
     )
+
+
+def with_placeholders(text: str) -> str:
+    """A text for people, in which each token is replaced by a description in angle brackets."""
+    return _TEXT_TOKEN.sub("<value from the deployed stack>", _PSEUDO_PARAMETER.sub(r"<AWS::\1>", text))
 
 
 def known(value: _T | None) -> _T | None:
