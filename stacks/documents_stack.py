@@ -1,12 +1,18 @@
-"""The claim-check pattern in its plain form. Copy this stack to start your own."""
+"""The claim-check pattern in its plain form.
+
+To start your own stack, copy this file with ``app_stack.py`` and ``settings.py``, and point `HANDLER` and
+`HANDLER_PACKAGE` at your code.
+"""
 
 from __future__ import annotations
 
 import importlib
+from pathlib import Path
 from typing import Any, Final
 
 from constructs import Construct
 
+import claim_check_examples
 from claim_check_cdk import (
     AccessLogBucket,
     ClaimCheckPipeline,
@@ -20,6 +26,7 @@ from stacks.settings import Settings
 
 CONSUMER: Final = "documents"
 HANDLER: Final = "claim_check_examples.documents:handle"
+HANDLER_PACKAGE: Final = Path(claim_check_examples.__file__).parent
 TABLE_VARIABLE: Final = "DOCUMENTS_TABLE"
 
 
@@ -44,15 +51,24 @@ class PlainDocumentsStack(AppStack):
             "Pipeline",
             consumer_name=CONSUMER,
             handler=HANDLER,
+            handler_package=HANDLER_PACKAGE,
             handler_environment={TABLE_VARIABLE: self.documents.table.table_name},
             access_logs_bucket=self.access_logs,
             foreign=self._foreign_messages(),
             max_concurrency=settings.max_concurrency,
             retry_for=settings.retry_for,
-            **self.common,
+            alarm_topic=self.alarms.topic,
+            log_retention=settings.log_retention,
         )
         self.pipeline.grant_handler_table(self.documents.table, ["put"])
-        self.producer = ProducerFunction(self, "Producer", pipeline=self.pipeline, **self.common)
+        self.producer = ProducerFunction(
+            self,
+            "Producer",
+            pipeline=self.pipeline,
+            handler_package=HANDLER_PACKAGE,  # so that both functions share one asset
+            alarm_topic=self.alarms.topic,
+            log_retention=settings.log_retention,
+        )
         self.dashboard = PipelineDashboard(
             self,
             "Dashboard",

@@ -12,7 +12,7 @@ import pytest
 from aws_cdk.assertions import Template
 
 from claim_check import testing
-from claim_check_cdk import ClaimCheckPipeline, MessageQueue
+from claim_check_cdk import ClaimCheckPipeline, FifoOptions, MessageQueue
 from tests.support.examples import load
 from tests.support.pages import EXAMPLES, ROOT, blocks
 
@@ -31,6 +31,13 @@ def test_the_sum_is_the_default_retention_plan() -> None:
     before_send, source, dlq, processing, triage = terms
     (days,) = re.findall(r"rounded up: (\d+) d", queue.retention_plan().table())
     assert re.findall(r"\d+", sentence) == ["2", source, dlq, processing, before_send, triage, days]
+
+
+def test_the_fifo_argument_creates_fifo_queues() -> None:
+    (argument,) = re.findall(r"Pass `fifo=(.*?)`", TEXT)
+    stack = cdk.Stack(cdk.App(context={"aws:cdk:bundling-stacks": []}), "Sales")
+    ClaimCheckPipeline(stack, "Pipeline", fifo=eval(argument, {"FifoOptions": FifoOptions}))  # noqa: S307 - our own page
+    Template.from_stack(stack).all_resources_properties("AWS::SQS::Queue", {"FifoQueue": True})
 
 
 def test_the_fork_replaces_the_pipelines_queue(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

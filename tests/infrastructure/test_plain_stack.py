@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import importlib
 import json
 import sys
+from pathlib import Path
 
 import aws_cdk as cdk
 import pytest
@@ -11,6 +13,7 @@ from aws_cdk.assertions import Template
 
 from stacks import documents_extras, documents_stack
 from stacks.settings import Settings
+from tests.support.pages import ROOT
 from tests.support.templates import findings, flags, resources
 
 
@@ -22,6 +25,26 @@ def test_the_plain_stack_needs_no_extras_and_accepts_no_foreign_messages(monkeyp
     assert len(functions) == 2, "a producer and a consumer"
     assert "FOREIGN" not in json.dumps(functions)
     assert findings(stack) == []
+
+
+def test_a_copy_of_the_three_files_runs_a_handler_of_its_own(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    copies = tmp_path / "team_stacks"
+    copies.mkdir()
+    for name in ("documents_stack.py", "app_stack.py", "settings.py"):
+        text = (ROOT / "stacks" / name).read_text(encoding="utf-8").replace("from stacks.", "from team_stacks.")
+        text = text.replace("claim_check_examples.documents:handle", "ledger.handler:handle")
+        text = text.replace("Path(claim_check_examples.__file__).parent", f"Path({str(tmp_path / 'ledger')!r})")
+        (copies / name).write_text(text, encoding="utf-8")
+    (tmp_path / "ledger").mkdir()
+    (tmp_path / "ledger" / "__init__.py").touch()
+    (tmp_path / "ledger" / "handler.py").write_text("def handle(message, tx):\n    pass\n", encoding="utf-8")
+    monkeypatch.syspath_prepend(tmp_path)
+    copy = importlib.import_module("team_stacks.documents_stack")
+
+    app = cdk.App(context={"aws:cdk:bundling-stacks": []})
+    stack = copy.PlainDocumentsStack(app, "Ledger", settings=copy.Settings(environment="development"))
+
+    assert "ledger.handler:handle" in json.dumps(resources(Template.from_stack(stack), "AWS::Lambda::Function"))
 
 
 @pytest.mark.parametrize(
