@@ -177,7 +177,8 @@ def _sender(clients: Clients, *destinations: str, direct: bool = False) -> Messa
         return Destinations(clients)
     from claim_check.aws.sqs import SqsQueue
 
-    return SqsQueue(_client(clients, "sqs", direct=True, sends=True) if direct else clients.sqs)
+    bypasses_client = direct and clients is shared()
+    return SqsQueue(_client(clients, "sqs", direct=True, sends=True) if bypasses_client else clients.sqs)
 
 
 def stack_settings(stack: str, pipeline: str | None = None) -> s.ProducerSettings:

@@ -4,16 +4,14 @@ import json
 import shutil
 import subprocess
 import sys
-import tempfile
 from collections.abc import Iterator
 from contextlib import closing, contextmanager
-from pathlib import Path
 from typing import Final, Self
 from urllib.parse import parse_qs, urlsplit
 
 from claim_check_ops.local.embedded_aws import EmbeddedAws
 from claim_check_ops.local.installation import EmbeddedAwsError
-from claim_check_ops.local.postgres_programs import programs_folder, server_user
+from claim_check_ops.local.postgres_programs import new_server_folder, programs_folder, server_user
 
 SECRET: Final = "local-postgres"  # noqa: S105 - the name of a secret, not its value
 """Name of the secret that contains the credentials."""
@@ -63,9 +61,7 @@ class EmbeddedPostgres:
         """
         programs = programs_folder()
         user = server_user()
-        self._folder = Path(tempfile.mkdtemp(prefix="claim-check-postgres-"))
-        if user is not None:
-            shutil.chown(self._folder, user)
+        self._folder = new_server_folder()
         log = self._folder / "launcher.log"
         with log.open("wb") as errors:
             self._process = subprocess.Popen(  # noqa: S603 - our own launcher

@@ -7,6 +7,7 @@ import shutil
 import stat
 import subprocess
 import sys
+import tempfile
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Final
@@ -19,11 +20,22 @@ _DEBIAN: Final = Path("/usr/lib/postgresql")
 _CONDA_VERSION: Final = 18
 _WHEEL_LOCK: Final = Path(__file__).with_name("requirements-postgres.lock")
 _CACHE_OF_ROOT: Final = Path("/var/cache/claim-check-sqs")
+_SHARED_TEMPORARY: Final = Path("/tmp")  # noqa: S108 - only as the parent of a folder with a random name
 
 
 def server_user() -> str | None:
     """The user that runs the server; None for the current one. PostgreSQL doesn't run as root."""
     return "nobody" if os.geteuid() == 0 else None
+
+
+def new_server_folder() -> Path:
+    """Create a temporary folder that the server's user owns and can reach, even if root's ``TMPDIR`` is private."""
+    usual = Path(tempfile.gettempdir())
+    parent = usual if _is_reachable(usual) else _SHARED_TEMPORARY
+    folder = Path(tempfile.mkdtemp(prefix="claim-check-postgres-", dir=parent))
+    if user := server_user():
+        shutil.chown(folder, user)
+    return folder
 
 
 def programs_folder() -> Path:
