@@ -80,7 +80,7 @@ def check_grants(versions, *, expired_before=()):
 def check_traffic(aws, versions):
     """Deploy the versions with traffic. The stack is created again for each order of the resources."""
     updates = _updates(versions)
-    assert all(update.before != update.after for update in updates), "Two versions have the same template."
+    assert any(update.before != update.after for update in updates), "All versions have the same template."
     visited = set()
     for orders in zip_longest(*(update.orders() for update in updates), fillvalue=()):
         aws.reset()

@@ -84,7 +84,7 @@ def routed_files(template):
         str(pattern)
         for name, rule in _of_type(template, "AWS::Events::Rule").items()
         if all(_may_send(template, name, target["Arn"]) for target in rule["Targets"])
-        for pattern in rule["EventPattern"]["detail"].get("object", {}).get("key", ())
+        for pattern in rule["EventPattern"].get("detail", {}).get("object", {}).get("key", ())
     }
 
 
