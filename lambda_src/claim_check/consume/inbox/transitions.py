@@ -217,64 +217,6 @@ class Inbox:
             self._remember_longer(reply.row, wanted, envelope, delivery)
         return NotTaken(verdict, reply.row)
 
-    def _with_copy(self, lease: Lease, envelope: Envelope, delivery: Delivery) -> Lease:
-        """Let the row of a message that can block its group keep a copy, at no cost to a first attempt that succeeds.
-
-        A retry saves the copy before it starts: it may crash, and the gate does not preserve an earlier copy.
-        """
-        if self.max_attempts != UNLIMITED_ATTEMPTS or not self._keep_messages:
-            return lease
-        row = lease.row
-        copy = partial(encode_copy, envelope, delivery)
-        if row.attempts > 1 or lease.possibly_crashing:
-            row = dataclasses.replace(row, message=copy())
-            with suppress(Unavailable):  # the attempt does not depend on it, and its next write detects a lost lease
-                self._table.replace(row, guard=_guard(row, "IN_PROGRESS"))
-        return dataclasses.replace(lease, row=row, copy=copy)
-
-    def _was_replaced(self, row: InboxRow, fingerprint: str) -> bool:
-        """Whether a message can be dropped, because one with another payload has taken its place.
-
-        Until the event is completed, this may be its only message: the other may not have been sent, or may have been
-        deleted.
-        """
-        return row.state == "COMPLETED" and self.look(replaced_key(row.key, fingerprint)) is not None
-
-    def look(self, key: str) -> InboxRow | None:
-        """A row, if there is one. A consumer may not read rows, but a refused write returns the current one."""
-        nothing = InboxRow(key=key, state="COMPLETED", consumer=self._consumer, sqs_message_id="")
-        refused = self._table.replace(nothing, guard=Guard(owner="nobody", state="FAILED"))
-        return None if refused is None else refused.row
-
-    def _record_of(self, row: InboxRow, fingerprint: str) -> InboxRow:
-        record = InboxRow(
-            key=replaced_key(row.key, fingerprint),
-            state="COMPLETED",
-            consumer=row.consumer,
-            sqs_message_id=row.sqs_message_id,
-            fingerprint=fingerprint,
-            owner=REPLACING,
-            last_code=ERASED,
-            ttl=row.ttl,
-        )
-        return self._changed(record)
-
-    def _remember_longer(self, row: InboxRow, newest: InboxRow, envelope: Envelope, delivery: Delivery) -> None:
-        """Keep a completed row as long as its newest message can come again, and point it at that one's payload."""
-        fields = ("ttl", "payload_bucket", "payload_key", "payload_version", "group_id", "correlation_id")
-        changed = dataclasses.replace(row, **{name: getattr(newest, name) for name in fields})
-        message = self.kept_message(envelope, changed, delivery)
-        needs_copy = message is None or was_completed(delivery)  # only a copy shows that a rerun was skipped
-        if needs_copy and self._keep_messages and row.last_code == SKIPPED:
-            message = encode_copy(envelope, delivery)
-        changed = dataclasses.replace(changed, message=message)
-        if self._table.replace(changed, guard=_guard(row, "COMPLETED")) is not None:
-            raise Unavailable("the inbox row changed while the gate looked at it")
-
-    def kept_message(self, envelope: Envelope, row: InboxRow, delivery: Delivery | None = None) -> str | None:
-        """What a row keeps for a rerun once it is completed; None if this consumer keeps no messages."""
-        return kept_message(envelope, row, delivery) if self._keep_messages else None
-
     def transaction(
         self, deadline: Deadline, end_reading: Callable[[], None]
     ) -> AbstractContextManager[HandlerTransaction]:
@@ -313,25 +255,6 @@ class Inbox:
             token = hashlib.sha256(f"{token}/{number}".encode()).hexdigest()[:_TOKEN_LENGTH]
         answer = self._commit(lease, row, writes, token=token)
         return answer if isinstance(answer, int) else None
-
-    def advance(self, lease: Lease, writes: Any, position: Position, *, receive_count: int = 0) -> Lease | int:  # noqa: ANN401 - see `HandlerTransaction`
-        """Commit a part of a load with its position. Returns the new lease, or the number of a refused write.
-
-        The attempts and the receives so far no longer count as failures. Repeating it is safe: the former token is gone
-        once it has taken effect.
-        """
-        row = self._changed(
-            lease.row,
-            owner=f"{_attempt_of(lease.row)}/{position.loops}/{position.items}",
-            fingerprint=lease.row.fingerprint_at(position),
-            attempts=0,
-            attempts_spent=receive_count,
-            message=None,
-            last_code=None,
-            last_message=None,
-        )
-        answer = self._commit(lease, row, writes, token=self._runtime.new_id())
-        return answer if isinstance(answer, int) else Lease(answer, possibly_crashing=False, copy=lease.copy)
 
     def _commit(self, lease: Lease, row: InboxRow, writes: Any, *, token: str) -> InboxRow | int:  # noqa: ANN401 - see `HandlerTransaction`
         """The row as it is stored, also if an earlier call has stored it, or the number of a refused write."""
@@ -380,6 +303,25 @@ class Inbox:
         if reply.row is not None and _attempt_of(reply.row) == _attempt_of(row):  # it has ended or committed meanwhile
             return lease
         raise LostLease("another worker has taken this message over; its lease cannot be extended")
+
+    def advance(self, lease: Lease, writes: Any, position: Position, *, receive_count: int = 0) -> Lease | int:  # noqa: ANN401 - see `HandlerTransaction`
+        """Commit a part of a load with its position. Returns the new lease, or the number of a refused write.
+
+        The attempts and the receives so far no longer count as failures. Repeating it is safe: the former token is gone
+        once it has taken effect.
+        """
+        row = self._changed(
+            lease.row,
+            owner=f"{_attempt_of(lease.row)}/{position.loops}/{position.items}",
+            fingerprint=lease.row.fingerprint_at(position),
+            attempts=0,
+            attempts_spent=receive_count,
+            message=None,
+            last_code=None,
+            last_message=None,
+        )
+        answer = self._commit(lease, row, writes, token=self._runtime.new_id())
+        return answer if isinstance(answer, int) else Lease(answer, possibly_crashing=False, copy=lease.copy)
 
     def start_dead_lettering(
         self, row: InboxRow, delivery: Delivery, *, code: str, message: str, lease_seconds: float
@@ -521,21 +463,6 @@ class Inbox:
         self._replace(replaced, _guard(row, row.state, with_lease=True) if exists else None)
         return replaced
 
-    def keep_forever(self, row: InboxRow, *, fingerprint: str) -> None:
-        """End the expiry of an idle row, and give its event the fingerprint by which ``once_per`` knows it."""
-        position = row.fingerprint.removeprefix(row.event_fingerprint)
-        kept = dataclasses.replace(row, ttl=NEVER, fingerprint=fingerprint + position)
-        if self._table.replace(kept, guard=_guard(row, row.state, with_lease=True)) is not None:
-            raise LostLease("the row of an earlier upload has just changed")
-
-    def link(self, key: str, row: InboxRow, *, message_id: str, replacing: InboxRow | None = None) -> None:
-        """Let a key stand for another event from now on. It has no row, or the idle ``replacing``. See `linked_id`."""
-        link = dataclasses.replace(self._record_of(row, REPLACING), key=key, message_id=message_id, ttl=NEVER)
-        guard = None if replacing is None else _guard(replacing, replacing.state, with_lease=True)
-        refused = self._table.replace(link, guard=guard)
-        if refused is not None and (refused.row is None or linked_id(refused.row) != message_id):
-            raise LostLease("another upload of this file has just been received")
-
     def mark_deleted(self, row: InboxRow, *, note: str) -> None:
         """Let the row of a dead-lettered message that was deleted expire in a day, unless it has changed.
 
@@ -575,6 +502,79 @@ class Inbox:
             )
             refused = self._table.replace(self._changed(erased), guard=_guard(present, present.state))
             present = refused.row if refused else None
+
+    def look(self, key: str) -> InboxRow | None:
+        """A row, if there is one. A consumer may not read rows, but a refused write returns the current one."""
+        nothing = InboxRow(key=key, state="COMPLETED", consumer=self._consumer, sqs_message_id="")
+        refused = self._table.replace(nothing, guard=Guard(owner="nobody", state="FAILED"))
+        return None if refused is None else refused.row
+
+    def keep_forever(self, row: InboxRow, *, fingerprint: str) -> None:
+        """End the expiry of an idle row, and give its event the fingerprint by which ``once_per`` knows it."""
+        position = row.fingerprint.removeprefix(row.event_fingerprint)
+        kept = dataclasses.replace(row, ttl=NEVER, fingerprint=fingerprint + position)
+        if self._table.replace(kept, guard=_guard(row, row.state, with_lease=True)) is not None:
+            raise LostLease("the row of an earlier upload has just changed")
+
+    def link(self, key: str, row: InboxRow, *, message_id: str, replacing: InboxRow | None = None) -> None:
+        """Let a key stand for another event from now on. It has no row, or the idle ``replacing``. See `linked_id`."""
+        link = dataclasses.replace(self._record_of(row, REPLACING), key=key, message_id=message_id, ttl=NEVER)
+        guard = None if replacing is None else _guard(replacing, replacing.state, with_lease=True)
+        refused = self._table.replace(link, guard=guard)
+        if refused is not None and (refused.row is None or linked_id(refused.row) != message_id):
+            raise LostLease("another upload of this file has just been received")
+
+    def kept_message(self, envelope: Envelope, row: InboxRow, delivery: Delivery | None = None) -> str | None:
+        """What a row keeps for a rerun once it is completed; None if this consumer keeps no messages."""
+        return kept_message(envelope, row, delivery) if self._keep_messages else None
+
+    def _with_copy(self, lease: Lease, envelope: Envelope, delivery: Delivery) -> Lease:
+        """Let the row of a message that can block its group keep a copy, at no cost to a first attempt that succeeds.
+
+        A retry saves the copy before it starts: it may crash, and the gate does not preserve an earlier copy.
+        """
+        if self.max_attempts != UNLIMITED_ATTEMPTS or not self._keep_messages:
+            return lease
+        row = lease.row
+        copy = partial(encode_copy, envelope, delivery)
+        if row.attempts > 1 or lease.possibly_crashing:
+            row = dataclasses.replace(row, message=copy())
+            with suppress(Unavailable):  # the attempt does not depend on it, and its next write detects a lost lease
+                self._table.replace(row, guard=_guard(row, "IN_PROGRESS"))
+        return dataclasses.replace(lease, row=row, copy=copy)
+
+    def _was_replaced(self, row: InboxRow, fingerprint: str) -> bool:
+        """Whether a message can be dropped, because one with another payload has taken its place.
+
+        Until the event is completed, this may be its only message: the other may not have been sent, or may have been
+        deleted.
+        """
+        return row.state == "COMPLETED" and self.look(replaced_key(row.key, fingerprint)) is not None
+
+    def _remember_longer(self, row: InboxRow, newest: InboxRow, envelope: Envelope, delivery: Delivery) -> None:
+        """Keep a completed row as long as its newest message can come again, and point it at that one's payload."""
+        fields = ("ttl", "payload_bucket", "payload_key", "payload_version", "group_id", "correlation_id")
+        changed = dataclasses.replace(row, **{name: getattr(newest, name) for name in fields})
+        message = self.kept_message(envelope, changed, delivery)
+        needs_copy = message is None or was_completed(delivery)  # only a copy shows that a rerun was skipped
+        if needs_copy and self._keep_messages and row.last_code == SKIPPED:
+            message = encode_copy(envelope, delivery)
+        changed = dataclasses.replace(changed, message=message)
+        if self._table.replace(changed, guard=_guard(row, "COMPLETED")) is not None:
+            raise Unavailable("the inbox row changed while the gate looked at it")
+
+    def _record_of(self, row: InboxRow, fingerprint: str) -> InboxRow:
+        record = InboxRow(
+            key=replaced_key(row.key, fingerprint),
+            state="COMPLETED",
+            consumer=row.consumer,
+            sqs_message_id=row.sqs_message_id,
+            fingerprint=fingerprint,
+            owner=REPLACING,
+            last_code=ERASED,
+            ttl=row.ttl,
+        )
+        return self._changed(record)
 
     def _replace(self, row: InboxRow, guard: Guard | None) -> None:
         reply = self._table.replace(row, guard=guard)
