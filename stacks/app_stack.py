@@ -13,11 +13,11 @@ from stacks.settings import Settings
 
 
 class AppStack(Stack):
-    """A stack with an alarm topic; its functions share one asset.
+    """A stack with an alarm topic, whose functions share one asset.
 
     Attributes:
-        alarms: Where all alarms go.
-        common: Arguments of every construct that makes functions.
+        alarms: The topic that all alarms notify.
+        common: The arguments to pass to each construct that creates functions.
     """
 
     def __init__(self, scope: Construct, construct_id: str, *, settings: Settings, **stack: Any) -> None:  # noqa: ANN401 - cdk.StackProps
@@ -31,14 +31,14 @@ class AppStack(Stack):
         }
 
     def output(self, **values: str | None) -> None:
-        """Write outputs of the stack, by which people and tools find its resources; None is omitted."""
+        """Add stack outputs, so that people and tools can find the resources. Values of None are left out."""
         for name, value in {"AlarmTopicArn": self.alarms.topic.topic_arn, **values}.items():
             if value is not None:
                 CfnOutput(self, name, value=value)
 
 
 def pipeline_outputs(pipeline: ClaimCheckPipeline) -> dict[str, str | None]:
-    """The outputs of a pipeline."""
+    """Return the names and URLs of a pipeline's resources, for `AppStack.output`."""
     dead_letter_queue = pipeline.queue.dead_letter_queue
     return {
         "BucketName": pipeline.bucket.bucket.bucket_name,

@@ -1,7 +1,26 @@
-"""Entry points of the Lambda functions: ``claim_check.handlers.consumer`` and so on.
+"""The entry points of the Lambda functions, such as ``claim_check.handlers.consumer``.
 
-When Lambda reads the entry point of a function from this module, only the part of the library that this function needs
-is imported and wired from the environment variables. This happens in Lambda's init phase, with its full CPU.
+This module provides the following::
+
+    Entry point             Invoked by            What it does
+    consumer                SQS                   Runs your handler for each message in a batch
+    producer                Your application      Publishes an event
+    uploads                 An HTTP API           Grants and confirms direct uploads
+    dead_letters            A schedule            Samples a DLQ, and optionally archives it
+    outbox_relay            The outbox's stream   Sends staged messages
+    outbox_sweep            A schedule            Sends overdue outbox rows, and measures the lag
+    ingester                SQS                   Processes S3 notifications
+    ingest_forwarder        EventBridge           Puts S3 events on a FIFO queue, grouped by object
+    ingest_reconciliation   A schedule            Compares a bucket with its ledger
+    reconciler              A schedule            Compares payloads with the rows that refer to them
+    migration               A deployment          Creates or updates the tables in PostgreSQL
+
+You won't find a ``def`` for these names. The module's ``__getattr__`` creates each one on demand, from its factory in
+`_WIRED_BY`. All of the functions share this module, but each has only its own environment variables, and importing the
+other functions' code would lengthen its cold start. Lambda looks up the entry point during the init phase, so the setup
+still runs before the first invocation.
+
+To follow a message from here, read `lambda_handler`, then `claim_check.consume.batch`.
 """
 
 from __future__ import annotations
@@ -28,7 +47,7 @@ _Handler: TypeAlias = "Callable[[Any, LambdaContext], Any]"
 
 @contextlib.contextmanager
 def _cold_start() -> Iterator[None]:
-    """Skip garbage collections, a tenth of a cold start: what is made here lives as long as the function."""
+    """Suspend garbage collection, which takes a tenth of a cold start. These objects live as long as the function."""
     if "AWS_LAMBDA_FUNCTION_NAME" not in os.environ or not gc.isenabled():
         yield
         return
@@ -41,7 +60,7 @@ def _cold_start() -> Iterator[None]:
 
 
 def __getattr__(name: str) -> _Handler:
-    """The entry point of this name, wired."""
+    """Create an entry point on first use, and cache it in the module."""
     if name not in _WIRED_BY:
         raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
     handler = wired(name)
@@ -51,7 +70,7 @@ def __getattr__(name: str) -> _Handler:
 
 
 def wired(name: str) -> _Handler:
-    """A new entry point of this name."""
+    """Create a new instance of an entry point from the environment variables."""
     with _cold_start():
         return _WIRED_BY[name]()
 
@@ -88,9 +107,10 @@ def lambda_handler(handle: Handler | None = None) -> _Handler:
 
 
 def of_queue(make: Callable[[], Any], queue_url: str | None) -> _Handler:
-    """An entry point for the batches of a queue.
+    """Create an entry point that passes SQS batches to the consumer that ``make`` returns.
 
-    If the consumer cannot be made, each invocation tries again and fails, and its messages come back soon.
+    If ``make`` fails, each invocation calls it again. While it keeps failing, messages return to ``queue_url`` after a
+    backoff rather than after the queue's visibility timeout.
     """
     consumer: Any = None
 
@@ -114,7 +134,7 @@ def of_queue(make: Callable[[], Any], queue_url: str | None) -> _Handler:
 
 
 def _producer() -> _Handler:
-    """An application invokes it with an event; the response holds its IDs, where its payload went, and its hash."""
+    """Create the producer. Its response has the event's IDs, and the location and hash of the payload."""
     from claim_check.aws.wiring import producer
     from claim_check.publish import invocation
 
@@ -128,7 +148,7 @@ def _producer() -> _Handler:
 
 
 def _uploads() -> _Handler:
-    """An HTTP API invokes it with a request."""
+    """Create the upload API."""
     from claim_check.aws.wiring import upload_api
 
     api = upload_api(settings.UploadSettings.from_environment(os.environ))
@@ -136,7 +156,7 @@ def _uploads() -> _Handler:
 
 
 def _dead_letters() -> _Handler:
-    """A schedule invokes it to sample, and perhaps archive, a dead-letter queue."""
+    """Create the job that samples a DLQ, and optionally archives it."""
     from claim_check.aws.wiring import dead_letter_job
 
     job = dead_letter_job(settings.DeadLetterSettings.from_environment(os.environ))
@@ -144,7 +164,7 @@ def _dead_letters() -> _Handler:
 
 
 def _outbox_relay() -> _Handler:
-    """The outbox's stream invokes it; the response names the first record to be delivered again."""
+    """Create the relay. Its response names the first stream record to deliver again."""
     from claim_check.aws.wiring import relay
     from claim_check.outbox.sweep import StreamRelay
 
@@ -153,7 +173,7 @@ def _outbox_relay() -> _Handler:
 
 
 def _outbox_sweep() -> _Handler:
-    """A schedule invokes it to send overdue rows, and to measure the outbox's lag."""
+    """Create the sweep of overdue outbox rows."""
     from claim_check.aws.wiring import relay
     from claim_check.outbox.sweep import Sweep
 
@@ -162,7 +182,7 @@ def _outbox_sweep() -> _Handler:
 
 
 def _ingester() -> _Handler:
-    """SQS invokes it with S3's notifications; the response names what is to be delivered again."""
+    """Create the ingester. Its response lists the messages to deliver again."""
     from claim_check.aws.wiring import ingester
 
     ingest_settings = settings.IngestSettings.from_environment(os.environ)
@@ -170,7 +190,7 @@ def _ingester() -> _Handler:
 
 
 def _ingest_forwarder() -> _Handler:
-    """EventBridge invokes it with an event of S3's, which it puts into a FIFO queue, grouped by object."""
+    """Create the forwarder of S3 events."""
     from claim_check.aws.session import shared
     from claim_check.aws.sqs import SqsQueue
     from claim_check.ingest.forwarding import forward
@@ -181,7 +201,7 @@ def _ingest_forwarder() -> _Handler:
 
 
 def _ingest_reconciliation() -> _Handler:
-    """A schedule invokes it to compare a bucket with its ledger."""
+    """Create the job that compares a bucket with its ledger."""
     from claim_check.aws.wiring import ledger_reconciliation
 
     reconciliation = ledger_reconciliation(settings.ReconciliationSettings.from_environment(os.environ))
@@ -189,7 +209,7 @@ def _ingest_reconciliation() -> _Handler:
 
 
 def _reconciler() -> _Handler:
-    """A schedule invokes it to reconcile payloads with the rows that point at them."""
+    """Create the job that compares payloads with the rows that refer to them."""
     from claim_check.aws.wiring import payload_reconciliation
 
     reconciliation = payload_reconciliation(settings.ReconcilerSettings.from_environment(os.environ))
@@ -197,7 +217,7 @@ def _reconciler() -> _Handler:
 
 
 def _migration() -> _Handler:
-    """A deployment invokes it to create or update the tables in PostgreSQL; it returns their version."""
+    """Create the migration. Its response has the version of the tables."""
     from claim_check.aws.postgres import database
     from claim_check.runtime import Runtime
     from claim_check.sql.migrations import migrate_when_available

@@ -1,4 +1,11 @@
-"""The inbox on DynamoDB: every transition is one conditional request."""
+"""The inbox in DynamoDB. `claim_check.consume.inbox` explains the protocol.
+
+The gate is one ``UpdateItem`` with `_TAKE_CONDITION`. The commit is one ``TransactWriteItems`` that holds a conditional
+put of the inbox row, followed by the handler's writes. If the row's owner token has changed, DynamoDB cancels all of
+them. When the handler wrote nothing, the put is sent on its own.
+
+See docs/internals/protocol.md#at-the-commit.
+"""
 
 from __future__ import annotations
 
@@ -47,25 +54,25 @@ _TAKE_CONDITION: Final = (
     f" OR ({_IS_DEAD_LETTERED} AND sqsMessageId <> :sqsMessageId)"
     f" OR ({_IS_DEAD_LETTERING} AND sqsMessageId <> :sqsMessageId AND leaseUntil <= :now)))"
 )
-"""`claim_check.consume.inbox.may_take` as DynamoDB evaluates it; the contract suite holds the two together."""
+"""`claim_check.consume.inbox.may_take` as a condition expression. Contract tests check that the two agree."""
 
 _STATES: Final = {":failed": "FAILED", ":inProgress": "IN_PROGRESS", **_DEAD_LETTERED, **_DEAD_LETTERING}
 
 _HISTORY: Final = (PARTITION_KEY, "fingerprint", "attempts", "attemptsSpent", "lastCode", "lastMessage", "firstSeenAt")
-"""What the gate's update does not overwrite."""
+"""Attributes that the gate doesn't overwrite with the new delivery's values."""
 
 _KEPT: Final = frozenset({*_HISTORY, "redriven"})
-"""What it does not remove either: a row that was redriven once stays marked."""
+"""Attributes that the gate never removes. Once a row is marked as redriven, it stays marked."""
 
 STEADY_SECONDS: Final = 120
-"""A process that has taken messages for so long, without a pause of half as long, does not index first attempts.
+"""A process stops indexing first attempts once it has been busy this long, with no gap of over half this time.
 
 See docs/internals/decisions.md#a-busy-process-does-not-index-first-attempts.
 """
 
 
 def inbox_item(row: InboxRow) -> dict[str, Any]:
-    """The item of a row. ``redriven`` is absent on work that was never redriven."""
+    """Convert a row to an item. The item has ``redriven`` only if the event was redriven."""
     item = tables.to_item(row)
     if not row.redriven:
         del item["redriven"]
@@ -76,7 +83,7 @@ def inbox_item(row: InboxRow) -> dict[str, Any]:
 
 
 def inbox_row(item: Mapping[str, Any]) -> InboxRow:
-    """The row of an item."""
+    """Convert an item to a row."""
     row = tables.from_item(InboxRow, with_plain_message(item))
     if row.state in FORMER_INBOX_STATES:
         return dataclasses.replace(row, state=FORMER_INBOX_STATES[row.state])
@@ -155,6 +162,7 @@ class DynamoDbInbox:
         return WriteRefused(failed.index - 1)
 
     def _guarded_put(self, row: InboxRow, guard: Guard | None) -> TableWrite:
+        """Build a put that succeeds only if the stored row matches ``guard`` or, without a guard, doesn't exist."""
         item = inbox_item(row)
         put = partial(TableWrite, action="Put", table=self._table, key={PARTITION_KEY: row.key}, item=item)
         if guard is None:
@@ -222,7 +230,7 @@ class DynamoDbInbox:
 
 @cache
 def _take_expression(*assigned: str) -> tuple[str, Mapping[str, str]]:
-    """The gate's update that assigns these attributes, and its names."""
+    """Return the gate's update expression for these attributes, and its attribute names."""
     absent = [name for name in tables.attribute_names(InboxRow).values() if name not in {*assigned, *_KEPT}]
     sets = [f"#{name} = :{name}" for name in assigned]
     sets.append("fingerprint = if_not_exists(fingerprint, :fingerprint)")

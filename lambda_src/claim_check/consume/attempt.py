@@ -1,4 +1,7 @@
-"""One attempt at a message whose lease is held: open the payload, call the handler, and commit."""
+"""One attempt to process a message under its lease: open the payload, call the handler, and commit.
+
+`Attempt._call` has these steps in order. See docs/internals/protocol.md#at-the-commit.
+"""
 
 from __future__ import annotations
 
@@ -35,17 +38,18 @@ if TYPE_CHECKING:
     from claim_check.runtime import Deadline, Runtime
 
 Handler: TypeAlias = Callable[[Message, Any], object]
-"""A function of a message and of the transaction of its store: a `Transaction` of DynamoDB by default."""
+"""A function that takes a message and a transaction. The transaction's type depends on the inbox's database."""
 
 
 @dataclass(kw_only=True, slots=True)
 class Attempt:
-    """An attempt, in which the handler can be called several times.
+    """One attempt, during which the handler may be called more than once.
 
     Attributes:
-        number: Its number when it began. The progress of a load resets the count in the inbox row.
-        conflicts: Transactions that were in conflict with others.
-        progress: The loads of the handler's last call.
+        number: The attempt's number when it began. The count in the inbox row can differ, because a load's progress
+            resets it.
+        conflicts: How many of the attempt's transactions conflicted with another transaction.
+        progress: The state of the loads in the handler's latest call.
     """
 
     handler: Handler
@@ -66,15 +70,15 @@ class Attempt:
 
     @property
     def place(self) -> str | None:
-        """The items of a load that an error is about, such as ``item 7``."""
+        """The items of a load that an error refers to, such as ``item 7``."""
         return None if self.progress is None else self.progress.place
 
     def run(self) -> None:
-        """Process the message. `Repeats` has the reasons for which the handler is called again.
+        """Process the message. `Repeats` decides when to call the handler again.
 
         Raises:
-            Paused: A load continues with the next delivery.
-            LostLease: Another worker has the message.
+            Paused: A load will resume with the next delivery.
+            LostLease: Another consumer has taken over the event.
             Exception: Whatever the handler, the payload, or the commit raises.
         """
         repeats = Repeats(self.deadline, self.runtime, self.log.fields)
@@ -166,4 +170,4 @@ class Attempt:
 
 
 def _handle_test_message(_message: Message, _transaction: object) -> None:
-    """A test message takes the whole path, but never reaches the application's handler."""
+    """Stand in for the application's handler. A test message goes through every other step."""

@@ -1,8 +1,11 @@
-"""Batches of received messages: one outcome for each, one response for Lambda.
+"""Processes a batch of messages, and tells Lambda which of them to deliver again.
 
-The messages of an ordering group (a message group on FIFO, an identity on standard queues) are handled one after the
-other, ordering groups side by side. A message whose earlier attempt has no recorded end may have crashed the
-process. It runs alone at the end of the batch, so that a crash does not affect other messages.
+Messages are split into *ordering groups*: by message group on a FIFO queue, and by event on a standard queue. Groups
+run concurrently, and the messages within a group run one at a time. `claim_check.consume.processor` handles each
+message.
+
+A message whose previous attempt never finished may have crashed the process. It runs alone at the end of the batch, so
+that another crash doesn't affect the other messages.
 
 The Powertools batch processor isn't used, because it runs a whole batch either sequentially or in parallel, and its
 import would lengthen cold starts.
@@ -12,6 +15,8 @@ ID would fail the whole batch after the work was done, so the consumer raises ``
 
 Each record runs on a thread with a deadline, so one handler that hangs doesn't cost the other records their results.
 The threads use some CPU time, but Lambda time is a small part of the bill.
+
+See docs/internals/protocol.md#within-a-batch.
 """
 
 from __future__ import annotations
@@ -38,10 +43,10 @@ from claim_check.telemetry.gathered_metrics import emitted_at_end
 from claim_check.telemetry.spans import span
 
 MUCH_LONGER: Final = 2
-"""How many times longer the queue's visibility timeout must be before it is worth a call to shorten it."""
+"""The visibility timeout is worth shortening only if the queue's is over this many times as long as needed."""
 
 QUICK_SECONDS: Final = 0.05
-"""A batch that ends within this time would spend much of it on the call that shortens its visibility."""
+"""A batch that finishes this quickly would spend much of its time on the call that shortens its visibility timeout."""
 
 
 _Group: TypeAlias = Sequence[tuple[int, Reading[Any]]]
@@ -50,7 +55,7 @@ _Group: TypeAlias = Sequence[tuple[int, Reading[Any]]]
 
 @dataclass
 class _Batch:
-    """A batch that is being handled."""
+    """The state of a batch that's being processed."""
 
     ends_at: float
     outcomes: dict[int, Outcome] = field(default_factory=dict)
@@ -177,10 +182,11 @@ class Consumer:
     def _shorten_visibility(
         self, deliveries: Sequence[Delivery], remaining_seconds: float, running: Sequence[Future[_Group]]
     ) -> None:
-        """Let a crash hide the messages for this invocation's time only, not for the queue's own timeout.
+        """Shorten the visibility timeout to fit this invocation, so that messages return soon after a crash.
 
-        This is one call for each batch; larger batches than that keep the queue's timeout. The thread of the invocation
-        makes it while the groups run, so it has returned before `_hide`, and before Lambda freezes the process.
+        This takes one SQS call, so a batch that's too large for one call keeps the queue's timeout. The invocation's
+        own thread makes the call while the groups run. It therefore returns before `_hide` runs, and before Lambda
+        freezes the process.
         """
         seconds = math.ceil(max(0.0, remaining_seconds)) + LEASE_SLACK_SECONDS
         if len(deliveries) > SQS_MAX_BATCH_ENTRIES or self._visibility <= MUCH_LONGER * seconds:
@@ -209,9 +215,9 @@ class Consumer:
         alone: bool = False,
         meanwhile: Callable[[Sequence[Future[_Group]]], None] = lambda _: None,
     ) -> list[_Group]:
-        """Run ordering groups side by side until all have ended or time is up. Returns what was set aside.
+        """Run ordering groups concurrently until they finish or time runs out. Return those that were set aside.
 
-        A thread cannot be stopped. A handler that still runs then can neither read its payload nor commit.
+        A thread can't be stopped. Instead, a late handler's deadline is closed, so it can't read its payload or commit.
         """
         if not groups:
             return []
@@ -231,7 +237,7 @@ class Consumer:
 
     @contextmanager
     def _threads(self) -> Iterator[tuple[ThreadPoolExecutor, list[Future[_Group]]]]:
-        """A pool, and a list for its calls. The next batch gets the same threads, unless one has not returned."""
+        """Provide a thread pool and a list for its futures. The next batch reuses the pool, unless a call is stuck."""
         try:
             pool = self._idle_pools.get().pop()
         except IndexError:
@@ -249,13 +255,13 @@ class Consumer:
         error = future.exception()
         if error is None:
             return future.result()
-        if not isinstance(error, Exception):  # the process ends: there is no result
+        if not isinstance(error, Exception):  # such as SystemExit: the process is ending
             raise error
         self._runtime.telemetry.log("error", "unexpected failure", errorType=type(error).__qualname__)
         return []
 
     def _run_group(self, group: _Group, batch: _Batch, *, alone: bool) -> _Group:
-        """Run the messages of a group; returns those from a possibly crashing one on."""
+        """Run a group's messages in order. If one has to run alone, stop, and return it with those that follow it."""
         batch.outcomes.update({index: _UNFINISHED for index, _ in group})
         for number, (index, reading) in enumerate(group):
             outcome = self._run(reading, batch, alone=alone)
@@ -277,7 +283,7 @@ class Consumer:
             return self.processor.process(reading, deadline=deadline, lease_seconds=lease_seconds, alone=alone)
 
     def _hide(self, deliveries: Sequence[Delivery], outcomes: Sequence[Outcome]) -> None:
-        """Hide what is delivered again later; what SQS rejects keeps the queue's own visibility."""
+        """Set the delay before each message is redelivered. If SQS rejects a change, the current timeout applies."""
         changes = [
             VisibilityChange(delivery.receipt_handle, outcome.hide_seconds)
             for delivery, outcome in zip(deliveries, outcomes, strict=True)
@@ -288,15 +294,15 @@ class Consumer:
 
 
 def _all_end(running: Sequence[Future[_Group]], *, within: float) -> bool:
-    """Whether all groups return within so many seconds, without setting a possibly crashing message aside."""
+    """Whether all groups finish within ``within`` seconds, without an error and without setting a message aside."""
     done, late = wait(running, timeout=within)
     return not late and not any(future.exception() or future.result() for future in done)
 
 
 def deferred_after(outcome: Outcome) -> Outcome:
-    """The outcome of messages that follow a failed one, where order matters.
+    """Return the outcome for the messages that follow a failed one in its FIFO group.
 
-    The failed message must be delivered first again, so those after it stay hidden for as long.
+    The failed message has to be redelivered first, so they stay hidden for just as long.
     """
     return Outcome(Metric.DEFERRED, hide_seconds=outcome.hide_seconds, infrastructure=outcome.infrastructure)
 
@@ -309,14 +315,14 @@ _UNFINISHED: Final = Outcome(Metric.RETRIED)
 
 
 def give_back(event: Any, queue: MessageQueue, queue_url: str) -> None:  # noqa: ANN401 - whatever Lambda hands over
-    """Hide the messages of an event that cannot be handled for a backoff, not for the queue's own timeout."""
+    """Return a batch that can't be processed to the queue after a backoff, rather than the full visibility timeout."""
     deliveries, _ = _records(event)
     seconds = DEFAULT_BACKOFF.delay(max((delivery.receive_count for delivery in deliveries), default=1), fraction=1)
     queue.change_visibility(queue_url, [VisibilityChange(delivery.receipt_handle, seconds) for delivery in deliveries])
 
 
 def _records(event: Any) -> tuple[list[Delivery], list[str]]:  # noqa: ANN401 - whatever Lambda hands over
-    """The deliveries of an event, and the IDs of records that are no SQS messages: those are never acknowledged."""
+    """Return an event's SQS messages, and the IDs of any other records. Those are always reported as failed."""
     records = event.get("Records") if isinstance(event, Mapping) else None
     if not isinstance(records, list):
         raise MalformedBatch(

@@ -1,4 +1,8 @@
-"""Repeats a commit through conflicts and throttles, in DynamoDB and in PostgreSQL."""
+"""Retries a commit after conflicts, throttling, and lost responses, in both DynamoDB and PostgreSQL.
+
+Retrying is safe because every commit is conditional on the inbox row: once one request has succeeded, a repeat can't
+apply the writes again. See docs/internals/protocol.md#at-the-commit.
+"""
 
 from __future__ import annotations
 
@@ -13,22 +17,22 @@ from claim_check.telemetry.spans import span
 _COMMIT_BACKOFF: Final = Backoff(base=0.1, cap=1.0)
 
 _LOG_EVERY: Final = 64
-"""Failures between two log lines, about a minute. The first ones are logged more often."""
+"""Failures between log lines, which is about a minute's worth. The first few are logged more often."""
 
 _COUNTED_FROM: Final = 4
-"""Failures from which each is counted as a metric: conflicts that pass at once are normal, and cause no alarm."""
+"""The first failure that counts toward the metric. Brief conflicts are normal, and shouldn't raise an alarm."""
 
 _Answer = TypeVar("_Answer")
 
 
 class CommitUnavailable(CommitFailed):
-    """Conflicts or throttles lasted until the deadline. The attempt is refunded."""
+    """The commit failed because of conflicts, throttling, or an outage. The attempt doesn't count."""
 
     refunded = True
 
 
 class TransactionConflict(CommitUnavailable):
-    """Another transaction changed the same rows: the attempt can restart immediately."""
+    """Another transaction changed the same rows. The handler can be called again within the same attempt."""
 
 
 class Deadlock(TransactionConflict):
@@ -42,11 +46,11 @@ class EmptyKey(TransactionLimit):
 def commit(
     write: Callable[[], _Answer], deadline: Deadline, runtime: Runtime, **log_fields: str | float | None
 ) -> _Answer:
-    """Commit, repeating the same request through conflicts and throttles while there is time.
+    """Call ``write`` until it stops raising `Unavailable`, backing off between calls for as long as there's time.
 
     Raises:
-        CommitUnavailable: The table was not available before the deadline.
-        DeadlineExceeded: No time was left to start.
+        CommitUnavailable: The database was still unavailable when time ran out.
+        DeadlineExceeded: There was no time left to start.
     """
     deadline.check()
     failures = 0
@@ -66,7 +70,7 @@ def pause_after(
     runtime: Runtime,
     log_fields: Mapping[str, str | float | None],
 ) -> None:
-    """Back off after so many conflicts or throttles, or raise `CommitUnavailable` if there is no time for that."""
+    """Back off after ``failures`` failures in a row, or raise `CommitUnavailable` if there isn't enough time."""
     pause = _COMMIT_BACKOFF.pause(failures, runtime.random())
     if deadline.remaining() <= pause:
         raise CommitUnavailable(str(error)) from None

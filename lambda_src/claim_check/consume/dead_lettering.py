@@ -1,4 +1,8 @@
-"""Dead-lettering: a copy of the message in the dead-letter queue, with its reason."""
+"""Sends a copy of a message to the dead-letter queue, with the reason in a message attribute.
+
+`claim_check.consume.processor` marks the inbox row before and after the send, so that the next delivery can finish the
+job after a crash. See docs/internals/protocol.md#consumer.
+"""
 
 from __future__ import annotations
 
@@ -34,7 +38,7 @@ _NEVER_DROPPED: Final = RESERVED_ATTRIBUTES | FOREIGN_ATTRIBUTES | {ATTRIBUTE_NO
 """Attributes that a consumer needs to decode a redriven copy."""
 
 _ALWAYS_FITS_BYTES: Final = 1 * KIB
-"""The least MaximumMessageSize of a queue."""
+"""The smallest ``MaximumMessageSize`` that a queue can have."""
 
 _DROPPED: Final = "droppedAttributes"
 _DROPPED_VALUES: Final = "droppedValues"
@@ -44,7 +48,7 @@ _IDS: Final = frozenset(
 
 
 def dropped_attributes(delivery: Delivery) -> dict[str, MessageAttribute]:
-    """The attributes of the original that made room for those of this library, which have their values."""
+    """Recover the original attributes that were packed into the library's own to stay within the SQS limit."""
     dropped: dict[str, MessageAttribute] = {}
     for name in (ATTRIBUTE_DEAD_LETTERED, ATTRIBUTE_REDRIVE):
         if name in delivery.attributes:
@@ -62,12 +66,15 @@ def _as_json(attribute: MessageAttribute) -> dict[str, str]:
 def attribute_choices(
     delivery: Delivery, added: str, content: Mapping[str, Any], *, max_bytes: int = SQS_MAX_MESSAGE_BYTES
 ) -> list[dict[str, MessageAttribute]]:
-    """The attributes of a copy: those of the message, with one that is added as JSON in place of `deadLettered`.
+    """Return possible sets of attributes for a copy of a message, from the most complete to the smallest.
 
-    A message of another sender can have ten attributes already. The last by name then moves into the added
-    one. The choices get smaller, for a sender that does not know the size limit of its queue: the added attribute
-    is complete, lacks the result of a decoder, has only the IDs, or is left out. Those that make the copy larger than
-    ``max_bytes`` are omitted, but never the last.
+    The copy keeps the message's attributes, except for an earlier dead-letter reason, and gains the attribute
+    ``added``, which holds ``content`` as JSON. If the message already has ten attributes, the last by name that isn't
+    needed for decoding moves into that JSON.
+
+    The sender doesn't know its queue's size limit, so it tries the choices in turn: with all of ``content``, without
+    the decoder's result, with only the IDs, and without ``added``. Choices that exceed ``max_bytes`` are left out,
+    except for the last.
     """
     replaced = {added, *reason_attributes(delivery.attributes)}
     kept = {name: value for name, value in delivery.attributes.items() if name not in replaced}
@@ -94,11 +101,13 @@ def attribute_choices(
 def _dead_letter_copies(
     delivery: Delivery, *, code: str, attempts: int, now: float, fifo: bool, decoded: Mapping[str, Any] | None = None
 ) -> list[OutgoingMessage]:
-    """Copies of a message, with less and less of the reason.
+    """Return copies of a message to try in turn, each with less detail about the reason.
 
-    Body, attributes, trace header and group are the original's. If the message is too large for the reason to fit into
-    it, only the log and the inbox row have the reason. On FIFO, the deduplication ID is the original's SQS
-    message ID. With the event's own ID, SQS would discard the copy if the event is dead-lettered again.
+    The body, attributes, trace header, and group come from the original. If the reason doesn't fit at all, it's
+    recorded only in the log and the inbox row.
+
+    On a FIFO queue, the deduplication ID is the original's SQS message ID. With the event's own ID, SQS would discard
+    the copy if the event were dead-lettered again.
     """
     reason: dict[str, Any] = {
         "errorCode": code,
@@ -132,11 +141,11 @@ class DeadLetterSender:
     def send(
         self, delivery: Delivery, *, code: str, attempts: int, now: float, decoded: Mapping[str, Any] | None = None
     ) -> None:
-        """Send the copy, with what a decoder made of the message; when this returns, SQS has accepted it.
+        """Send the copy, including the decoder's result if it fits. When this returns, SQS has accepted the copy.
 
         Raises:
-            Unavailable: It is unknown whether SQS accepted it; the next delivery finishes the dead-lettering.
-            PublishError: SQS rejects the copy.
+            Unavailable: SQS may or may not have accepted the copy. The next delivery finishes the dead-lettering.
+            PublishError: SQS rejected the copy.
         """
         fifo = is_fifo(self._dlq_url)
         *larger, smallest = _dead_letter_copies(

@@ -1,4 +1,4 @@
-"""Runs an async handler in an event loop of its own, and explains what fails because each call has another one."""
+"""Runs each call of an async handler in its own event loop, and explains errors from objects shared between loops."""
 
 from __future__ import annotations
 
@@ -41,11 +41,11 @@ _PENDING_TASK: Final = (
 
 
 def run(awaitable: Awaitable[object], deadline: Deadline | None) -> object:
-    """The result of what a handler has returned.
+    """Await what a handler returned, and return the result.
 
     Raises:
-        InvalidSetting: The handler has used an object of another event loop.
-        DeadlineExceeded: It was still waiting for a lock or a semaphore at the deadline, and was canceled.
+        InvalidSetting: The handler used an object that belongs to another event loop.
+        DeadlineExceeded: The handler was still waiting for a lock or a semaphore at the deadline, and was canceled.
     """
     try:
         asyncio.get_running_loop()

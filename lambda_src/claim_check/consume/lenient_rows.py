@@ -20,13 +20,13 @@ _PARTS_OF_DIGEST_IN_0_4: Final = 3
 
 @dataclass(slots=True)
 class RowRules:
-    """The rules under which `rows()` reads files without a stated format, and what has come of them.
+    """The rules under which `rows()` reads files without a stated format, and the result of applying them.
 
     Attributes:
         is_lenient: Whether they are the rules of release 0.4.
         were_used: Whether the handler has read such a file.
         have_failed: Whether that file was invalid, or a load's items differed from the committed ones.
-        are_confirmed: Whether the load's digest has matched. Any later failure is that of something new.
+        are_confirmed: Whether the load's digest has matched. Any later failure has a different cause.
     """
 
     is_lenient: bool = False
@@ -49,7 +49,7 @@ def may_be_from_0_4(digest: str) -> bool:
 
 
 def resume_under_either_rules(run_handler: Callable[[], None]) -> None:
-    """Run a handler whose load is unfinished. If neither set of rules fits, the error is that of the current one."""
+    """Run a handler whose load is unfinished. If neither set of rules fits, raise the error from the current rules."""
     strict = RowRules()
     try:
         _run_under(strict, run_handler)

@@ -1,7 +1,13 @@
-"""One message through the consumer's protocol: reject it, or take its lease, attempt it, and record the result.
+"""Takes one message through the protocol: reject it, or take its lease, make an attempt, and record the result.
 
-Errors of messages and handlers are never raised: every path returns an `Outcome`. `acceptance` decides whether a
-message is rejected, and `failures` whether it is tried again.
+The usual path is `Processor.process`, `_take_lease`, and `_attempt`. A duplicate leaves it at `_not_taken`, before its
+payload is read. A consumer that has lost its lease gets `LostLease` from its next inbox write, which `process` catches.
+`claim_check.consume.inbox` explains why neither can commit.
+
+An error in a message or a handler is never raised: every path returns an `Outcome`. `acceptance` decides whether a
+message is rejected, and `failures` decides whether it's retried.
+
+See docs/internals/protocol.md#consuming-a-message.
 """
 
 from __future__ import annotations
@@ -63,14 +69,14 @@ _NO_RECEIVES_LEFT: Final = (
 
 _NEVER_CLOSED: Final = "an earlier attempt was never closed"
 _NEVER_CLOSED_AND_TIME_OVER: Final = f"{_NEVER_CLOSED}, and retry_for is over"
-"""In the row of an interrupted attempt, this text shows that the attempt began after ``retry_for``."""
+"""In the row of an interrupted attempt, this text shows that the attempt began after ``retry_for`` had run out."""
 
 _SKIPPED: Final = Outcome(Metric.DUPLICATE, acknowledged=True)
 
 
 @dataclass(frozen=True, slots=True)
 class _Task:
-    """A received message, and the terms on which it is handled."""
+    """A received message, with the deadline, lease duration, and log for processing it."""
 
     delivery: Delivery
     deadline: Deadline
@@ -83,7 +89,7 @@ class _Task:
 
 @former(arguments=True)
 class Processor:
-    """Handles single messages by the protocol."""
+    """Takes individual messages through the protocol."""
 
     def __init__(
         self,
@@ -96,11 +102,11 @@ class Processor:
         runtime: Runtime = Runtime(),
         decoder: Decoder | None = None,
     ) -> None:
-        """Wire a processor.
+        """Assemble a processor from its parts.
 
-        ``objects`` returns where the payloads of a tenant are.
-        ``dead_lettering`` is None where nothing may be dead-lettered: a message that always fails then blocks its
-        group. ``decoder`` is the function that ``settings.foreign`` names.
+        ``objects`` returns the store that holds a tenant's payloads. ``dead_lettering`` is None if the consumer has no
+        DLQ, in which case a message that keeps failing blocks its group. ``decoder`` is the function named in
+        ``settings.foreign``.
         """
         self._handler = synchronous(handler)
         self._settings = settings
@@ -119,7 +125,7 @@ class Processor:
             self._translate = translator(decoder, settings.foreign)
 
     def read(self, delivery: Delivery) -> Reading[Envelope]:
-        """Decode a message, and make the checks that do not need the inbox."""
+        """Decode a message, and run the checks that don't need the inbox."""
         return read(delivery, self._settings, self._runtime, self._translate)
 
     @former_arguments
@@ -132,7 +138,7 @@ class Processor:
         alone: bool,
         on_lease: Callable[[HeldLease], object] | None = None,
     ) -> Outcome:
-        """Dead-letter a rejected message, or wait for memory and attempt it. `MessageProcessor` has the arguments."""
+        """Dead-letter a rejected message, or wait for memory and process it. See `MessageProcessor.process`."""
         log = MessageLog(self._telemetry, reading.delivery, reading.content)
         log.step("received")
         task = _Task(
@@ -140,7 +146,7 @@ class Processor:
         )
         try:
             return self._process(task, reading, alone=alone)
-        except LostLease as lost:  # another worker has the message, so it is left as it is
+        except LostLease as lost:  # another consumer owns the row now, so leave the message to it
             log.failure(Reason(lost.code, str(lost)))
             return Outcome(None)
 
@@ -156,7 +162,7 @@ class Processor:
 
     # --- The gate ---------------------------------------------------------------------------------------------------
 
-    def _take_lease(self, task: _Task, envelope: Envelope, permit: Permit, *, alone: bool) -> Outcome:  # noqa: PLR0911 - one arrow of the protocol each
+    def _take_lease(self, task: _Task, envelope: Envelope, permit: Permit, *, alone: bool) -> Outcome:  # noqa: PLR0911 - one return for each case of the protocol
         by_count = not self._settings.retry_for_seconds
         expires = not is_compared_file(task.delivery, envelope, self._settings.load_from)
         may_have_blocked = self._dead_lettering is None and task.delivery.receive_count > 1
@@ -180,7 +186,7 @@ class Processor:
             return self._release_after_crash(gate, task, Outcome(None, set_aside=True))
         return self._attempt(gate, task, envelope, permit)
 
-    def _not_taken(self, verdict: Verdict, row: InboxRow, task: _Task, envelope: Envelope) -> Outcome:  # noqa: PLR0911 - one arrow of the protocol each
+    def _not_taken(self, verdict: Verdict, row: InboxRow, task: _Task, envelope: Envelope) -> Outcome:  # noqa: PLR0911 - one return for each case of the protocol
         match verdict:
             case Verdict.DONE:
                 return Outcome(Metric.PROCESSED, acknowledged=True)
@@ -202,7 +208,7 @@ class Processor:
                 return self._dead_letter(task, reason, partial(self._inbox.start_dead_lettering, row))
 
     def _reopen(self, row: InboxRow, task: _Task) -> Outcome:
-        """A deployment that still had a dead-letter queue left this row in DEAD_LETTERING."""
+        """Reopen a row that was left in ``DEAD_LETTERING`` when the consumer still had a DLQ."""
         try:
             self._inbox.reopen(row)
         except Unavailable:
@@ -210,7 +216,7 @@ class Processor:
         return Outcome(Metric.DEFERRED, hide_seconds=1)
 
     def _after_crash(self, lease: Lease, task: _Task) -> Outcome | None:
-        """With ``retry_for``, delay or dead-letter a message that has crashed after ``max_attempts``; else None."""
+        """With ``retry_for``, delay or dead-letter a crashed message past ``max_attempts``. Otherwise, return None."""
         retry_time = self._retry_time(lease, task)
         if retry_time is None:
             return None
@@ -232,7 +238,7 @@ class Processor:
         )
 
     def _release_after_crash(self, lease: Lease, task: _Task, outcome: Outcome) -> Outcome:
-        """Release a possibly crashing message, to run alone later. This attempt is refunded."""
+        """Release a message that may have caused a crash, so that it can run alone later. The attempt doesn't count."""
         retry_time = self._retry_time(lease, task)
         text = _NEVER_CLOSED_AND_TIME_OVER if retry_time and retry_time.is_over else _NEVER_CLOSED
         since = retry_time.since if retry_time else None
@@ -245,7 +251,7 @@ class Processor:
         return outcome
 
     def _retry_time(self, lease: Lease, task: _Task) -> RetryTime | None:
-        """What ``retry_for`` means for an attempt that fails now; None without that setting."""
+        """Return how much of ``retry_for`` is used up if the attempt fails now, or None if it isn't set."""
         if not self._settings.retry_for_seconds:
             return None
         now = self._runtime.now()
@@ -300,7 +306,7 @@ class Processor:
         return Outcome(Metric.PROCESSED, acknowledged=True)
 
     def _paused(self, task: _Task, lease: Lease, paused: Paused) -> Outcome:
-        """Let the next delivery resume a load at once."""
+        """Release the lease of a paused load, so that the next delivery can resume it right away."""
         if self._is_last_receive_of_load(task, lease):
             reason = Reason(ErrorCode.DEADLINE_EXCEEDED, _NO_RECEIVES_LEFT.format(lease.row.position.items))
             return self._dead_letter(task, reason, partial(self._inbox.start_dead_lettering, lease.row))
@@ -312,7 +318,7 @@ class Processor:
         return Outcome(Metric.DEFERRED, hide_seconds=1)
 
     def _is_last_receive_of_load(self, task: _Task, lease: Lease) -> bool:
-        """Whether SQS would move the message of a load next, and its row would still say that it continues."""
+        """Whether SQS would move a load's message to the DLQ next, leaving a row that says the load is only paused."""
         is_last = 0 < self._settings.max_receive_count <= task.delivery.receive_count
         return is_last and lease.row.position.loops > 0 and self._dead_lettering is not None
 
@@ -349,9 +355,9 @@ class Processor:
     # --- Dead-lettering ---------------------------------------------------------------------------------------------
 
     def _dead_letter(self, task: _Task, reason: Reason, start: Callable[..., InboxRow | None]) -> Outcome:
-        """Send a copy to the dead-letter queue, after ``start`` has marked the inbox row.
+        """Mark the inbox row by calling ``start``, send a copy to the DLQ, and then mark the row as dead-lettered.
 
-        ``start`` returns None if the message is dead-lettered already.
+        ``start`` returns None if the message is already settled.
         """
         task.log.failure(reason)
         if self._dead_lettering is None:
@@ -371,7 +377,7 @@ class Processor:
         return Outcome(Metric.DEAD_LETTERED, acknowledged=True)
 
     def _decoded(self, task: _Task) -> Mapping[str, Any] | None:
-        """What the decoder made of a message, for operators."""
+        """Return the decoder's result for a message, so that operators can see it in the DLQ."""
         if self._translate is None:
             return None
         from claim_check.foreign.records import record_of  # noqa: PLC0415 - most consumers have no decoder
@@ -379,7 +385,7 @@ class Processor:
         return record_of(task.delivery, self._translate)
 
     def _reject(self, task: _Task, envelope: Envelope | None, error: PermanentError) -> Outcome:
-        """Dead-letter a message that has no inbox row of its own, or record that it blocks its group."""
+        """Dead-letter a message without touching its event's row. Without a DLQ, record that it blocks its group."""
         if self._dead_lettering is None:
             with suppress(Unavailable):  # it blocks either way, and its next delivery records it
                 if self._inbox.rejections.record(
@@ -389,7 +395,7 @@ class Processor:
         return self._dead_letter(task, Reason(error.code, str(error)), self._inbox.start_dead_lettering_unclaimed)
 
     def _not_dead_lettered(self, task: _Task, error: Exception) -> Outcome:
-        """The row stays in DEAD_LETTERING until the next delivery finishes it, or SQS itself moves the message."""
+        """Handle a failure to dead-letter. The next delivery tries again, unless SQS moves the message first."""
         task.log.failure(Reason(code_of_failed_dead_lettering(error), str(error)))
         return after_failed_dead_lettering(error, failures=task.delivery.receive_count, fraction=self._runtime.random())
 

@@ -1,4 +1,8 @@
-"""The one loop that calls a handler again within an attempt, and the reasons for which it does."""
+"""Decides when to call a handler again within the same attempt.
+
+The reasons are a race with another writer, a transaction conflict, an outbox event that was already staged, a first
+checksum mismatch, and a payload that first needs memory or a temporary file. A repeated call doesn't use up an attempt.
+"""
 
 from __future__ import annotations
 
@@ -21,13 +25,13 @@ if TYPE_CHECKING:
 _SHORTEST_CALL_SECONDS: Final = 0.02
 _LONGEST_DELAY_IN_CALLS: Final = 4
 _LONGEST_DELAY_SECONDS: Final = 1.0
-"""The longest delay is the larger of these two."""
+"""The delay is capped at this many seconds, or at `_LONGEST_DELAY_IN_CALLS` times a call's duration if that's more."""
 
 _Result = TypeVar("_Result")
 
 
 class Repeats:
-    """Counts the calls of a handler in one attempt, or those of ``apply`` for one batch of a load."""
+    """Tracks the calls of a handler within one attempt, or the calls of ``apply`` for one batch of a load."""
 
     def __init__(self, deadline: Deadline, runtime: Runtime, log_fields: Mapping[str, str | float | None]) -> None:
         self._deadline = deadline
@@ -38,7 +42,7 @@ class Repeats:
         self._failed_condition: object = None
 
     def of_handler(self, call: Callable[[], _Result], permit: Permit, effect_token: str | None = None) -> _Result:
-        """Run ``call``, which opens a payload, calls a handler and commits, for as long as another call can help."""
+        """Run ``call``, which opens the payload, calls the handler, and commits. Repeat it while that can help."""
         telemetry = self._runtime.telemetry
         duplicates = DuplicateEvents(telemetry, self._log_fields)
         has_differed = False
@@ -66,7 +70,7 @@ class Repeats:
                 permit.start_over()  # not in the except block, whose traceback keeps the handler's data in memory
 
     def wait_after(self, error: LostRace | TransactionConflict, began: float) -> None:
-        """Wait for the next call after one that began at this monotonic time, or raise if no other call follows."""
+        """Back off before the next call, or raise to give up. ``began`` is when the failed call began (monotonic)."""
         if isinstance(error, LostRace):
             self._wait_after_race(error, max(_SHORTEST_CALL_SECONDS, self._runtime.monotonic() - began))
         else:
@@ -92,6 +96,6 @@ class Repeats:
 
 
 def _delay(calls: int, call_seconds: float, fraction: float) -> float:
-    """Anything from zero to a ceiling, which spreads the losers over more time than one call takes."""
+    """Return a delay between zero and a growing ceiling, which spreads out the losers of a race."""
     cap = max(_LONGEST_DELAY_SECONDS, _LONGEST_DELAY_IN_CALLS * call_seconds)
     return fraction * Backoff(base=call_seconds, cap=cap).ceiling(calls)

@@ -23,17 +23,17 @@ from claim_check.dynamodb.writes import TableWrite, check_expressions, condition
 from claim_check.errors import TransactionLimit
 
 MAX_ATTRIBUTES: Final = 100
-"""Attributes that are compared. An expression can have 4 KB and 300 operators, some of them the handler's."""
+"""The most attributes to compare. An expression is limited to 4 KB and 300 operators, including the handler's own."""
 
 
 class ItemReader(Protocol):
-    """Reads the tables of a handler."""
+    """Reads from a handler's tables."""
 
     def get(self, table: str, key: Mapping[str, Any]) -> Mapping[str, Any] | None:
-        """The item as it is now."""
+        """Return the current item, or None if it doesn't exist."""
 
     def holds(self, checks: Sequence[TableWrite]) -> bool:
-        """Whether all these conditions are known to hold at one moment."""
+        """Whether all of these conditions are known to hold at the same moment."""
 
 
 class _Item(dict[str, Any]):
@@ -94,10 +94,10 @@ def _tracking(attributes: Mapping[str, Any], absent: set[str]) -> _Item:
 
 
 class Read:
-    """One item as it was read.
+    """An item as ``tx.get`` read it.
 
     Attributes:
-        size: Bytes that its comparison adds to the transaction.
+        size: The bytes that comparing the item adds to the transaction.
     """
 
     def __init__(self, table: str, key: Mapping[str, Any], item: Mapping[str, Any] | None) -> None:
@@ -109,17 +109,17 @@ class Read:
         self._check_count(len(self._item or key) - len(key))
 
     def copy(self) -> dict[str, Any] | None:
-        """The item for the handler, which may change it."""
+        """Return a copy of the item that the handler is free to change."""
         if self._item is None:
             return None
         return _tracking(items.checked_item(self._item), self._looked_up)
 
     def copy_of(self, written: Mapping[str, Any] | None) -> dict[str, Any] | None:
-        """Like `copy`, for what the handler has put in the item's place; None if it has deleted the item."""
+        """Like `copy`, but for the item that the handler has since put, or None if it has deleted the item."""
         return None if written is None else _tracking(items.as_stored(written), self._looked_up)
 
     def check(self, written: Collection[str] = ()) -> TableWrite:
-        """The condition that the item is as it was read, and has none of the ``written`` attributes that it lacked."""
+        """Build a check that the item is unchanged, and hasn't gained any of the ``written`` attributes."""
         names = {"#read": next(iter(self._key))}
         values = {}
         if self._item is None:
@@ -141,18 +141,18 @@ class Read:
         )
 
     def guarded(self, write: TableWrite) -> TableWrite:
-        """A write of this item, with the condition of `check` in addition to its own."""
+        """Add the condition from `check` to a write of this item."""
         if write.item is not None and self._item is not None:
             write = self._as_update(write, before=self._item, after=write.item)
         return _with_check(write, self.check(_written_by(write)))
 
     def check_that_fails(self, write: TableWrite) -> TableWrite:
-        """The condition that the item is as it was read, and that the condition of a write does not hold for it."""
+        """Build a check that the item is unchanged, and that the condition of ``write`` is false for it."""
         negation = replace(condition_alone(write), condition=f"NOT {parenthesized(write.condition or '')}")
         return _with_check(negation, self.check(_written_by(write)))
 
     def _as_update(self, put: TableWrite, *, before: Mapping[str, Any], after: Mapping[str, Any]) -> TableWrite:
-        """Unchanged attributes are set as well, because Python takes True and 1 to be equal."""
+        """Turn a put into an update. It sets unchanged attributes too, because Python treats True and 1 as equal."""
         assigned = [name for name in after if name not in self._key]
         removed = [name for name in before if name not in after]
         names = {f"#put{index}": name for index, name in enumerate([*assigned, *removed])}

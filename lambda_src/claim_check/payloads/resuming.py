@@ -1,4 +1,4 @@
-"""Continues a read where its connection broke. A NAT gateway or a proxy drops the stream of a slow reader."""
+"""Resumes a read after its connection breaks, as when a NAT gateway or a proxy drops a slow reader's stream."""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""A payload as a binary file."""
+"""Presents a payload as a binary file that's verified against its claim as it's read.
+
+This module provides the file interface. `claim_check.payloads.download` checks the length and the checksum.
+"""
 
 from __future__ import annotations
 
@@ -147,7 +150,7 @@ class VerifiedStream(io.BufferedReader):
 
 
 def open_stream(payload: Payload) -> VerifiedStream:
-    """A new stream at the start of a payload. Closing it does not affect other streams."""
+    """Open a new stream at the start of a payload. Closing it doesn't affect other streams."""
     return VerifiedStream._of(payload)  # noqa: SLF001 - not for users
 
 
@@ -188,7 +191,7 @@ def _buffer_size(payload: Payload) -> int:
 
 
 class _Cursor(io.RawIOBase):
-    """The position of one reader. Seeking only moves it, so finding the size of a payload costs nothing."""
+    """One reader's position in a payload. Seeking only moves the position, so finding the size reads nothing."""
 
     closed: bool = False  # read for each line, and much faster than the property of the base class
 

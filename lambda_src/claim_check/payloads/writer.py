@@ -1,15 +1,16 @@
-"""Writes payloads to S3: conditionally, with checksums, under deterministic keys.
+"""Writes payloads to S3, with a checksum, and only if their key doesn't exist yet.
 
-Large payloads are uploaded in parts, and completed only if their key does not exist. An upload is not an object before
-it is completed. A failed upload is aborted; if the process ends before that, the bucket's lifecycle aborts it after a
-day.
+The key is derived from the event and the uncompressed payload. A retry therefore finds the object from an earlier
+attempt and reuses it, and its claim says whether that object is compressed.
 
-A key follows from the payload, however it is stored. An attempt that finds the object of an earlier one uses it, and
-its claim says whether that object is compressed.
+Large payloads are uploaded in parts, and the object doesn't exist until the upload is completed. A failed upload is
+aborted. If the process dies first, the bucket's lifecycle rule aborts it after a day.
 
 A multipart upload starts with a HEAD request, and is never resumed. Without the HEAD request, the producer wouldn't
 learn that the object already exists until it had sent the last part. Resuming would need two more permissions, and the
 object would expire early, because its lifecycle clock starts when the upload does.
+
+See docs/internals/protocol.md#conditional-writes-in-s3.
 """
 
 from __future__ import annotations
@@ -52,14 +53,14 @@ from claim_check.runtime import Runtime
 from claim_check.wire_format import GZIP, Compression
 
 PARALLEL_PARTS: Final = 4
-"""Parts of one payload that are uploaded at once. Memory does not depend on it: bodies stream."""
+"""How many parts of one payload are uploaded at once. Parts are streamed rather than held in memory."""
 
 _WRITE_RETRY: Final = Retry(attempts=4)
 
 
 @dataclass(frozen=True, slots=True)
 class _NewObject:
-    """What is written for a payload: ``body`` is the payload itself, or its compressed form."""
+    """The object to write for a payload. ``body`` is either the payload itself or its compressed form."""
 
     payload: PayloadSource
     body: PayloadSource
@@ -83,10 +84,10 @@ class PayloadWriter:
         parallel_parts: int = PARALLEL_PARTS,
         compression: Compression | None = None,
     ) -> None:
-        """Use one bucket.
+        """Create a writer for one bucket.
 
-        ``before_send_seconds`` is how old an object may be when its pointer is sent. An older one is about to expire,
-        so the event gets a new object. ``parallel_parts=1`` uses no threads.
+        ``before_send_seconds`` is the maximum age of an object when its message is sent. An older object could expire
+        before the message does, so the event gets a new one. With ``parallel_parts=1``, no threads are used.
 
         Raises:
             InvalidSetting: ``compression`` is unknown.
@@ -105,7 +106,7 @@ class PayloadWriter:
         self._parallel = parallel_parts
 
     def part_size(self, content_length: int) -> int | None:
-        """Size of the parts of a payload of this length; None if it is written with one PUT."""
+        """Return the part size for a payload of this length, or None if it's written with a single PUT."""
         if content_length <= self._threshold:
             return None
         return limits.part_bytes(content_length, at_least=self._part_bytes)
@@ -121,14 +122,14 @@ class PayloadWriter:
         content_type: str,
         generation: int = 0,
     ) -> Claim:
-        """Write a payload, or find the object of an earlier attempt. Repeating it is safe.
+        """Write a payload, or reuse the object from an earlier attempt, and return its claim. It's safe to retry.
 
-        It costs one PUT; only if the key exists also a HEAD. In parts it costs a HEAD first, which saves the upload
-        where an earlier attempt completed it, and one PUT for each part.
+        This takes one PUT, plus a HEAD if the key already exists. A multipart upload always starts with the HEAD, and
+        then takes one PUT for each part.
 
         Raises:
-            PayloadConflict: The key has other content.
-            PublishError: The write was rejected, or did not succeed within the retries.
+            PayloadConflict: The key already holds different content.
+            PublishError: The write was rejected, or still failed after the retries.
         """
         metadata = {
             METADATA_TENANT_ID: tenant_id,
@@ -149,8 +150,8 @@ class PayloadWriter:
                     return self._claim(new, key, version_id=stored, is_gzip=new.body is not source)
                 if self._can_reuse(stored, source):
                     return self._claim(new, key, version_id=stored.version_id, is_gzip=is_compressed(stored))
-                # Numbers follow the time, so that a repetition finds the newest object at once; consumers accept nine
-                # digits.
+                # The generation is derived from the time, so that a retry goes straight to the newest object.
+                # Consumers accept up to nine digits.
                 generation = max(generation + 1, int(self._runtime.now() / self._before_send) % 10**9)
 
     @contextmanager
@@ -182,13 +183,13 @@ class PayloadWriter:
         )
 
     def _can_reuse(self, stored: StoredObject, source: PayloadSource) -> bool:
-        """An upload by grant expires unless it is confirmed, so no other message may point at it."""
+        """Whether a new message may refer to an existing object. A direct upload can't be reused, as it may expire."""
         if self._expires_soon(stored) or METADATA_UPLOAD in stored.metadata:
             return False
         return source.compressible or not is_compressed(stored)
 
     def _put(self, new: _NewObject, key: str) -> StoredObject | str | None:
-        """The version ID of a new object, or the object that exists already, with the same payload."""
+        """Write the object and return its version ID, or return the existing object if it has the same payload."""
         in_parts = bool(new.body.parts)
         problem = ""
         for _ in (self._retry_parts if in_parts else self._retry).tries(self._runtime):
@@ -230,14 +231,14 @@ class PayloadWriter:
         )
 
     def _find(self, key: str) -> StoredObject | None:
-        """The object of a key, if it can be read: without s3:ListBucket, S3 denies access to a missing one."""
+        """Return the object, or None if it can't be read. Without ``s3:ListBucket``, a missing key is a 403."""
         try:
             return self._objects.head(bucket=self.bucket, key=key)
         except ConsumeError:
             return None
 
     def _existing(self, key: str) -> StoredObject | None:
-        """The object of a key that exists, unless it was deleted in the meantime."""
+        """Return the object that S3 just reported as existing, or None if it has since been deleted."""
         try:
             return self._objects.head(bucket=self.bucket, key=key)
         except AccessDenied as error:
@@ -337,9 +338,10 @@ class PayloadWriter:
 
 
 def _same(stored: StoredObject, new: _NewObject) -> StoredObject:
-    """The stored object, if it has the same payload.
+    """Return the stored object if it holds the same payload, and raise `PayloadConflict` otherwise.
 
-    The store's own SHA-256 decides; where it has none of the whole object (multipart), the one in the metadata.
+    This compares the SHA-256 that S3 computed. If S3 has none for the whole payload, as after a multipart upload, it
+    uses the one in the object's metadata.
     """
     source = new.payload
     length = payload_length(stored)
@@ -356,7 +358,7 @@ def _same(stored: StoredObject, new: _NewObject) -> StoredObject:
 
 
 def header_text(text: str) -> str:
-    """Encode a string for S3 metadata: printable ASCII as it is, anything else and ``%`` percent-encoded."""
+    """Encode a string for S3 metadata, by percent-encoding spaces, ``%``, and anything that isn't printable ASCII."""
     return "".join(
         char if "!" <= char <= "~" and char != "%" else "".join(f"%{byte:02X}" for byte in char.encode())
         for char in text

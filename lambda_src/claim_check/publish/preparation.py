@@ -1,4 +1,4 @@
-"""Prepares messages: gives an event its identity, and puts its payload into the message or into S3."""
+"""Turns an event into a message: assigns its IDs, and puts its payload either inline or in S3."""
 
 from __future__ import annotations
 
@@ -29,14 +29,14 @@ SMALL_BYTES: Final = 16 * KIB
 _COMPRESSION_BYTES: Final = len('"compression":"gzip","uncompressedLength"') - len('"contentLength"')
 
 CLAIM_SLACK_BYTES: Final = len(',"versionId":""') + 1024 + len(".999999999") + _COMPRESSION_BYTES
-"""What a claim may grow by once its object is written: a version ID of up to 1,024 bytes, generation, compression."""
+"""How much a claim can grow once its object is written, from a version ID, a key suffix, and compression fields."""
 
 _TRACE_HEADER: Final = re.compile("Root=[!-~]{1,1000}", re.ASCII)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Prepared:
-    """A message that is ready to be sent: its payload is inside, or in S3."""
+    """A message that's ready to send. Its payload is either inline or already in S3."""
 
     envelope: Envelope = field(repr=False)
     payload: Inline | Claim = field(repr=False)
@@ -47,7 +47,7 @@ class Prepared:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Draft:
-    """An event with its identity; its payload is not written yet."""
+    """An event whose IDs are assigned, but whose payload isn't stored yet."""
 
     index: int
     event: Event
@@ -62,7 +62,7 @@ class Draft:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Preparation:
-    """Makes the messages of one producer; the attributes are its settings."""
+    """Builds one producer's messages. The attributes are the settings of `Producer`."""
 
     store: PayloadWriter
     queue_url: str
@@ -78,18 +78,18 @@ class Preparation:
 
     @property
     def fifo(self) -> bool:
-        """Whether the destination keeps the order of each group."""
+        """Whether the destination is a FIFO queue or topic."""
         return is_fifo(self.queue_url)
 
     def prepare(self, event: Event, trace_header: str | None, on_progress: OnProgress | None) -> Prepared:
-        """Write an event's payload and make its message; raises what `claim_check.Producer.prepare` does."""
+        """Store an event's payload and build its message. Raises like `claim_check.Producer.prepare`."""
         prepared = self._prepare_draft(self.draft(0, event, trace_header, on_progress))
         if not isinstance(prepared, Prepared):
             raise prepared
         return prepared
 
     def draft(self, index: int, event: Event, trace_header: str | None, on_progress: OnProgress | None) -> Draft:
-        """Give an event its identity; raises `InvalidEvent` if the destination does not take it."""
+        """Assign an event's IDs and message group. Raises `InvalidEvent` if the destination can't accept the event."""
         if self.fifo and event.group_id is None:
             raise InvalidEvent(
                 "group_id",
@@ -128,7 +128,7 @@ class Preparation:
         return object_keys.message_group(event.tenant_id, event.group_id)
 
     def prepare_all(self, drafts: Sequence[Draft], threads: ParallelCalls) -> list[Prepared | ClaimCheckError]:
-        """Prepare messages: small inline ones at once, those that may need S3 in threads."""
+        """Prepare small inline messages on this thread, and those that may need S3 on ``threads``."""
         ready: dict[int, Prepared | ClaimCheckError] = {}
         for draft in drafts:
             if (small := self._prepare_small(draft)) is not None:
@@ -199,7 +199,7 @@ class Preparation:
         return self.message(draft, claim)
 
     def message(self, draft: Draft, payload: Inline | Claim) -> Prepared:
-        """The message of an event, once its payload is known."""
+        """Build the message for an event, given its inline payload or its claim."""
         event = draft.event
         envelope = Envelope(
             message_id=draft.message_id,
@@ -221,7 +221,7 @@ class Preparation:
 
             body, marks = extended_client.encode(envelope, legacy=self.wire_format == "extended-client-legacy")
         texts = {ATTRIBUTE_EVENT_TYPE: event.event_type, ATTRIBUTE_TENANT_ID: event.tenant_id, **event.attributes}
-        room = SQS_MAX_ATTRIBUTES - 1 - len(texts) - len(marks)  # one is for the reason of a dead-lettering
+        room = SQS_MAX_ATTRIBUTES - 1 - len(texts) - len(marks)  # one is reserved for a dead-letter reason
         texts.update(list(draft.trace_context.items())[:room])
         message = OutgoingMessage(
             body=body,
@@ -239,11 +239,11 @@ class Preparation:
         )
 
     def size(self, prepared: Prepared) -> int:
-        """Bytes of a message, with the room for a tracer's attributes."""
+        """Return a message's size in bytes, including the space reserved for a tracer's attributes."""
         return prepared.size + self.reserve_bytes
 
     def check_size(self, prepared: Prepared, slack: int = 0) -> None:
-        """Raise `InvalidEvent` if a message, and ``slack`` bytes more, is too large for the destination."""
+        """Raise `InvalidEvent` if a message, plus ``slack`` bytes, is too large for the destination."""
         size = self.size(prepared) + slack
         if size > self.max_message_bytes:
             raise InvalidEvent(
@@ -254,7 +254,7 @@ class Preparation:
             )
 
     def _expected_claim(self, draft: Draft, content_length: int) -> Claim:
-        """A claim as long as the one that a put will return, except for the slack."""
+        """Build a placeholder claim for measuring. The real one is at most `CLAIM_SLACK_BYTES` longer."""
         sha256 = "0" * 64
         key = object_keys.object_key(
             tenant_id=draft.event.tenant_id,
@@ -271,14 +271,14 @@ class Preparation:
         )
 
     def size_in_s3(self, prepared: Prepared) -> int | None:
-        """Size of a message once its payload is in S3; None if it is there already."""
+        """Return the size that a message could have with its payload in S3, or None if the payload is already there."""
         if isinstance(prepared.payload, Claim):
             return None
         claim = self._expected_claim(prepared.draft, prepared.payload.content_length)
         return self.size(self.message(prepared.draft, claim)) + CLAIM_SLACK_BYTES
 
     def offload(self, prepared: Prepared) -> Prepared:
-        """Move an inline payload to S3; if that fails it stays inline, in a call with fewer others."""
+        """Move an inline payload to S3. If that fails, it stays inline, and fewer messages fit in its request."""
         if isinstance(prepared.payload, Claim):
             return prepared
         try:

@@ -1,6 +1,9 @@
-"""Publishes events: the payload first, then the pointer.
+"""Publishes events: first the payload to S3, then the message that carries its claim.
 
-After a failure, at most an object without a pointer remains; publishing the same event again reuses it.
+A failure between the two leaves only an object that no message refers to, and publishing the same event again reuses
+it. `preparation` builds the message, `claim_check.payloads.writer` stores the payload, and `sender` sends the message.
+
+See docs/internals/protocol.md#producer.
 """
 
 from __future__ import annotations

@@ -1,4 +1,7 @@
-"""The inbox in PostgreSQL: gate and commit take one round trip each.
+"""The inbox in PostgreSQL. `claim_check.consume.inbox` explains the protocol.
+
+The gate is the upsert `_TAKE`. The commit is the update `_COMPLETE`, which runs in the handler's transaction and
+matches the row only if its owner token is unchanged. When they succeed, each takes one round trip.
 
 The inbox update and ``COMMIT`` are sent together to save a round trip. An update that matches no row therefore has to
 raise an error to stop the commit, and the server logs that error as ``division by zero``.
@@ -6,6 +9,8 @@ raise an error to stop the commit, and the server logs that error as ``division 
 The gate doesn't wait for the disk. If a server crash loses the lease, it has also lost every later commit, so the
 message is simply processed as new. Behind RDS Proxy, the gate does wait, because ``set_config`` would pin the
 connection.
+
+See docs/internals/protocol.md#consumer-with-postgresql.
 """
 
 from __future__ import annotations
@@ -36,7 +41,7 @@ _NAMES: Final = columns(InboxRow)
 _COLUMNS: Final = ", ".join(_NAMES)
 _VALUES: Final = ", ".join(f"%({name})s" for name in _NAMES)
 _KEPT: Final = ("first_seen_at", "fingerprint", "attempts", "attempts_spent", "redriven", "last_code", "last_message")
-"""What the gate does not overwrite."""
+"""Columns that the gate doesn't simply overwrite with the new delivery's values."""
 
 _OVERWRITTEN: Final = [name for name in _NAMES if name not in {"key", *_KEPT}]
 
@@ -56,10 +61,7 @@ AND present.attempts < %(max_attempts)s AND (
 )
 RETURNING {", ".join(_KEPT)}, interrupted, set_config('synchronous_commit', 'off', true)
 """.encode()
-"""`claim_check.consume.inbox.may_take` as PostgreSQL evaluates it; the contract suite holds the two together.
-
-The commit does not wait for the disk: if the server loses the row, it loses the handler's transaction, too.
-"""
+"""`claim_check.consume.inbox.may_take` in SQL. Contract tests check that the two agree."""
 
 _GUARDED: Final = f"""
 UPDATE claim_check.inbox SET {", ".join(f"{name} = %({name})s" for name in _NAMES if name != "key")}
@@ -70,7 +72,7 @@ RETURNING key
 """
 _REPLACE: Final = _GUARDED.encode()
 _COMPLETE: Final = f"WITH done AS ({_GUARDED}) SELECT 1 / count(*) FROM done".encode()
-"""Fails if there is no such row, so that the commit that was sent with it has no effect."""
+"""Divides by zero if no row matches the guard, which stops the ``COMMIT`` that was sent with it."""
 
 _INSERT: Final = (
     f"INSERT INTO claim_check.inbox ({_COLUMNS}) VALUES ({_VALUES}) ON CONFLICT (key) DO NOTHING RETURNING key".encode()
@@ -78,7 +80,7 @@ _INSERT: Final = (
 _READ: Final = f"SELECT {_COLUMNS} FROM claim_check.inbox WHERE key = ANY(%s)".encode()
 _STATE_COLUMNS: Final = [field for field, name in attribute_names(InboxRow).items() if name in STATE_ATTRIBUTES]
 _READ_STATE: Final = f"SELECT {', '.join(_STATE_COLUMNS)} FROM claim_check.inbox WHERE key = %s".encode()
-"""Names no other column, so that a user needs no privilege on them."""
+"""Selects only the state columns, so that the database user needs no privileges on the others."""
 
 _UNREAD_DEFAULTS: Final = {field.name: field.default for field in fields(InboxRow) if field.name not in _STATE_COLUMNS}
 
@@ -88,10 +90,10 @@ WHERE expires_at < %(now)s AND key IN (
   SELECT key FROM claim_check.inbox WHERE expires_at < %(now)s ORDER BY expires_at LIMIT 200
 )
 """
-"""The first condition is evaluated again for a row that another consumer has just taken."""
+"""The outer condition protects a row that another consumer has just taken: PostgreSQL evaluates it again."""
 
 _EXPIRE_EVERY: Final = 100
-"""Events after which expired rows are deleted: twice as many at most, so that they never accumulate."""
+"""Gate calls between deletions of expired rows. A deletion removes up to twice as many, so they can't pile up."""
 
 
 class PostgresInbox:
@@ -99,7 +101,7 @@ class PostgresInbox:
 
     def __init__(self, database: Database) -> None:
         self._database = database
-        self._taken = count(randrange(_EXPIRE_EVERY))  # noqa: S311 - so that processes with few events have their share
+        self._taken = count(randrange(_EXPIRE_EVERY))  # noqa: S311 - so that short-lived processes also delete rows
 
     # --- InboxTable -------------------------------------------------------------------------------------------------
 
@@ -135,7 +137,7 @@ class PostgresInbox:
         writes: Transaction,
         token: str,  # noqa: ARG002 - the row's owner is enough
     ) -> Refused | WriteRefused | None:
-        """One round trip, with the handler's writes or without."""
+        """Commit in one round trip, whether or not the handler wrote anything."""
         try:
             return None if writes.commit(_COMPLETE, _values(row, guard)) else self.replace(row, guard=guard)
         except psycopg.errors.DivisionByZero:
@@ -143,7 +145,7 @@ class PostgresInbox:
             return self._refused(row.key) if writes.has_begun else WriteRefused(0)
         except psycopg.errors.IntegrityError:
             return WriteRefused(0)
-        except psycopg.errors.InsufficientPrivilege:  # the gate had it
+        except psycopg.errors.InsufficientPrivilege:  # the gate had this privilege, so the role has changed
             text = "the handler has set a role that cannot write to the inbox. Fix: execute RESET ROLE at its end"
             raise CommitFailed(text) from None
 

@@ -1,4 +1,8 @@
-"""The rule of the gate: which worker may handle a message."""
+"""Decides whether a delivery may take the lease on an inbox row, and what to do if it may not.
+
+Throughout, ``wanted`` is the row that the delivery is trying to write, with its own token and lease. See
+docs/internals/protocol.md#at-the-gate.
+"""
 
 from __future__ import annotations
 
@@ -13,36 +17,39 @@ UNLIMITED_ATTEMPTS: Final = 1_000_000_000
 
 
 class Verdict(Enum):
-    """What to do about a row that the gate did not take."""
+    """Why a delivery did not get the lease."""
 
     DONE = auto()
-    """This attempt has completed it, but the response to the commit was lost."""
+    """The row was completed under this attempt's own token. Acknowledge the message."""
 
     DUPLICATE = auto()
-    """It is completed: acknowledge."""
+    """The event is already completed. Acknowledge the message."""
 
     CONFLICT = auto()
-    """The same identity with other content."""
+    """The idempotency key was already used for different content."""
 
     WAIT = auto()
-    """Another worker has the lease: return the message to the queue."""
+    """Another delivery holds the lease. Return the message to the queue."""
 
     DEAD_LETTERED = auto()
-    """This message was dead-lettered: acknowledge."""
+    """A copy of this message is already in the DLQ. Acknowledge the message."""
 
     FINISH_DEAD_LETTERING = auto()
-    """The dead-lettering of this message was started, but not finished."""
+    """An earlier delivery of this message started to dead-letter it, but hasn't finished."""
 
     EXHAUSTED = auto()
-    """Its attempts are used up: dead-letter it with the last reason."""
+    """The event has no attempts left. Dead-letter the message with the reason for its last failure."""
 
 
-def may_take(  # noqa: PLR0911 - one arrow of the protocol each
+def may_take(  # noqa: PLR0911 - one return for each case of the protocol
     row: InboxRow | None, wanted: InboxRow, *, now: float, max_attempts: int
 ) -> bool:
-    """Whether the gate takes a row: absent, failed, lease ended, or dead-lettered before a redrive.
+    """Whether a delivery may take the lease, given the stored ``row``.
 
-    `claim_check.aws.inbox_table` has the same rule as a condition expression. Contract tests compare the two.
+    A redriven message has a new SQS message ID, which is how the gate tells it from a redelivery of the original.
+
+    The database has to evaluate this rule atomically with the write, so `claim_check.aws.inbox_table` repeats it as a
+    condition expression, and `claim_check.sql.inbox` as SQL. Contract tests check that all three agree.
     """
     if row is None:
         return True
@@ -57,16 +64,16 @@ def may_take(  # noqa: PLR0911 - one arrow of the protocol each
             return lease_ended
         case "DEAD_LETTERED":
             return another_message
-        case "DEAD_LETTERING":  # SQS's own moves and redrives may come before an unfinished dead-lettering ends
+        case "DEAD_LETTERING":  # SQS moved the message to the DLQ itself, and it was then redriven
             return another_message and lease_ended
         case "COMPLETED":
             return False
 
 
 def taken(wanted: InboxRow, before: InboxRow | None) -> Taken:
-    """What the gate makes of a row: one attempt more, the history and the position of the current row kept.
+    """Return the row after its lease is taken. This adds an attempt, and keeps its history and load position.
 
-    A row that was redriven once stays marked, whatever takes it later.
+    Once a row is marked as redriven, it stays marked, whichever delivery takes it later.
     """
     if before is None:
         return Taken(dataclasses.replace(wanted, attempts=1), interrupted=False)
@@ -84,7 +91,7 @@ def taken(wanted: InboxRow, before: InboxRow | None) -> Taken:
 
 
 def judge(row: InboxRow, wanted: InboxRow, *, now: float, max_attempts: int) -> Verdict:
-    """What a row that rejected the gate means for this delivery."""
+    """Explain why the gate's write was rejected, given the ``row`` that the store returned."""
     if row.event_fingerprint != wanted.fingerprint:
         return Verdict.CONFLICT
     if row.state == "COMPLETED":

@@ -20,17 +20,17 @@ if TYPE_CHECKING:
     from claim_check.messages.envelope import Envelope
 
 KEPT_MESSAGE_BYTES: Final = 2 * KIB
-"""Longest message that a completed row keeps. In DynamoDB, a longer one would cost a write unit even if compressed."""
+"""The longest message that a completed row keeps. A longer one would cost another DynamoDB write unit."""
 
 _NO_ATTRIBUTES: Final = " "
-"""Ends a message that had no attributes. An empty field would cost the row of a message of 1 kB another write unit."""
+"""Suffix of a message that had no attributes. An empty field would cost a 1 kB message's row another write unit."""
 
 
 def kept_message(envelope: Envelope, row: InboxRow, delivery: Delivery | None = None) -> str | None:
-    """What `message_of` needs beside the other fields of a row; None if it is too long, or cannot be verified.
+    """Return the parts of a message that its row doesn't already hold, or None if they're too long or unverified.
 
-    Nothing is stored twice, so that the row of a claim fits into one write unit. The attributes of ``delivery`` are
-    kept if they fit. If not, the event can still be rerun by a handler that does not read them.
+    Nothing is stored twice, so that a claim's row fits in one write unit. The attributes of ``delivery`` are kept if
+    they fit. If they don't, the event can still be rerun by a handler that doesn't read them.
     """
     payload = envelope.payload
     if not payload.verified or (isinstance(payload, Inline) and payload.content_length > KEPT_MESSAGE_BYTES):
@@ -57,7 +57,7 @@ def _if_it_fits(document: Mapping[str, Any], *, end: str = "") -> str | None:
 
 
 def message_of(row: InboxRow) -> str:
-    """The body of the message that a row has kept; empty if it has none that this version can read."""
+    """Rebuild the body of the message that a row kept. It's empty if there's none that this version can read."""
     fields, reference = _known(row)
     try:
         document = fields | json.loads(row.message or "")
@@ -73,7 +73,7 @@ def message_of(row: InboxRow) -> str:
 
 
 def why_not_kept(row: InboxRow) -> str:
-    """Why `message_of` is empty for a row, as far as the row shows it."""
+    """Explain why `message_of` is empty for a row, as far as the row can tell."""
     limit = f"{KEPT_MESSAGE_BYTES // KIB} KiB"
     if row.message == TOO_LARGE:
         return f"its message is larger than {COPY_BYTES // KIB} KiB even when compressed"
@@ -89,7 +89,7 @@ def why_not_kept(row: InboxRow) -> str:
 
 
 def _known(row: InboxRow) -> tuple[dict[str, Any], dict[str, Any]]:
-    """The fields of an envelope and of its claim that a row has, too."""
+    """Return the fields of the envelope and of its claim that the row already holds."""
     envelope = {
         "messageId": row.message_id,
         "idempotencyKey": row.message_id,

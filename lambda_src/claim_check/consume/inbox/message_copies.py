@@ -1,7 +1,7 @@
-"""The copy of a whole message in the row of an event that blocks its FIFO group, or that was skipped.
+"""Stores a copy of a whole message in the row of an event that blocks its FIFO group, or that was skipped.
 
-An operator cannot receive such a message without using up its receives and racing the consumer for the group. A copy
-takes the place of the short form in `kept_messages`; version 0.3 treats it as a message that it cannot read.
+An operator can't receive such a message without using up its receives and racing the consumer for the group. The copy
+takes the place of the short form from `kept_messages`. Version 0.3 treats it as a message that it can't read.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     from claim_check.messages.envelope import Envelope
 
 COPY_BYTES: Final = 256 * KIB
-"""Largest copy, after compression. As base64, it leaves 58 KiB of a DynamoDB item for the rest of the row."""
+"""The largest copy, after compression. In base64, it leaves 58 KiB of a DynamoDB item for the rest of the row."""
 
 _MARK: Final = "c1"
 
@@ -38,7 +38,8 @@ class MessageCopy:
     """A message as its consumer received it.
 
     Attributes:
-        decoded: Its envelope, if the body has another format. An operator does not have the consumer's decoder.
+        decoded: The envelope, if the body is in another format. It's stored because operators don't have the consumer's
+            decoder.
     """
 
     delivery: Delivery
@@ -46,7 +47,7 @@ class MessageCopy:
 
 
 def encode_copy(envelope: Envelope | None, delivery: Delivery) -> str:
-    """The value of `InboxRow.message` that `copy_in` reads, or `TOO_LARGE`."""
+    """Encode a copy for `InboxRow.message`, or return `TOO_LARGE`."""
     document = {name: getattr(delivery, name) for name in _FIELDS}
     document["attributes"] = {name: _attribute(attribute) for name, attribute in delivery.attributes.items()}
     if envelope is not None and envelope.payload.verified and not _is_body_of(envelope, delivery):
@@ -56,7 +57,7 @@ def encode_copy(envelope: Envelope | None, delivery: Delivery) -> str:
 
 
 def copy_in(row: InboxRow) -> MessageCopy | None:
-    """The copy in a row; None if it has none that this version can read."""
+    """Decode a row's copy, or return None if there's none that this version can read."""
     if not row.message or not row.message.startswith(_MARK):
         return None
     try:

@@ -1,8 +1,10 @@
-"""The record of a rejected message that blocks its FIFO group, so that an operator can see, export, and skip it.
+"""Records a rejected message that blocks its FIFO group, so that an operator can see, export, and skip it.
 
-The message has no event row, or the row belongs to another message. Its record is keyed by the SQS message ID instead.
-The record is ``FAILED`` until an operator skips or erases it, or the consumer withdraws it to try the message again.
-Each of these is one conditional write, so only one of them can win.
+Either the message has no event row, or that row belongs to another message, so the record is keyed by the SQS message
+ID instead. It stays ``FAILED`` until an operator skips or erases it, or the consumer withdraws it to try the message
+again. Each of these is one conditional write, so only one of them can win.
+
+See docs/internals/protocol.md#before-the-gate.
 """
 
 from __future__ import annotations
@@ -25,7 +27,7 @@ if TYPE_CHECKING:
     from claim_check.runtime import Runtime
 
 _OWNER: Final = "rejected"
-"""The same for every record, because a consumer may not read rows and must still be able to withdraw one."""
+"""Every record has the same owner, because a consumer can't read rows and must still be able to withdraw one."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -39,7 +41,7 @@ class Rejections:
     runtime: Runtime
 
     def record(self, delivery: Delivery, envelope: Envelope | None, error: PermanentError, *, by_decoder: bool) -> bool:
-        """Record that a message was rejected. Returns whether it is settled instead, and can be deleted."""
+        """Record that a message was rejected. Return True if it's already settled, and so can be deleted."""
         row = self._failed_row(delivery, envelope, error, by_decoder=by_decoder)
         refused = self.table.replace(row, guard=None)
         present = None if refused is None else refused.row
@@ -54,7 +56,7 @@ class Rejections:
         return True
 
     def withdraw(self, delivery: Delivery) -> bool:
-        """Close the record of an earlier rejection, if there is one. Returns whether it is settled instead."""
+        """Withdraw the record of an earlier rejection, if any. Return True if the message is already settled."""
         withdrawn = replace(self._row(delivery), state="COMPLETED", last_code=WITHDRAWN)
         refused = self.table.replace(withdrawn, guard=Guard(owner=_OWNER, state="FAILED"))
         return refused is not None and refused.row is not None and is_settled(refused.row)
@@ -62,7 +64,7 @@ class Rejections:
     def _failed_row(
         self, delivery: Delivery, envelope: Envelope | None, error: PermanentError, *, by_decoder: bool
     ) -> InboxRow:
-        """It has no payload location, because the claim may point to another tenant's object."""
+        """Build the record. It omits the payload's location, because the claim may point to another tenant's object."""
         row = replace(
             self._row(delivery),
             attempts=delivery.receive_count,
@@ -71,7 +73,7 @@ class Rejections:
             group_id=delivery.group_id,
             message=encode_copy(envelope, delivery) if self.keep_messages else None,
         )
-        if envelope is None:  # a decoder can name another tenant than the attribute
+        if envelope is None:  # a decoder may choose a different tenant from the attribute's
             return row if by_decoder else replace(row, tenant_id=_tenant_attribute(delivery))
         return replace(
             row,
@@ -97,7 +99,7 @@ class Rejections:
 
 
 def is_settled(record: InboxRow) -> bool:
-    """Whether the message of a record was skipped, erased, or dead-lettered."""
+    """Whether a record's message was skipped, erased, or dead-lettered."""
     return record.state in {"COMPLETED", "DEAD_LETTERED"} and not is_withdrawn(record)
 
 

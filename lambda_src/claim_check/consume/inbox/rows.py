@@ -1,4 +1,7 @@
-"""The inbox's record of an event, and what it says about the event."""
+"""The inbox row, and functions that interpret its fields.
+
+See docs/internals/protocol.md#the-inbox-row.
+"""
 
 from __future__ import annotations
 
@@ -11,54 +14,54 @@ from claim_check.errors import ErrorCode, UnsupportedVersion
 from claim_check.tables import INBOX_STATES, InboxState, unknown_state
 
 UNFINISHED: Final[tuple[InboxState, ...]] = ("IN_PROGRESS", "FAILED", "DEAD_LETTERING")
-"""States in which a consumer has more to do."""
+"""States in which the consumer still has work to do."""
 
 RERUN: Final = "Rerun"
-"""Code of a row that was reopened, until its message is received."""
+"""Code of a row that an operator has reopened. With the state ``FAILED``, its message hasn't been received yet."""
 
 REOPENED: Final = "reopened by an operator; its message was not received yet"
 REOPENED_AFTER_SKIP: Final = f"skipped, and then {REOPENED}"
-"""Stored as the text of a reopened row, so that a repeated command still knows that the event was skipped."""
+"""The ``last_message`` of a reopened row, so that repeating the command still shows that the event was skipped."""
 
 SKIPPED: Final = "Skipped"
-"""Code of a row that an operator has completed without its handler."""
+"""Code of a row that an operator has completed without running the handler."""
 
 ERASED: Final = "Erased"
-"""Code of a completed row that has no data of its event any more."""
+"""Code of a completed row that holds none of its event's data."""
 
 DELETED: Final = "Deleted"
 """Code of a dead-lettered row whose message an operator has deleted."""
 
 WITHDRAWN: Final = "Withdrawn"
-"""Code of the record of a rejected message that has since passed the consumer's checks. It is not an event."""
+"""Code of a rejection record whose message has since passed the consumer's checks. Such a row isn't an event."""
 
 PAUSED: Final = "Paused"
-"""Code of a row whose load was stopped at a commit, until the next delivery continues it."""
+"""Code of a row whose load stopped after a commit. The next delivery resumes the load."""
 
 REPLACING: Final = "replacing-"
-"""How the owner of a row begins whose payload was replaced, until the new message is received. See `replaced_key`."""
+"""Prefix of a row's ``owner`` after its payload is replaced, until the new message is received. See `replaced_key`."""
 
 NEVER: Final = 32_503_680_000
-"""Time to live of a row that does not expire: the year 3000. No change of the row shortens it."""
+"""The ``ttl`` of a row that never expires: the year 3000. Later transitions keep it."""
 
 FILE_ID_PREFIX: Final = "file-"
-"""How the ID of a dropped file begins."""
+"""Prefix of a dropped file's event ID."""
 
 POSITION_MARK: Final = "@"
 DIGEST_MARK: Final = "~"
-"""The fingerprint of a partly loaded event ends with ``~digest@loops/items``, or only with the second part.
+"""The fingerprint of a partly loaded event ends with ``~digest@loops/items``, or with just ``@loops/items``.
 
 See docs/internals/decisions.md#the-position-of-a-load-is-part-of-the-fingerprint.
 """
 
 
 class Position(NamedTuple):
-    """How far the loads of a handler are committed.
+    """How much of a handler's loads has been committed.
 
     Attributes:
-        loops: Loads that have begun.
-        items: Committed items of all these loads.
-        digest: Identifies these items. ``tx.resumable`` has none.
+        loops: The number of loads that have begun.
+        items: The number of committed items, across all those loads.
+        digest: Identifies the committed items. It's empty for ``tx.resumable``.
     """
 
     loops: int = 0
@@ -68,10 +71,47 @@ class Position(NamedTuple):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class InboxRow:
-    """The inbox's record of one identity (or of one dead-lettered message without one).
+    """The inbox's record of one event. Times are in seconds since the epoch.
 
-    Times are epoch seconds. ``attempts_spent`` has the attempts of a dead-lettered event, or the receives that a load
-    had used at its last commit.
+    Two other kinds of row share the table. A *rejection* stands for a message that can't be matched to an event (see
+    `is_rejection`). A *marker* records a replaced payload, or links one event ID to another (see `is_replaced_record`).
+
+    Six fields have more than one meaning, which keeps the stored format the same across releases.
+
+    ``fingerprint``
+        - Normally, `Envelope.fingerprint`, which tells a duplicate from a conflict.
+        - After a load has committed a batch, that value followed by the load's position. Read the two parts through
+          `event_fingerprint` and `position`.
+        - In a rejection, the hash of the idempotency key if the message blocks its group and could be decoded.
+          Otherwise, it's empty.
+        - In a marker, the fingerprint of the replaced payload, or `REPLACING` for a link.
+
+    ``owner``
+        - Normally, the random token that the gate stored. Starting to dead-letter, `Inbox.rerun`, `Inbox.skip`, and
+          `Inbox.erase` each store a new one.
+        - After a load has committed a batch, the gate's token followed by ``/loops/items``.
+        - While the row waits for a replacement message, `REPLACING` followed by a token.
+        - In a marker, `REPLACING` alone. In a rejection that blocks its group, ``rejected``.
+
+    ``attempts_spent``
+        - In a dead-lettered row, the number of attempts that were made. ``attempts`` is then reset for a redrive.
+        - During a load, the message's receive count at the last commit, so that earlier receives don't lengthen the
+          backoff.
+
+    ``last_code``
+        - Normally, the error code of the last failure, with its text in ``last_message``. A commit clears both.
+        - A status that isn't an error: `PAUSED`, `RERUN`, `SKIPPED`, `ERASED`, `DELETED`, or `WITHDRAWN`. A handler's
+          error can have the same name, so check ``state`` as well.
+
+    ``message``
+        - In a row that the handler completed, the short form of the message that a rerun needs. See `kept_messages`.
+        - In a row that blocks its FIFO group or was skipped, a compressed copy of the whole message, or a note that it
+          was too large. See `message_copies`.
+
+    ``first_seen_at``
+        - Normally, when the event first passed the gate.
+        - With ``retry_for`` or a webhook's retry schedule, when the current series of failures began.
+        - In a rejection that blocks its group, when the message was sent.
     """
 
     key: str
@@ -102,12 +142,12 @@ class InboxRow:
 
     @property
     def event_fingerprint(self) -> str:
-        """`Envelope.fingerprint` of its event."""
+        """The event's `Envelope.fingerprint`, without a load's position."""
         return self.fingerprint.partition(POSITION_MARK)[0].partition(DIGEST_MARK)[0]
 
     @property
     def position(self) -> Position:
-        """How far its load is committed. A completed row has none, unless an operator has skipped it."""
+        """How much of the load is committed. A completed row has no position, unless an operator skipped it."""
         before, _, position = self.fingerprint.partition(POSITION_MARK)
         if not position:
             return Position()
@@ -115,18 +155,18 @@ class InboxRow:
         return Position(int(loops), int(items), before.partition(DIGEST_MARK)[2])
 
     def fingerprint_at(self, position: Position) -> str:
-        """Its fingerprint once a load is committed that far."""
+        """Return the ``fingerprint`` to store when a load reaches ``position``."""
         digest = f"{DIGEST_MARK}{position.digest}" if position.digest else ""
         return f"{self.event_fingerprint}{digest}{POSITION_MARK}{position.loops}/{position.items}"
 
 
 def unknown_state_of(row: InboxRow) -> UnsupportedVersion | None:
-    """The error to report if this version does not know the state or the format of a row."""
+    """Return the error to report if this version doesn't know the row's state or format."""
     return None if row.state in INBOX_STATES else unknown_state("inbox", row.state)
 
 
 def can_be_rerun(row: InboxRow) -> bool:
-    """Whether a row is completed, or was reopened and its message not received yet."""
+    """Whether a row is completed, or was reopened and is still waiting for its message."""
     return row.state == "COMPLETED" or (row.state == "FAILED" and row.last_code == RERUN)
 
 
@@ -136,7 +176,7 @@ def was_skipped(row: InboxRow) -> bool:
 
 
 def is_erased(row: InboxRow) -> bool:
-    """Whether a row has no data of its event any more. In other states, the code is that of a handler's error."""
+    """Whether a row's data was erased. The state matters, because a handler's error can have the same code."""
     return row.state == "COMPLETED" and row.last_code == ERASED
 
 
@@ -146,51 +186,52 @@ def is_rejection(row: InboxRow) -> bool:
 
 
 def is_withdrawn(row: InboxRow) -> bool:
-    """Whether a row is all that remains of a rejection that no longer applies."""
+    """Whether a row records a rejection that no longer applies."""
     return row.state == "COMPLETED" and row.last_code == WITHDRAWN
 
 
 def event_key(row: InboxRow) -> str:
-    """The key of the event that a row is about. A rejection has the hash of the event's ID as its fingerprint."""
+    """Return the key of the event that a row concerns. For a rejection, it's derived from the fingerprint."""
     if is_rejection(row) and row.tenant_id and row.fingerprint:
         return tables.inbox_key_of_hash(consumer=row.consumer, tenant_id=row.tenant_id, id_hash=row.fingerprint)
     return row.key
 
 
 def is_paused(row: InboxRow) -> bool:
-    """Whether a load waits for the next delivery of its message. Nothing has failed."""
+    """Whether a load is waiting for the next delivery of its message. The state is ``FAILED``, but nothing failed."""
     return row.state == "FAILED" and row.last_code == PAUSED
 
 
 def awaits_replacement(row: InboxRow) -> bool:
-    """Whether the payload of an event was replaced, and its new message is not received, or was never sent."""
+    """Whether an event's payload was replaced, and the new message hasn't arrived. It may never have been sent."""
     return row.state == "DEAD_LETTERED" and row.owner.startswith(REPLACING)
 
 
 def is_replaced_record(row: InboxRow) -> bool:
-    """Whether a row is that of `replaced_key` or `linked_id`, and so no event."""
+    """Whether a row is a marker rather than an event. See `replaced_key` and `linked_id`."""
     return row.state == "COMPLETED" and row.owner == REPLACING
 
 
 def linked_id(row: InboxRow) -> str | None:
-    """For a row that only stands in for the event of a file from before ``once_per``: the ID of that event."""
+    """Return the event ID that a marker links to, if any. Links lead to files received before ``once_per`` was set."""
     return row.message_id if is_replaced_record(row) else None
 
 
 def is_of_file(row: InboxRow) -> bool:
-    """Whether a row is that of a dropped file."""
+    """Whether a row belongs to a dropped file."""
     return re.fullmatch(f"{FILE_ID_PREFIX}[0-9a-f]{{32}}", row.message_id or "") is not None
 
 
 def is_abandoned_load(row: InboxRow) -> bool:
-    """Whether an operator has deleted the message of a partial load, and so may have undone its items."""
+    """Whether an operator has deleted the message of a partial load, and so may have undone its committed items."""
     return row.state == "DEAD_LETTERED" and row.last_code == DELETED and row.position.loops > 0
 
 
 def replaced_key(row_key: str, fingerprint: str) -> str:
-    """Key of the row that exists if this payload of an event was replaced. It has no data, like an erased row.
+    """Return the key of the marker that exists if this payload of an event was replaced.
 
-    Only the content in ``fingerprint`` counts, so that the key of an object is enough to find it.
+    The key depends only on the content part of ``fingerprint``, so the payload's object key is enough to find the
+    marker.
     """
     consumer, tenant_id, _ = row_key.split("#")
     content = fingerprint.partition(":")[0]
@@ -198,18 +239,18 @@ def replaced_key(row_key: str, fingerprint: str) -> str:
 
 
 def last_reason(row: InboxRow) -> tuple[str, str]:
-    """Code and text of the error for which a row is dead-lettered."""
+    """Return the error code and text to dead-letter a row with."""
     if row.state == "IN_PROGRESS" or row.last_code is None:
         return ErrorCode.HANDLER_CRASHED, "an attempt was never closed: the process died or ran out of time"
     return row.last_code, row.last_message or ""
 
 
 def is_overdue(row: InboxRow, now: float) -> bool:
-    """Whether a lease has expired before its work was done."""
+    """Whether a lease expired before its work was done."""
     return row.state in {"IN_PROGRESS", "DEAD_LETTERING"} and row.lease_until <= now
 
 
 def is_stuck(row: InboxRow, now: float, *, after_seconds: float) -> bool:
-    """Whether the lease of an unfinished row ended, or its last attempt failed, more than so many seconds ago."""
+    """Whether an unfinished row's lease expired, or its last attempt failed, more than ``after_seconds`` ago."""
     idle_since = row.updated_at if row.state == "FAILED" else row.lease_until
     return row.state in UNFINISHED and now - idle_since > after_seconds

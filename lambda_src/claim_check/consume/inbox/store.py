@@ -1,4 +1,8 @@
-"""What each store does with inbox rows."""
+"""The interface that a database implements to hold the inbox.
+
+The protocol needs three conditional writes from it: `InboxTable.take` for the gate, `InboxTable.complete` for the
+commit, and `InboxTable.replace` for every other transition.
+"""
 
 from __future__ import annotations
 
@@ -18,10 +22,11 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True, slots=True)
 class Taken:
-    """The gate took the row.
+    """The gate's write succeeded.
 
     Attributes:
-        interrupted: Whether it was in progress before: an earlier attempt was never closed.
+        row: The row as it's now stored.
+        interrupted: Whether the row was already ``IN_PROGRESS``, which means that the previous attempt never finished.
     """
 
     row: InboxRow
@@ -30,9 +35,11 @@ class Taken:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Guard:
-    """The row must still be as it was seen: who owns it, in which state, with which lease, at which position.
+    """The condition for a write after the gate: the stored row must still have these values. None matches any value.
 
-    The owner alone is not enough: a delayed request of the gate can restore an earlier token.
+    Comparing ``owner`` is what stops a consumer that has lost its lease, because the next lease has a different token.
+    That alone isn't enough, since a delayed gate request can restore an earlier token. So the guard also compares
+    ``fingerprint``, which includes the position of a load.
     """
 
     owner: str
@@ -43,60 +50,64 @@ class Guard:
 
 @dataclass(frozen=True, slots=True)
 class Refused:
-    """A conditional write was rejected; `row` is the current row, or None if there is none."""
+    """A conditional write was rejected. ``row`` is the stored row, or None if there isn't one."""
 
     row: InboxRow | None
 
 
 @dataclass(frozen=True, slots=True)
 class WriteRefused:
-    """The transaction was rejected by a condition of the handler's own write number `index` (from 0)."""
+    """The transaction was rejected because of one of the handler's own writes. ``index`` counts them from 0."""
 
     index: int
 
 
 @former("steps")
 class HandlerTransaction(Protocol):
-    """What a handler writes with. Its other members are those of its store."""
+    """The ``tx`` that a handler receives. Each store adds its own methods for reading and writing."""
 
     def load(self, items: Iterable[Any], apply: Callable[[list[Any], Any], object], size: int | None = None) -> int:
         """See `claim_check.consume.handler_transaction.BaseTransaction`."""
 
     def end(self) -> Any:  # noqa: ANN401 - what `InboxTable.complete` of the same store takes
-        """The writes, once the handler has returned; later ones raise, since they would be lost."""
+        """Return the writes to commit. Any later write raises an error, since it would be lost."""
 
     def refusal(self, index: int) -> ConsumeError:
         """The error to raise if the write at ``index`` is rejected."""
 
 
 class InboxTable(Protocol):
-    """Conditional writes of inbox rows. Every one is a single request; none is applied in part.
+    """Conditional writes of inbox rows. Each one is atomic.
 
-    All raise `Unavailable` for throttles, conflicts, 5xx and lost responses: it is then unknown whether the write took
-    effect, and repeating it is safe.
+    They raise `Unavailable` after throttling, a transaction conflict, a server error, or a lost response. The write may
+    or may not have taken effect, and it's safe to repeat.
     """
 
     def transaction(
         self, deadline: Deadline, end_reading: Callable[[], None]
     ) -> AbstractContextManager[HandlerTransaction]:
-        """The transaction of one handler; what `complete` did not commit is undone when the block ends.
+        """Open a transaction for a handler. Anything that `complete` hasn't committed is discarded when the block ends.
 
         Args:
-            deadline: Writes after it are rejected.
-            end_reading: Verifies the payload. Called before anything is locked, so that no lock lasts for a download.
+            deadline: Writes are rejected after this deadline.
+            end_reading: Reads and verifies the rest of the payload. It's called before anything is locked, so that no
+                lock is held during a download.
         """
 
     def take(self, wanted: InboxRow, *, now: float, max_attempts: int) -> Taken | Refused:
-        """The gate's one conditional update: write ``wanted`` if `claim_check.consume.inbox.may_take` allows it.
+        """Take the lease: atomically write ``wanted`` if `claim_check.consume.inbox.may_take` allows it.
 
-        Attempts, the position and the time of first sight carry over from the current row; one attempt is added.
+        This adds one attempt, and keeps the stored row's history. See `claim_check.consume.inbox.taken`.
 
         Raises:
-            InvalidEnvelope: The table does not take such a row.
+            InvalidEnvelope: The database can't store one of the row's values.
         """
 
     def replace(self, row: InboxRow, *, guard: Guard | None) -> Refused | None:
-        """Write ``row`` if the current one matches the guard (None: if there is no row). None on success."""
+        """Write ``row`` if the stored row matches ``guard``, and return None on success.
+
+        Without a guard, the row must not exist yet.
+        """
 
     def complete(
         self,
@@ -106,58 +117,59 @@ class InboxTable(Protocol):
         writes: Any,  # noqa: ANN401 - what the `HandlerTransaction` of the same store has returned
         token: str,
     ) -> Refused | WriteRefused | None:
-        """Write ``row`` under the guard and apply the handler's writes in one transaction. None on success.
+        """Commit ``row`` and the handler's writes in one transaction, and return None on success.
 
         Args:
-            row: The completed row, or that with the next position of a load.
-            guard: What the current row must match.
-            writes: What the handler's transaction has returned at its end.
-            token: Makes a repeated request the same request, up to 36 characters.
+            row: The completed row or, during a load, the row with its next position.
+            guard: What the stored row must match. If it doesn't, nothing is committed.
+            writes: The result of `HandlerTransaction.end`.
+            token: An idempotency token of up to 36 characters, which lets the database recognize a repeated request.
 
         Raises:
-            CommitFailed: Rejected for a reason that repeating cannot fix (validation, access).
+            CommitFailed: The commit was rejected for a reason that a retry can't fix, such as denied access.
         """
 
 
 class InboxReader(Protocol):
-    """Reads inbox rows for operators and for reconciliations. Only `completed_rows` scans the table.
+    """Reads inbox rows for operators and for reconciliation. Only `completed_rows` scans the table.
 
-    All raise `ReadRefused` if the table denies access, and `Unavailable` for throttles, 5xx and lost responses.
+    The methods raise `ReadRefused` if access is denied, and `Unavailable` after throttling, a server error, or a lost
+    response.
     """
 
     def rows(self, keys: Sequence[str]) -> Mapping[str, InboxRow]:
-        """Rows by their keys, in any number; missing rows are left out."""
+        """Return the rows with these keys, leaving out any that don't exist. There's no limit on the number of keys."""
 
     def open_rows(self, consumer: str, *, state: InboxState | None = None) -> Iterator[InboxRow]:
-        """Rows of a consumer that are not completed, oldest change first within each shard; lazily, page by page.
+        """Yield a consumer's rows that aren't completed. Within each shard, the least recently changed come first.
 
-        The first attempts of a busy process can be missing until they fail, or their leases are extended.
+        A busy process's first attempts can be missing until they fail or their leases are extended.
         """
 
     def completed_rows(self, consumer: str, *, after: float, before: float) -> Iterator[InboxRow]:
-        """Rows of a consumer that were completed between two times, in no order; lazily. Reads the whole table."""
+        """Yield a consumer's rows that were completed between two times, in any order. This reads the whole table."""
 
 
 class InboxStore(InboxTable, InboxReader, Protocol):
-    """Inbox rows in one database, for consumers and operators."""
+    """Everything that consumers and operators need from a database that holds the inbox."""
 
     def state_row(self, key: str) -> InboxRow | None:
-        """A row with only the fields of `claim_check.states.settings.STATE_ATTRIBUTES`; None if there is none."""
+        """Return a row with only the fields in `claim_check.states.settings.STATE_ATTRIBUTES`, or None."""
 
     def delete(self, key: str) -> None:
-        """Delete a row, such as that of a test event."""
+        """Delete a row, for example after a test event."""
 
     def changed_rows(
         self, *, after: float, tenants: Collection[str], on_skipped: Callable[[int], object]
     ) -> Iterator[InboxRow]:
-        """Rows that were changed since a time, of these tenants or of all, in no order; lazily.
+        """Yield the rows that changed after a time, in any order. If ``tenants`` is empty, all tenants are included.
 
-        DynamoDB reads the whole table. Between two pages, ``on_skipped`` gets the number of rows that were read and did
-        not match, so that the caller can show progress, or raise to end the scan.
+        DynamoDB reads the whole table. Between pages, it calls ``on_skipped`` with the number of rows that didn't
+        match, so the caller can show progress, or raise an exception to stop the scan.
         """
 
     def tenant_rows(self, tenant_id: str) -> Iterator[InboxRow]:
-        """All rows of a tenant, in no order; lazily. DynamoDB reads the whole table."""
+        """Yield all of a tenant's rows, in any order. DynamoDB reads the whole table."""
 
     def consumers(self, *, rows: int) -> set[str]:
-        """Names of the consumers in a sample of so many rows."""
+        """Return the consumer names found in a sample of up to ``rows`` rows."""

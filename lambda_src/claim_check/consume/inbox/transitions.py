@@ -1,11 +1,14 @@
-"""All changes of inbox rows, as conditional writes.
+"""The transitions of an inbox row, each as a conditional write. The package's docstring has a table of them.
 
-Every write after the gate is guarded by the owner's token (fencing): a worker that lost its lease changes nothing.
-The guard includes the position of a load, so that no write that was made before a commit can set the position back.
+Start with `Inbox.gate` and `Inbox.complete`. Every write under a lease requires the row to still have that lease's
+owner token, so a consumer that has been taken over can't change it. The condition also covers the position of a load,
+so a delayed write can't move the position back.
 
-A row in ``DEAD_LETTERING`` has a lease. A consumer can stop before it sends the copy to the DLQ, and SQS may later move
-the original there itself. Once redriven, that message has a new ID, and without a lease that expires, it could never
-take over the row. At worst, the DLQ ends up with two copies.
+A row in ``DEAD_LETTERING`` has a lease too. A consumer can stop before it sends the copy to the DLQ, and SQS may later
+move the original there itself. Once redriven, that message has a new ID, and without a lease that expires, it could
+never take over the row. At worst, the DLQ ends up with two copies.
+
+See docs/internals/protocol.md#consuming-a-message.
 """
 
 from __future__ import annotations
@@ -66,18 +69,20 @@ _TOKEN_LENGTH: Final = 32
 
 _PATIENT_FROM_RECEIVE: Final = 5
 _GATE_RETRY: Final = Retry(attempts=3, budget=5.0)
-"""The backoff of a message that was received often, as that of a long load is, takes minutes. A retry may save them."""
+"""Retries the gate for a message with many receives, as in a long load, whose next backoff could last minutes."""
 
 
 @dataclass(frozen=True, slots=True)
 class Lease:
-    """The right to work on a message.
+    """The right to process an event and commit the result.
 
     Attributes:
-        possibly_crashing: An earlier attempt has no recorded end, and committed no part of a load: the message may
-            have crashed its process.
-        interrupted: The attempt before this one has no recorded end.
-        copy: Returns the copy of the message that a failed row keeps, if a failure blocks the message's group.
+        row: The row as this delivery last wrote it, including the owner token.
+        possibly_crashing: Whether the message may have crashed a process: an earlier attempt never finished, and didn't
+            commit any part of a load.
+        interrupted: Whether the previous attempt never finished.
+        copy: Returns a copy of the message to store in the row. It's set only if a failure would block the message's
+            FIFO group.
     """
 
     row: InboxRow
@@ -87,7 +92,7 @@ class Lease:
 
 
 class HeldLease:
-    """The lease of a running attempt; a heartbeat may extend it from another thread until it is closed."""
+    """The lease of a running attempt. Until it's closed, a heartbeat can extend it from another thread."""
 
     def __init__(self, inbox: Inbox, lease: Lease) -> None:
         self._inbox = inbox
@@ -97,7 +102,7 @@ class HeldLease:
 
     @property
     def until(self) -> float:
-        """When the lease ends, epoch seconds."""
+        """When the lease expires, in seconds since the epoch."""
         return self._lease.row.lease_until
 
     @property
@@ -106,9 +111,9 @@ class HeldLease:
         return self._lease
 
     def advance(self, writes: Any, position: Position, *, receive_count: int = 0) -> int | None:  # noqa: ANN401 - see `HandlerTransaction`
-        """Commit a part of a load, between two extensions; returns and raises like `Inbox.complete`.
+        """Commit one batch of a load, while holding off the heartbeat. Returns and raises like `Inbox.complete`.
 
-        Extensions that `close` has ended begin again.
+        If the lease was closed, a successful commit allows extensions again.
         """
         with self._lock:
             answer = self._inbox.advance(self._lease, writes, position, receive_count=receive_count)
@@ -119,35 +124,35 @@ class HeldLease:
             return None
 
     def extend(self, seconds: float) -> None:
-        """Let the lease last so many seconds from now, unless it is closed; raises like `Inbox.extend`."""
+        """Call `Inbox.extend`, unless the lease is closed."""
         with self._lock:
             if not self._closed:
                 self._lease = self._inbox.extend(self._lease, seconds=seconds)
 
     def close(self) -> Lease:
-        """End the extensions; returns the lease as it was last written, which later writes compare."""
+        """Stop further extensions, and return the lease as it was last written."""
         with self._lock:
             self._closed = True
             return self._lease
 
     def give_back(self, error: ConsumeError) -> bool:
-        """Close the unfinished attempt without counting it; returns and raises like `Inbox.fail`."""
+        """Release the lease without counting the attempt. Returns and raises like `Inbox.fail`."""
         return self._inbox.fail(self.close(), code=error.code, message=str(error), refund=True)
 
 
 @dataclass(frozen=True, slots=True)
 class NotTaken:
-    """The gate did not take the row: what that means, and the row as it is."""
+    """Why a delivery didn't get the lease, and the row that the gate found."""
 
     verdict: Verdict
     row: InboxRow
 
 
 class Inbox:
-    """The gate, the lease and the record of one consumer.
+    """One consumer's inbox. The protocol's methods come first, followed by the repairs that operators make.
 
-    Every method raises `Unavailable` if the table did not answer; repeating it is safe. After the gate, each raises
-    `LostLease` if the row is not as it was last seen: another worker owns it, and nothing was written.
+    Methods that reach the database raise `Unavailable` if it doesn't respond, and are then safe to repeat. Those that
+    need a lease raise `LostLease`, having written nothing, if someone else has taken over the row.
     """
 
     def __init__(
@@ -162,8 +167,8 @@ class Inbox:
     ) -> None:
         """Open an inbox.
 
-        Rows are remembered for ``ttl_seconds`` after their last change. ``max_attempts`` is `UNLIMITED_ATTEMPTS` where
-        nothing may be dead-lettered.
+        Rows are kept for ``ttl_seconds`` after their last change. A consumer without a DLQ passes `UNLIMITED_ATTEMPTS`
+        as ``max_attempts``.
         """
         self._table = table
         self._consumer = consumer
@@ -175,6 +180,8 @@ class Inbox:
             table=table, consumer=consumer, ttl_seconds=ttl_seconds, keep_messages=keep_messages, runtime=runtime
         )
 
+    # --- The protocol: take a lease, then commit or fail ------------------------------------------------------------
+
     def gate(
         self,
         envelope: Envelope,
@@ -184,13 +191,13 @@ class Inbox:
         limits_attempts: bool = True,
         expires: bool = True,
     ) -> Lease | NotTaken:
-        """Take the lease on a message's identity with one conditional write, or return why it was not taken.
+        """Take the lease on an event with one conditional write, or return the reason that it can't be taken.
 
-        Without ``limits_attempts`` the caller decides when a message has had its last attempt. Without ``expires``
-        the row is kept forever.
+        If ``limits_attempts`` is false, the caller decides when to give up. If ``expires`` is false, the row is kept
+        forever.
 
         Raises:
-            UnsupportedVersion: This version does not know the state of the row, which stays as it is.
+            UnsupportedVersion: This version doesn't know the row's state. The row is left unchanged.
         """
         now = self._runtime.now()
         wanted = self._wanted(envelope, delivery, now=now, lease_until=now + lease_seconds, expires=expires)
@@ -206,8 +213,8 @@ class Inbox:
             raise Unavailable("the inbox row vanished while the gate looked at it")
         if error := unknown_state_of(reply.row):
             raise error
-        if _is(reply.row, wanted.owner, "IN_PROGRESS"):  # the answer to our own gate was lost: the lease is ours
-            lease = Lease(reply.row, possibly_crashing=reply.row.attempts > 1)  # what was there before is unknown
+        if _is(reply.row, wanted.owner, "IN_PROGRESS"):  # our write succeeded, but its response was lost
+            lease = Lease(reply.row, possibly_crashing=reply.row.attempts > 1)  # the previous state is unknown
             return self._with_copy(lease, envelope, delivery)
         verdict = judge(reply.row, wanted, now=now, max_attempts=max_attempts)
         if verdict is Verdict.CONFLICT and self._was_replaced(reply.row, wanted.fingerprint):
@@ -232,12 +239,23 @@ class Inbox:
         message: str | None = None,
         number: int = 1,
     ) -> int | None:
-        """Commit the handler's writes with the completed row. Returns the number of a refused write.
+        """Commit the handler's writes together with the ``COMPLETED`` row, if the row still has this lease's token.
 
-        The row keeps ``message``, from `kept_message`, so that `rerun` can have the event processed again.
-        The time of completion ``at`` is the same whenever this is repeated, since one client token means one request.
-        Each call of the handler in an attempt has its own ``number``, and so its own token.
-        Raises `CommitFailed` where repeating cannot help.
+        When you repeat a commit, pass the same arguments: DynamoDB requires identical requests for one client token.
+
+        Args:
+            lease: The lease from `gate` or `advance`.
+            writes: The result of `HandlerTransaction.end`.
+            at: The time of completion.
+            message: The result of `kept_message`, which the row keeps for a `rerun`.
+            number: Counts the commits within this attempt, so that each call of the handler gets its own client token.
+
+        Returns:
+            None on success. If the database rejected one of the handler's writes, the index of that write.
+
+        Raises:
+            LostLease: Someone else has taken over the row. Nothing was committed.
+            CommitFailed: The commit was rejected for a reason that a retry can't fix.
         """
         row = self._changed(
             lease.row,
@@ -257,23 +275,26 @@ class Inbox:
         return answer if isinstance(answer, int) else None
 
     def _commit(self, lease: Lease, row: InboxRow, writes: Any, *, token: str) -> InboxRow | int:  # noqa: ANN401 - see `HandlerTransaction`
-        """The row as it is stored, also if an earlier call has stored it, or the number of a refused write."""
+        """Commit under the lease's token. Return the stored row, or the index of a rejected write."""
         guard = _guard(lease.row, "IN_PROGRESS")
         reply = self._table.complete(row, guard=guard, writes=writes, token=token)
         if reply is None:
             return row
         if isinstance(reply, WriteRefused):
             return reply.index
-        if reply.row is not None and _is(reply.row, row.owner, row.state):
+        if reply.row is not None and _is(reply.row, row.owner, row.state):  # an earlier request already committed it
             return reply.row
         raise LostLease("another worker has taken this message over; nothing was committed")
 
     def fail(
         self, lease: Lease, *, code: str, message: str | None, refund: bool, failing_since: float | None = None
     ) -> bool:
-        """Record a failed attempt, which does not count if refunded. Returns whether it was committed nevertheless.
+        """Record a failed attempt, and release the lease. With ``refund``, the attempt doesn't count.
 
-        ``failing_since`` is kept for `claim_check.consume.retry_time`.
+        ``failing_since`` is stored for `claim_check.consume.retry_time`.
+
+        Returns:
+            Whether the attempt turns out to have committed after all, because only the response to its commit was lost.
         """
         attempts = max(0, lease.row.attempts - 1) if refund else lease.row.attempts
         row = self._changed(
@@ -288,27 +309,27 @@ class Inbox:
             return False
         present = reply.row
         if present is not None and _attempt_of(present) == _attempt_of(row):
-            if present.state == "IN_PROGRESS":  # a part of a load was committed, but the answer was lost
+            if present.state == "IN_PROGRESS":  # a batch of a load was committed, but the response was lost
                 advanced = Lease(present, possibly_crashing=False, copy=lease.copy)
                 return self.fail(advanced, code=code, message=message, refund=refund)
             return present.state == "COMPLETED"
         raise LostLease("another worker has taken this message over; the failure was not recorded")
 
     def extend(self, lease: Lease, *, seconds: float) -> Lease:
-        """Let a lease last so many seconds from now."""
+        """Make a lease expire ``seconds`` from now."""
         row = dataclasses.replace(lease.row, lease_until=self._runtime.now() + seconds)
         reply = self._table.replace(row, guard=_guard(row, "IN_PROGRESS"))
         if reply is None:
             return dataclasses.replace(lease, row=row)
-        if reply.row is not None and _attempt_of(reply.row) == _attempt_of(row):  # it has ended or committed meanwhile
+        if reply.row is not None and _attempt_of(reply.row) == _attempt_of(row):  # the attempt has ended or advanced
             return lease
         raise LostLease("another worker has taken this message over; its lease cannot be extended")
 
     def advance(self, lease: Lease, writes: Any, position: Position, *, receive_count: int = 0) -> Lease | int:  # noqa: ANN401 - see `HandlerTransaction`
-        """Commit a part of a load with its position. Returns the new lease, or the number of a refused write.
+        """Commit one batch of a load with its position. Return the new lease, or the index of a rejected write.
 
-        The attempts and the receives so far no longer count as failures. Repeating it is safe: the former token is gone
-        once it has taken effect.
+        The attempts and receives so far stop counting as failures. The commit also changes the owner token, so
+        repeating it can't apply the batch twice.
         """
         row = self._changed(
             lease.row,
@@ -323,12 +344,14 @@ class Inbox:
         answer = self._commit(lease, row, writes, token=self._runtime.new_id())
         return answer if isinstance(answer, int) else Lease(answer, possibly_crashing=False, copy=lease.copy)
 
+    # --- The protocol: dead-lettering -------------------------------------------------------------------------------
+
     def start_dead_lettering(
         self, row: InboxRow, delivery: Delivery, *, code: str, message: str, lease_seconds: float
     ) -> InboxRow:
-        """Mark a row as being dead-lettered; after a redrive its attempts start from zero.
+        """Mark a row as ``DEAD_LETTERING``, and reset its attempts so that a redrive starts from zero.
 
-        The row is ours, or its attempts are used up, or an earlier dead-lettering of it was not finished.
+        Call this if you hold the row's lease, if its attempts are used up, or to resume an unfinished dead-lettering.
         """
         spent = row.attempts_spent if row.state == "DEAD_LETTERING" else max(1, row.attempts)
         dead_lettering = self._changed(
@@ -349,7 +372,10 @@ class Inbox:
     def start_dead_lettering_unclaimed(
         self, delivery: Delivery, *, code: str, message: str, lease_seconds: float
     ) -> InboxRow | None:
-        """Record a message without an identity under a row of its own; None if it is dead-lettered already."""
+        """Start dead-lettering a message that can't use its event's row, in a row keyed by its SQS message ID.
+
+        Returns None if the message was already dead-lettered, skipped, or erased.
+        """
         now = self._runtime.now()
         dead_lettering = self._changed(
             InboxRow(
@@ -378,28 +404,30 @@ class Inbox:
         return dead_lettering
 
     def _under_former_key(self, row: InboxRow) -> InboxRow:
-        """The row under the key of version 0.1, if that version has begun to dead-letter its message.
+        """Return the row under the key that version 0.1 used, if that version began to dead-letter the message.
 
-        A consumer may not read rows, but a refused write returns the present one; no row has this new owner yet.
+        This uses the same trick as `look`. The write is always rejected, because no stored row has the new token.
         """
         former = dataclasses.replace(row, key=tables.former_dead_letter_key(row.sqs_message_id))
         refused = self._table.replace(former, guard=_guard(row, row.state))
         return row if refused is not None and refused.row is None else former
 
     def finish_dead_lettering(self, row: InboxRow) -> None:
-        """Mark a row as dead-lettered: its copy is in the dead-letter queue."""
+        """Mark a row as ``DEAD_LETTERED``, once its copy is in the DLQ."""
         dead_lettered = self._changed(row, state="DEAD_LETTERED", lease_until=0.0)
         self._replace(dead_lettered, _guard(row, "DEAD_LETTERING"))
 
     def reopen(self, row: InboxRow) -> None:
-        """Cancel an unfinished dead-lettering after the dead-letter queue was removed, so that the row can be taken."""
+        """Cancel an unfinished dead-lettering after the DLQ was removed, so that the gate can take the row again."""
         failed = self._changed(row, state="FAILED", lease_until=0.0)
         self._replace(failed, _guard(row, "DEAD_LETTERING", with_lease=True))
 
-    def rerun(self, row: InboxRow) -> None:
-        """Reopen a row that `can_be_rerun`, so that its event is processed again when its message is received.
+    # --- Repairs that operators make through the CLI ----------------------------------------------------------------
 
-        A load that was skipped resumes at its position.
+    def rerun(self, row: InboxRow) -> None:
+        """Reopen a row that `can_be_rerun`, so that the event is processed again when its message arrives.
+
+        A skipped load resumes from its position.
         """
         reopened = self._changed(
             row,
@@ -412,9 +440,9 @@ class Inbox:
         self._replace(reopened, _guard(row, row.state))
 
     def skip(self, row: InboxRow, *, note: str) -> None:
-        """Complete a failed row without its handler, so that its message is deleted as a duplicate.
+        """Complete an unfinished row without running the handler, so that its message is deleted as a duplicate.
 
-        It keeps the copy of its message, and the position of a load: without the position, a rerun would apply the
+        The row keeps its copy of the message, and the position of a load. Without the position, a rerun would apply the
         committed items again.
         """
         skipped = self._changed(
@@ -427,13 +455,13 @@ class Inbox:
         self._replace(skipped, _guard(row, row.state))
 
     def unreceived_row(self, envelope: Envelope, delivery: Delivery) -> InboxRow:
-        """The row of a dead-lettered event that has none. It is not written."""
+        """Build a row for a dead-lettered event that doesn't have one. The row isn't stored."""
         expires = not isinstance(envelope.payload, ComparedClaim)
         row = self._wanted(envelope, delivery, now=self._runtime.now(), lease_until=0.0, expires=expires)
         return dataclasses.replace(row, state="DEAD_LETTERED")
 
     def record_replaced(self, row: InboxRow) -> None:
-        """Let messages with the present payload of a row count as duplicates, once it is completed with another."""
+        """Store a marker, so that the row's current payload counts as a duplicate once its replacement is completed."""
         record = self._record_of(row, row.event_fingerprint)
         if self._table.replace(record, guard=None) is not None:
             self._table.replace(record, guard=Guard(owner=REPLACING, state="COMPLETED"))  # renews its time to live
@@ -441,9 +469,10 @@ class Inbox:
     def replace_payload(
         self, row: InboxRow, envelope: Envelope, *, exists: bool, state: InboxState = "DEAD_LETTERED"
     ) -> InboxRow:
-        """Bind a row to another payload of its event. It keeps the position of a load, with its digest.
+        """Bind a row to a different payload of the same event, keeping the position and digest of a load.
 
-        A consumer that has the new message already passes the state ``FAILED``.
+        The consumer also calls this, for a new upload of a dropped file. It already has the new message, so it passes
+        the state ``FAILED``.
         """
         claim = None if isinstance(envelope.payload, Inline) else envelope.payload
         replaced = self._changed(
@@ -464,11 +493,11 @@ class Inbox:
         return replaced
 
     def mark_deleted(self, row: InboxRow, *, note: str) -> None:
-        """Let the row of a dead-lettered message that was deleted expire in a day, unless it has changed.
+        """Record that an operator deleted a dead-lettered message. If the row has changed since, nothing is written.
 
-        It is not completed, so that an event that is published again is processed. The row of a partial load
-        keeps its time to live: without its position, the committed items would be applied again. So does that of a
-        dropped file, which ``catch-up`` would take for one that was never received.
+        The row isn't completed, so the event is processed if it's published again. It expires in a day, with two
+        exceptions that keep their ``ttl``. A partial load needs its position, or the committed items would be applied
+        again. A dropped file needs its row, or ``catch-up`` would conclude that it was never received.
         """
         now = self._runtime.now()
         expires = row.ttl if row.position.loops or is_of_file(row) else int(now) + DAY_SECONDS
@@ -476,15 +505,15 @@ class Inbox:
         if row.state == "DEAD_LETTERED":
             self._table.replace(deleted, guard=_guard(row, row.state))
         elif row.state != "COMPLETED" and row.position.loops and is_of_file(row) and row.lease_until <= now:
-            # SQS has moved the message. The row must still show that the load was given up.
+            # SQS moved the message to the DLQ itself. The row must still show that the load was abandoned.
             moved = dataclasses.replace(deleted, state="DEAD_LETTERED", lease_until=0.0, attempts=0)
             self._table.replace(moved, guard=_guard(row, row.state, with_lease=True))
 
     def erase(self, row: InboxRow) -> None:
-        """Complete a row, whatever becomes of it meanwhile, and keep only what recognizes its event.
+        """Complete a row, even if it changes concurrently, and keep only what's needed to recognize a duplicate.
 
         Raises:
-            UnsupportedVersion: This version does not know the state of the row, which stays as it is.
+            UnsupportedVersion: This version doesn't know the row's state. The row is left unchanged.
         """
         present: InboxRow | None = row
         while present is not None:
@@ -503,35 +532,47 @@ class Inbox:
             refused = self._table.replace(self._changed(erased), guard=_guard(present, present.state))
             present = refused.row if refused else None
 
+    # --- Repeated uploads of dropped files: see claim_check.foreign.repeated_uploads --------------------------------
+
     def look(self, key: str) -> InboxRow | None:
-        """A row, if there is one. A consumer may not read rows, but a refused write returns the current one."""
+        """Return the row with this key, if there is one.
+
+        A consumer may have no permission to read rows. Instead, this makes a write whose condition can't hold, because
+        a rejected write returns the stored row.
+        """
         nothing = InboxRow(key=key, state="COMPLETED", consumer=self._consumer, sqs_message_id="")
         refused = self._table.replace(nothing, guard=Guard(owner="nobody", state="FAILED"))
         return None if refused is None else refused.row
 
     def keep_forever(self, row: InboxRow, *, fingerprint: str) -> None:
-        """End the expiry of an idle row, and give its event the fingerprint by which ``once_per`` knows it."""
+        """Stop an idle row from expiring, and give it the fingerprint that ``once_per`` uses for its event."""
         position = row.fingerprint.removeprefix(row.event_fingerprint)
         kept = dataclasses.replace(row, ttl=NEVER, fingerprint=fingerprint + position)
         if self._table.replace(kept, guard=_guard(row, row.state, with_lease=True)) is not None:
             raise LostLease("the row of an earlier upload has just changed")
 
     def link(self, key: str, row: InboxRow, *, message_id: str, replacing: InboxRow | None = None) -> None:
-        """Let a key stand for another event from now on. It has no row, or the idle ``replacing``. See `linked_id`."""
+        """Store a marker under ``key`` that links to the event ``message_id``. See `linked_id`.
+
+        The key must have no row yet, unless you pass its idle row as ``replacing``.
+        """
         link = dataclasses.replace(self._record_of(row, REPLACING), key=key, message_id=message_id, ttl=NEVER)
         guard = None if replacing is None else _guard(replacing, replacing.state, with_lease=True)
         refused = self._table.replace(link, guard=guard)
         if refused is not None and (refused.row is None or linked_id(refused.row) != message_id):
             raise LostLease("another upload of this file has just been received")
 
+    # --- Helpers ----------------------------------------------------------------------------------------------------
+
     def kept_message(self, envelope: Envelope, row: InboxRow, delivery: Delivery | None = None) -> str | None:
-        """What a row keeps for a rerun once it is completed; None if this consumer keeps no messages."""
+        """Return what the completed row should keep for a rerun, or None if the message isn't kept."""
         return kept_message(envelope, row, delivery) if self._keep_messages else None
 
     def _with_copy(self, lease: Lease, envelope: Envelope, delivery: Delivery) -> Lease:
-        """Let the row of a message that can block its group keep a copy, at no cost to a first attempt that succeeds.
+        """Arrange for the row to keep a copy of a message that could block its FIFO group.
 
-        A retry saves the copy before it starts: it may crash, and the gate does not preserve an earlier copy.
+        A first attempt stores the copy only if it fails, so success costs nothing extra. A retry stores it up front,
+        because the gate has removed the earlier copy and the attempt might crash.
         """
         if self.max_attempts != UNLIMITED_ATTEMPTS or not self._keep_messages:
             return lease
@@ -544,15 +585,15 @@ class Inbox:
         return dataclasses.replace(lease, row=row, copy=copy)
 
     def _was_replaced(self, row: InboxRow, fingerprint: str) -> bool:
-        """Whether a message can be dropped, because one with another payload has taken its place.
+        """Whether a message can be deleted because its payload was replaced and the event is completed.
 
-        Until the event is completed, this may be its only message: the other may not have been sent, or may have been
+        Until then, this may be the event's only message: the replacement may never have been sent, or may have been
         deleted.
         """
         return row.state == "COMPLETED" and self.look(replaced_key(row.key, fingerprint)) is not None
 
     def _remember_longer(self, row: InboxRow, newest: InboxRow, envelope: Envelope, delivery: Delivery) -> None:
-        """Keep a completed row as long as its newest message can come again, and point it at that one's payload."""
+        """Keep a completed row for as long as its newest message can be redelivered, and point it at that payload."""
         fields = ("ttl", "payload_bucket", "payload_key", "payload_version", "group_id", "correlation_id")
         changed = dataclasses.replace(row, **{name: getattr(newest, name) for name in fields})
         message = self.kept_message(envelope, changed, delivery)
@@ -564,6 +605,7 @@ class Inbox:
             raise Unavailable("the inbox row changed while the gate looked at it")
 
     def _record_of(self, row: InboxRow, fingerprint: str) -> InboxRow:
+        """Build the marker for a replaced payload. See `replaced_key`."""
         record = InboxRow(
             key=replaced_key(row.key, fingerprint),
             state="COMPLETED",
@@ -577,6 +619,7 @@ class Inbox:
         return self._changed(record)
 
     def _replace(self, row: InboxRow, guard: Guard | None) -> None:
+        """Write a row, or raise `LostLease`. It also counts as success if an earlier request already wrote it."""
         reply = self._table.replace(row, guard=guard)
         if reply is not None and not _is(reply.row, row.owner, row.state):
             raise LostLease("another worker has taken this message over")
@@ -584,6 +627,7 @@ class Inbox:
     def _wanted(
         self, envelope: Envelope, delivery: Delivery, *, now: float, lease_until: float, expires: bool
     ) -> InboxRow:
+        """Build the row that the gate tries to write, with a new owner token."""
         payload = envelope.payload
         claim = None if isinstance(payload, Inline) else payload
         return InboxRow(
@@ -612,6 +656,7 @@ class Inbox:
         )
 
     def _changed(self, row: InboxRow, *, at: float | None = None, **changes: object) -> InboxRow:
+        """Return a copy of a row with these changes, and with its ``updated_at`` and ``ttl`` renewed."""
         now = self._runtime.now() if at is None else at
         ttl = NEVER if row.ttl == NEVER else self._expiry(now)
         return dataclasses.replace(row, updated_at=now, ttl=ttl, **changes)  # type: ignore[arg-type]
@@ -621,7 +666,7 @@ class Inbox:
 
 
 def _guard(row: InboxRow, state: InboxState, *, with_lease: bool = False) -> Guard:
-    """The stored row must have this state, and the owner and the position of ``row``."""
+    """Require the stored row to be in ``state``, and to have the same owner token and position as ``row``."""
     lease_until = row.lease_until if with_lease else None
     return Guard(owner=row.owner, state=state, lease_until=lease_until, fingerprint=row.fingerprint or None)
 
@@ -631,5 +676,5 @@ def _is(row: InboxRow | None, owner: str, state: str) -> bool:
 
 
 def _attempt_of(row: InboxRow) -> str:
-    """The token that the gate has written, with which all later tokens of a load begin."""
+    """Return the token that the gate stored, without the position that a load appends to it."""
     return row.owner.partition("/")[0]
