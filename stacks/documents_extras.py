@@ -1,7 +1,7 @@
 """What the example app adds to the plain stack: Extended Client messages, a reconciler, and the resources of 0.1.
 
-A fork can delete this file and create `PlainDocumentsStack` in ``app.py`` instead. On a stack that is already deployed,
-that removes the resources defined here, so check ``cdk diff`` first.
+A fork can delete this file and ``documents_stack.py``, and create `stacks.plain_stack.PlainStack` in ``app.py``
+instead. On a stack that is already deployed, that removes the resources defined here, so check ``cdk diff`` first.
 """
 
 from __future__ import annotations

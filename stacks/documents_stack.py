@@ -1,10 +1,7 @@
-"""The claim-check pattern in its plain form.
+"""The base of the app's ``Documents`` stack, which ``documents_extras.py`` extends.
 
-To start your own stack, copy this file with ``app_stack.py`` and ``settings.py``, and point `HANDLER` and
-`HANDLER_PACKAGE` at your code.
-
-The stack retains its data, whatever ``Settings.removal_policy`` says. To delete the data along with the stack, call
-``RemovalPolicies.of(app).destroy()`` in your app, as ``app.py`` does.
+To start your own stack, copy ``plain_stack.py`` instead. It creates the same resources, which a test checks, without
+the two hooks that released subclasses override and the imports that earlier releases offered here.
 """
 
 from __future__ import annotations
@@ -88,16 +85,16 @@ class PlainDocumentsStack(AppStack):
         )
 
     def _foreign_messages(self) -> ForeignMessages | None:
-        """None: the pipeline accepts only messages in the library's own format, whose payloads it can verify."""
+        """Return the other message formats to accept. By default, there are none."""
         return None
 
     def _publishers(self) -> list[str]:
-        """The services that the dashboard shows as publishers."""
+        """Return the services that the dashboard shows as publishers."""
         return [self.producer.service]
 
 
 def __getattr__(name: str) -> Any:  # noqa: ANN401 - a class or a constant
-    """Keep earlier imports from this module working. A copy doesn't need this function."""
+    """Keep earlier imports from this module working."""
     if name in {"DocumentsStack", "FOREIGN_EVENT_TYPE", "FOREIGN_TENANT", "RECONCILER", "RECONCILIATION"}:
         return getattr(importlib.import_module("stacks.documents_extras"), name)
     raise AttributeError(f"module {__name__!r} has no attribute {name!r}")

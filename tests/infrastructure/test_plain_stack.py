@@ -9,9 +9,11 @@ from pathlib import Path
 
 import aws_cdk as cdk
 import pytest
+from aws_cdk import aws_logs as logs
 from aws_cdk.assertions import Template
 
-from stacks import documents_extras, documents_stack
+from claim_check_cdk import ExtendedClientBucket, ForeignMessages
+from stacks import documents_extras, documents_stack, plain_stack
 from stacks.settings import Settings
 from tests.support.pages import ROOT
 from tests.support.templates import findings, flags, resources
@@ -20,18 +22,24 @@ from tests.support.templates import findings, flags, resources
 def test_the_plain_stack_needs_no_extras_and_accepts_no_foreign_messages(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setitem(sys.modules, "stacks.documents_extras", None)
     app = cdk.App(context=flags())
-    stack = documents_stack.PlainDocumentsStack(app, "Documents", settings=Settings.from_context(app.node))
+    stack = plain_stack.PlainStack(app, "Documents", settings=Settings.from_context(app.node))
     functions = resources(Template.from_stack(stack), "AWS::Lambda::Function")
     assert len(functions) == 2, "a producer and a consumer"
     assert "FOREIGN" not in json.dumps(functions)
     assert findings(stack) == []
 
 
-def test_a_copy_of_the_three_files_runs_a_handler_of_its_own(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    copies = tmp_path / "team_stacks"
+@pytest.mark.parametrize(
+    "module, class_name", [("plain_stack", "PlainStack"), ("documents_stack", "PlainDocumentsStack")]
+)
+def test_a_copy_of_the_three_files_runs_a_handler_of_its_own(
+    module: str, class_name: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    package = f"copy_of_{module}"
+    copies = tmp_path / package
     copies.mkdir()
-    for name in ("documents_stack.py", "app_stack.py", "settings.py"):
-        text = (ROOT / "stacks" / name).read_text(encoding="utf-8").replace("from stacks.", "from team_stacks.")
+    for name in (f"{module}.py", "app_stack.py", "settings.py"):
+        text = (ROOT / "stacks" / name).read_text(encoding="utf-8").replace("from stacks.", f"from {package}.")
         text = text.replace("claim_check_examples.documents:handle", "ledger.handler:handle")
         text = text.replace("Path(claim_check_examples.__file__).parent", f"Path({str(tmp_path / 'ledger')!r})")
         (copies / name).write_text(text, encoding="utf-8")
@@ -39,12 +47,44 @@ def test_a_copy_of_the_three_files_runs_a_handler_of_its_own(tmp_path: Path, mon
     (tmp_path / "ledger" / "__init__.py").touch()
     (tmp_path / "ledger" / "handler.py").write_text("def handle(message, tx):\n    pass\n", encoding="utf-8")
     monkeypatch.syspath_prepend(tmp_path)
-    copy = importlib.import_module("team_stacks.documents_stack")
+    copy = importlib.import_module(f"{package}.{module}")
 
     app = cdk.App(context={"aws:cdk:bundling-stacks": []})
-    stack = copy.PlainDocumentsStack(app, "Ledger", settings=copy.Settings(environment="development"))
+    stack = getattr(copy, class_name)(app, "Ledger", settings=copy.Settings(environment="development"))
 
     assert "ledger.handler:handle" in json.dumps(resources(Template.from_stack(stack), "AWS::Lambda::Function"))
+
+
+def test_the_stack_to_copy_has_the_resources_of_the_base_that_the_app_deploys() -> None:
+    def template(stack_class: type[cdk.Stack]) -> dict:
+        settings = Settings(
+            environment="production",
+            max_concurrency=7,
+            retry_for=cdk.Duration.hours(1),
+            log_retention=logs.RetentionDays.FIVE_DAYS,
+        )
+        app = cdk.App(context={"aws:cdk:bundling-stacks": []})
+        return Template.from_stack(stack_class(app, "Documents", settings=settings)).to_json()
+
+    assert template(plain_stack.PlainStack) == template(documents_stack.PlainDocumentsStack)
+
+
+def test_a_subclass_can_override_the_released_hooks() -> None:
+    class Extended(documents_stack.PlainDocumentsStack):
+        def _foreign_messages(self) -> ForeignMessages:
+            bucket = ExtendedClientBucket(self, "OldClients", access_logs_bucket=self.access_logs)
+            return ForeignMessages(
+                tenant_id="old-tenant", event_type="Uploaded", buckets=[bucket], any_tenant=True, allow_unverified=True
+            )
+
+        def _publishers(self) -> list[str]:
+            return [*super()._publishers(), "web-shop"]
+
+    app = cdk.App(context={"aws:cdk:bundling-stacks": []})
+    template = Template.from_stack(Extended(app, "Documents", settings=Settings(environment="development")))
+
+    assert "old-tenant" in json.dumps(resources(template, "AWS::Lambda::Function"))
+    assert "web-shop" in json.dumps(resources(template, "AWS::CloudWatch::Dashboard"))
 
 
 @pytest.mark.parametrize(
@@ -63,7 +103,7 @@ def test_a_copy_retains_its_data_until_the_app_applies_the_removal_policy() -> N
     def policies(*, applies: bool) -> set[str]:
         app = cdk.App(context={"aws:cdk:bundling-stacks": []})
         settings = Settings(environment="development", removal_policy=cdk.RemovalPolicy.DESTROY)
-        stack = documents_stack.PlainDocumentsStack(app, "Documents", settings=settings)
+        stack = plain_stack.PlainStack(app, "Documents", settings=settings)
         if applies:
             cdk.RemovalPolicies.of(app).destroy()
         return {one["DeletionPolicy"] for one in Template.from_stack(stack).find_resources("AWS::S3::Bucket").values()}

@@ -1,0 +1,79 @@
+"""The claim-check pattern in its plain form.
+
+To start your own stack, copy this file with ``app_stack.py`` and ``settings.py``, and point `HANDLER` and
+`HANDLER_PACKAGE` at your code.
+
+The stack retains its data, whatever ``Settings.removal_policy`` says. To delete the data along with the stack, call
+``RemovalPolicies.of(app).destroy()`` in your app, as ``app.py`` does.
+"""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import Any, Final
+
+from constructs import Construct
+
+import claim_check_examples
+from claim_check_cdk import AccessLogBucket, ClaimCheckPipeline, DomainTable, PipelineDashboard, ProducerFunction
+from stacks.app_stack import AppStack, pipeline_outputs
+from stacks.settings import Settings
+
+CONSUMER: Final = "documents"
+HANDLER: Final = "claim_check_examples.documents:handle"
+HANDLER_PACKAGE: Final = Path(claim_check_examples.__file__).parent
+TABLE_VARIABLE: Final = "DOCUMENTS_TABLE"
+
+
+class PlainStack(AppStack):
+    """A producer function, and a pipeline whose handler writes a row about each file that it receives.
+
+    Attributes:
+        documents: The table that the handler writes to.
+        access_logs: The bucket for S3 access logs.
+        pipeline: The payload bucket, the queues, the inbox, the consumer function, and their alarms.
+        producer: The function that an application invokes with an event.
+        dashboard: The stack's dashboard.
+    """
+
+    def __init__(self, scope: Construct, construct_id: str, *, settings: Settings, **stack: Any) -> None:  # noqa: ANN401 - cdk.StackProps
+        """Create the stack."""
+        super().__init__(scope, construct_id, settings=settings, **stack)
+        self.documents = DomainTable(self, "Documents")
+        self.access_logs = AccessLogBucket(self, "AccessLogs").bucket
+        self.pipeline = ClaimCheckPipeline(
+            self,
+            "Pipeline",
+            consumer_name=CONSUMER,
+            handler=HANDLER,
+            handler_package=HANDLER_PACKAGE,
+            handler_environment={TABLE_VARIABLE: self.documents.table.table_name},
+            access_logs_bucket=self.access_logs,
+            max_concurrency=settings.max_concurrency,
+            retry_for=settings.retry_for,
+            alarm_topic=self.alarms.topic,
+            log_retention=settings.log_retention,
+        )
+        self.pipeline.grant_handler_table(self.documents.table, ["put"])
+        self.producer = ProducerFunction(
+            self,
+            "Producer",
+            pipeline=self.pipeline,
+            handler_package=HANDLER_PACKAGE,  # so that both functions share one asset
+            alarm_topic=self.alarms.topic,
+            log_retention=settings.log_retention,
+        )
+        self.dashboard = PipelineDashboard(
+            self,
+            "Dashboard",
+            pipeline=self.pipeline,
+            publishers=[self.producer.service],
+            tables={"documents": self.documents.table},
+        )
+        self.dashboard.add_alarms(self.producer.alarms.values())
+        self.output(
+            **pipeline_outputs(self.pipeline),
+            ProducerFunctionName=self.producer.function.function_name,
+            DashboardName=self.dashboard.dashboard.ref,
+            DocumentsTableName=self.documents.table.table_name,
+        )
