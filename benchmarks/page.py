@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import platform
+import tomllib
 from collections.abc import Iterator, Mapping, Sequence
 from datetime import UTC, datetime
 from importlib.metadata import version
@@ -80,9 +81,15 @@ def _page(topics: Mapping[Topic, Sequence[Figure]]) -> Iterator[str]:
         for topic, figures in topics.items():
             if topic.section is section:
                 yield from _topic(topic, figures)
-    packages = (f"{package} {version(package)}" for package in ("claim-check-sqs", "boto3", "aws-lambda-powertools"))
+    packages = [f"claim-check-sqs {project_version()}"]
+    packages += [f"{package} {version(package)}" for package in ("boto3", "aws-lambda-powertools")]
     machine = f"{platform.system()}, {os.cpu_count()} cores ({platform.machine()}), Python {platform.python_version()}"
     yield _METHOD.format(date=datetime.now(UTC), machine=machine, packages=", ".join(packages))
+
+
+def project_version() -> str:
+    """The version of the code that is measured. An editable install reports the version that it was installed with."""
+    return str(tomllib.loads((DOCS.parent / "pyproject.toml").read_text(encoding="utf-8"))["project"]["version"])
 
 
 def _topic(topic: Topic, figures: Sequence[Figure]) -> Iterator[str]:

@@ -2,18 +2,22 @@
 
 from __future__ import annotations
 
+import importlib.util
 import itertools
 import os
+import shutil
 import statistics
 import sys
+import tempfile
 import time
 from collections.abc import Callable, Iterator
+from pathlib import Path
 from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any, Final
 
 from benchmarks import child
 from benchmarks.far_services import DYNAMODB_SECONDS, SQS_SECONDS, far_services
-from benchmarks.figure import Figure
+from benchmarks.figure import BenchmarkError, Figure
 from benchmarks.page_rows import Row, Section, Topic, Unit
 
 if TYPE_CHECKING:
@@ -36,6 +40,8 @@ SETTINGS: Final = {
 }
 _IN_LAMBDA: Final = {"AWS_LAMBDA_FUNCTION_NAME": "bench", "CLAIM_CHECK_VISIBILITY_SECONDS": str(VISIBILITY_SECONDS)}
 _TOPIC: Final = Topic(Section.CONSUMING, "A Lambda consumer vs. Powertools", "Powertools")
+_ASSET_MODULES: Final = ("claim_check", "aws_lambda_powertools", "jmespath", "typing_extensions")
+"""What a function's asset holds. The standard library and boto3 come with Lambda's runtime."""
 
 Entry = Callable[[Any, Any], Any]
 
@@ -51,6 +57,7 @@ def measure(stand: Stand) -> Iterator[Figure]:
         yield from _cpu_times(environment | {"AWS_ENDPOINT_URL": endpoint})
     stand.say("cold starts")
     yield _cold_start(environment)
+    yield _cold_start_without_bytecode(environment)
 
 
 def _times(environment: dict[str, str]) -> Iterator[Figure]:
@@ -88,7 +95,10 @@ def _cpu_times(environment: dict[str, str]) -> Iterator[Figure]:
         one_core = "The result for one core is left out, because this platform can't pin a process to a core."
     how = (
         f"CPU time is measured on the same batches, with SQS and DynamoDB responding immediately. {one_core} "
-        "With a tracer or proxy, every call goes through boto3; the tracer's or proxy's own work isn't included."
+        "With a tracer or proxy, every call goes through boto3; the tracer's or proxy's own work isn't included. "
+        "Powertools runs the same code with the same settings in the rows with and without a tracer. Each row is "
+        "measured in a new process at a different time, so the difference between its two results "
+        "is variation between measurements. Compare the two sides within a row, not across rows."
     )
     figure = Figure.at_most("CPU per record : Powertools", _ratio(cpu), 0.9, unit="x", how=how)
     yield figure.on_page(_TOPIC, _row("CPU time for a batch of ten", cpu))
@@ -99,13 +109,18 @@ def _cpu_times(environment: dict[str, str]) -> Iterator[Figure]:
     yield figure.on_page(_TOPIC, _row("CPU time for a batch of ten, with a tracer or proxy", traced))
 
 
-def _cold_start(environment: dict[str, str]) -> Figure:
+def _best_starts(environment: dict[str, str]) -> list[float]:
+    """CPU seconds of the quickest cold start: ours, and that of Powertools."""
     over_tls = environment | {"AWS_ENDPOINT_URL": "https://127.0.0.1", "AWS_ENDPOINT_URL_SQS": "https://127.0.0.1"}
     starts = [
         [child.run(f"{__name__}:start", environment=over_tls, name=name) for name in ("ours", "powertools")]
         for _ in range(STARTS)
     ]
-    seconds = [min(side) for side in zip(*starts, strict=True)]
+    return [min(side) for side in zip(*starts, strict=True)]
+
+
+def _cold_start(environment: dict[str, str]) -> Figure:
+    seconds = _best_starts(environment)
     how = (
         "A cold start is the CPU time that a new process spends importing modules and creating clients, taking the "
         f"best of {STARTS} processes for each side. This library's result includes loading the CA certificates, which "
@@ -113,6 +128,30 @@ def _cold_start(environment: dict[str, str]) -> Figure:
     )
     figure = Figure.at_most("cold start : Powertools", _ratio(seconds), 1.0, unit="x", how=how)
     return figure.on_page(_TOPIC, Row("CPU time for a cold start", Unit.SECONDS, *seconds))
+
+
+def _cold_start_without_bytecode(environment: dict[str, str]) -> Figure:
+    with tempfile.TemporaryDirectory(prefix="claim-check-bench-") as asset:
+        for module in _ASSET_MODULES:
+            _copy_sources(module, Path(asset))
+        seconds = _best_starts(environment | {"PYTHONPATH": asset, "PYTHONDONTWRITEBYTECODE": "1"})
+    how = (
+        "[Without bytecode](deploy/deploy.md#tune-synthesis), each side compiles the modules that it imports from the "
+        "function's asset: this library, Powertools, and their dependencies. The standard library and boto3, which "
+        "Lambda provides, keep their bytecode."
+    )
+    figure = Figure.noted("cold start without bytecode : Powertools", _ratio(seconds), unit="x", how=how)
+    return figure.on_page(_TOPIC, Row("CPU time for a cold start, without bytecode", Unit.SECONDS, *seconds))
+
+
+def _copy_sources(module: str, folder: Path) -> None:
+    spec = importlib.util.find_spec(module)
+    if spec is None or spec.origin is None:
+        raise BenchmarkError(f"{module} is not installed. Fix: run make setup.")
+    if spec.submodule_search_locations:
+        shutil.copytree(Path(spec.origin).parent, folder / module, ignore=shutil.ignore_patterns("__pycache__"))
+    else:
+        shutil.copy(spec.origin, folder)
 
 
 def _ratio(seconds: list[float]) -> float:

@@ -1,9 +1,10 @@
-"""The measured figures in the README agree with the benchmarks."""
+"""The measured figures in the README agree with the benchmarks, which come from one run of this version."""
 
 import re
 
 import pytest
 
+from benchmarks.page import project_version
 from tests.support.pages import DOCS, ROOT
 
 TOLERANCE = 0.15
@@ -32,3 +33,11 @@ def test_a_headline_is_about_what_was_measured(sentence: str) -> None:
     assert row, f"no row matches {name!r}"
     measured = float(re.findall(figure, row[0])[0]) * (100 if "%" in sentence else 1)
     assert float(stated) == pytest.approx(measured, rel=TOLERANCE)
+
+
+def test_the_benchmarks_come_from_one_run_of_this_version() -> None:
+    """Fix: make bench."""
+    benchmarks = (DOCS / "benchmarks.md").read_text(encoding="utf-8")
+    minor_version = ".".join(project_version().split(".")[:2])
+    assert re.findall(r"claim-check-sqs (\d+\.\d+)", benchmarks) == [minor_version]
+    assert "A single run of `make bench` generated this page" in benchmarks
