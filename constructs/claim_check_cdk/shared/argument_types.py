@@ -249,6 +249,8 @@ def _fix(value: object, kinds: list[Any]) -> str:
         return f"import it from {classes[0].__module__.partition('.')[0]}"
     if hasattr(value, "queue_arn") and any(kind.__name__ == "PipelineQueue" for kind in classes):
         return "pass MessageQueue(scope, id, queue=…)"
+    if hasattr(value, "bucket_arn") and any(kind.__name__ == "PipelineBucket" for kind in classes):
+        return "pass PayloadBucket(scope, id, bucket=…)"
     if get_origin(kinds[0]) not in {None, Literal, Mapping}:
         return "wrap it in a list"
     return _FIXES.get(kinds[0], "pass a value of that type")

@@ -22,15 +22,20 @@ def dynamodb(monkeypatch: pytest.MonkeyPatch) -> Iterator[Any]:
             AttributeDefinitions=[{"AttributeName": "id", "AttributeType": "S"}],
             BillingMode="PAY_PER_REQUEST",
         )
-        client.put_item(TableName="accounts", Item={"id": {"S": "a-1"}, "balance": {"N": "1000"}})
+        client.put_item(TableName="accounts", Item={"id": {"S": "tenant-1#a-1"}, "balance": {"N": "1000"}})
         yield client
 
 
 def test_a_withdrawal_is_booked_once_despite_a_crash(dynamodb: Any) -> None:
     result = run(handle, b'{"account": "a-1", "cents": 10}', dynamodb=dynamodb, crashes=1)
-    assert result.rows("accounts") == [{"id": "a-1", "balance": 990}]
+    assert result.rows("accounts") == [{"id": "tenant-1#a-1", "balance": 990}]
 
 
 def test_an_account_cannot_be_overdrawn(dynamodb: Any) -> None:
     result = run(handle, b'{"account": "a-1", "cents": 1001}', dynamodb=dynamodb)
+    assert result.dead_lettered == "NotCovered"
+
+
+def test_another_tenant_cannot_use_the_account(dynamodb: Any) -> None:
+    result = run(handle, b'{"account": "a-1", "cents": 10}', dynamodb=dynamodb, tenant_id="tenant-2")
     assert result.dead_lettered == "NotCovered"

@@ -11,7 +11,7 @@ class NotCovered(PermanentError):
 
 def handle(message: Message, tx: Transaction) -> None:
     order = message.json()
-    account = tx.get(ACCOUNTS, {"id": order["account"]})
+    account = tx.get(ACCOUNTS, {"id": f"{message.tenant_id}#{order['account']}"})
     if account is None or account["balance"] < order["cents"]:
         raise NotCovered("the account does not cover the amount")
     tx.put(ACCOUNTS, {**account, "balance": account["balance"] - order["cents"]})

@@ -16,15 +16,15 @@ class Line:
 
 
 def save(orders: list[tuple[str, list[Line]]], tx: Transaction) -> None:
-    for order_id, lines in orders:
-        tx.put(ORDERS, {"id": order_id, "cents": sum(line.cents for line in lines)})
+    for key, lines in orders:
+        tx.put(ORDERS, {"id": key, "cents": sum(line.cents for line in lines)})
 
 
 def handle(message: Message, tx: Transaction) -> None:
     groups = groupby(message.rows(Line), key=lambda line: line.order_id)
-    tx.load(((order_id, list(lines)) for order_id, lines in groups), save)
+    tx.load(((f"{message.tenant_id}#{order_id}", list(lines)) for order_id, lines in groups), save)
 
 
 def test_each_order_has_all_its_lines() -> None:
-    result = run(handle, b"order_id,cents\nA,1\nA,2\nB,5\n")
-    assert result.rows("orders") == [{"id": "A", "cents": 3}, {"id": "B", "cents": 5}]
+    result = run(handle, b"order_id,cents\nA,1\nA,2\nB,5\n", tenant_id="acme")
+    assert result.rows("orders") == [{"id": "acme#A", "cents": 3}, {"id": "acme#B", "cents": 5}]
