@@ -158,6 +158,27 @@ def test_publishers_that_leave_no_subscriber_out_get_no_warning(stack):
     assert warnings(stack, "bypassed-topic") == []
 
 
+def test_a_function_with_a_generated_role_may_keep_its_access_to_the_queue(stack):
+    topic = sns.Topic(stack, "Topic")
+    first = make_pipeline(stack)
+    subscribe_two(stack, first, topic)
+    code = lambda_.Code.from_inline("def handler(event, context): pass")
+    options = {"runtime": lambda_.Runtime.PYTHON_3_12, "code": code, "handler": "index.handler"}
+    moved, left_behind = (lambda_.Function(stack, name, **options) for name in ("Moved", "LeftBehind"))
+    first.add_producer(moved, topic=topic)
+    first.grant_publish(moved)
+    first.grant_publish(left_behind)
+    (warning,) = warnings(stack, "bypassed-topic")
+    assert "'Stack/LeftBehind'" in warning
+
+
+def test_a_function_that_is_imported_without_its_role_gets_the_warning(stack):
+    first = make_pipeline(stack, handler=HANDLER)
+    subscribe_two(stack, first, sns.Topic(stack, "Topic"))
+    first.grant_publish(lambda_.Function.from_function_name(stack, "Imported", "orders"))
+    assert len(warnings(stack, "bypassed-topic")) == 1
+
+
 def test_the_warning_can_be_acknowledged(stack):
     first = make_pipeline(stack)
     subscribe_two(stack, first, sns.Topic(stack, "Topic"))

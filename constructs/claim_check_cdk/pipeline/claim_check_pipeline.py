@@ -871,7 +871,8 @@ class ClaimCheckPipeline(PipelineMetrics):
     def _is_consumer_or_topic_producer(self, grantee: iam.IGrantable) -> bool:
         """A consumer queues work for itself, and a producer for a topic doesn't use its permission for the queue."""
         exempt = filter(None, [self._handler_role, *self._topic_producers])
-        return any(other.grant_principal is grantee.grant_principal for other in exempt)
+        # Comparing principals isn't enough: for a role that the CDK generated, jsii returns a new proxy each time.
+        return any(other is grantee or other.grant_principal is grantee.grant_principal for other in exempt)
 
     def state_environment(self) -> dict[str, str]:
         """Return the environment variables that `EventStates` needs to look up this pipeline's events."""
