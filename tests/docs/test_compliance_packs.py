@@ -65,6 +65,9 @@ def test_after_the_advice_only_what_is_to_be_acknowledged_remains():
     plan.add_selection("Tables", resources=[backup.BackupResource.from_dynamo_db_table(pipeline.inbox.table)])
     Template.from_stack(stack)
 
-    found = [(rule, path) for _, rule, path in violations(stack) if not path.startswith("Sales/AccessLogs/")]
+    everything = [(rule, path) for _, rule, path in violations(stack)]
+    found = [(rule, path) for rule, path in everything if not path.startswith("Sales/AccessLogs/")]
+    about_logs = SECTION.partition("For an `AccessLogBucket`")[2]
+    assert {rule for rule, _ in set(everything) - set(found)} == set(re.findall(r"`(\w+)`", about_logs))
     assert {rule for rule, _ in found} == {rule for rule, _, advice in ROWS if "Acknowledge" in advice}
     assert {path.split("/")[-2] for rule, path in found if rule == "CloudWatchAlarmAction"} == {"RedriveRunning"}

@@ -3,9 +3,18 @@
 import aws_cdk as cdk
 import pytest
 from aws_cdk import aws_s3 as s3
-from aws_cdk.assertions import Template
+from aws_cdk.assertions import Match, Template
 
-from claim_check_cdk import AlarmTopic, ClaimCheckPipeline, FifoOptions, MessageQueue, PayloadBucket, S3Ingest
+from claim_check_cdk import (
+    AlarmTopic,
+    ClaimCheckPipeline,
+    FifoOptions,
+    InvalidSettingsError,
+    MessageQueue,
+    PayloadBucket,
+    Reconciler,
+    S3Ingest,
+)
 from claim_check_cdk.shared import claim_check_function, familiar_arguments
 from tests.infrastructure.test_final_template import new_stack, pipeline, rules_of
 
@@ -51,6 +60,26 @@ def test_the_advice_names_the_queue_and_the_bucket():
     Template.from_stack(stack).has_resource_properties("AWS::SQS::Queue", {"QueueName": "orders"})
     Template.from_stack(stack).has_resource_properties("AWS::S3::Bucket", {"BucketName": "payloads"})
     assert rules_of(stack) == set()
+
+
+@pytest.mark.parametrize("argument, caveat", [("queue_name", "encryption_key"), ("bucket_name", "protections")])
+def test_the_advice_says_what_a_resource_of_your_own_lacks(argument, caveat):
+    with pytest.raises(TypeError, match=caveat):
+        ClaimCheckPipeline(new_stack(), "Tested", **{argument: "value"})
+
+
+def test_a_bucket_that_is_named_as_the_manual_says_keeps_its_protections():
+    stack = new_stack()
+    pipeline(stack).bucket.bucket.node.default_child.bucket_name = "payloads"
+    blocked = {"PublicAccessBlockConfiguration": Match.object_like({"BlockPublicPolicy": True})}
+    Template.from_stack(stack).has_resource_properties("AWS::S3::Bucket", {"BucketName": "payloads", **blocked})
+    assert rules_of(stack) == set()
+
+
+def test_a_plain_bucket_is_to_be_wrapped():
+    stack = new_stack()
+    with pytest.raises(InvalidSettingsError, match=r"PayloadBucket\(scope, id, bucket=…\)"):
+        Reconciler(stack, "Tested", name="tested", bucket=s3.Bucket(stack, "Bucket"), consumers=[pipeline(stack)])
 
 
 def test_no_function_option_is_advised_that_would_be_rejected():

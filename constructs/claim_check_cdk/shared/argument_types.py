@@ -43,6 +43,12 @@ _FIXES: Final[Mapping[object, str]] = {
     Duration: "give it a unit, such as Duration.minutes(5)",
     Size: "give it a unit, such as Size.mebibytes(100)",
 }
+_WRAPPERS: Final = (
+    ("PipelineQueue", "queue_arn", "MessageQueue(scope, id, queue=…)"),
+    ("PipelineBucket", "bucket_arn", "PayloadBucket(scope, id, bucket=…)"),
+)
+"""An expected type, the attribute that identifies the CDK's plain resource, and the construct that wraps it."""
+
 _IMPORTS: Final = {
     "IBucket": "s3.Bucket.from_bucket_name",
     "IKey": "kms.Key.from_key_arn",
@@ -247,10 +253,9 @@ def _fix(value: object, kinds: list[Any]) -> str:
             return f"pass its attribute .{min(fitting, key=len)}"
     if any(type(value).__name__ == kind.__name__ for kind in classes):
         return f"import it from {classes[0].__module__.partition('.')[0]}"
-    if hasattr(value, "queue_arn") and any(kind.__name__ == "PipelineQueue" for kind in classes):
-        return "pass MessageQueue(scope, id, queue=…)"
-    if hasattr(value, "bucket_arn") and any(kind.__name__ == "PipelineBucket" for kind in classes):
-        return "pass PayloadBucket(scope, id, bucket=…)"
+    for kind_name, attribute, wrapper in _WRAPPERS:
+        if hasattr(value, attribute) and any(kind.__name__ == kind_name for kind in classes):
+            return f"pass {wrapper}"
     if get_origin(kinds[0]) not in {None, Literal, Mapping}:
         return "wrap it in a list"
     return _FIXES.get(kinds[0], "pass a value of that type")

@@ -72,21 +72,33 @@ def _instead_of(name: str, parameters: Collection[str], optional: Collection[str
     if "function_options" in parameters and name not in _OWN_OPTIONS and _takes(lambda_.Function, name):
         return f"pass function_options={{{name!r}: …}}"
     if part := _part_with(name, optional):
-        return f"pass {part}, which replaces a deployed one"
+        return f"pass {part}, which replaces a deployed one and needs its own encryption_key, if you use one"
+    return _resource_with(name, optional) or _similar_to(name, parameters)
+
+
+def _similar_to(name: str, parameters: Collection[str]) -> str | None:
     similar = get_close_matches(name, list(parameters), n=1, cutoff=0.8)
     return f"pass {similar[0]} instead of {name}" if similar else None
 
 
 def _part_with(name: str, optional: Collection[str]) -> str | None:
-    """The argument that passes a queue, a bucket or a table with this setting."""
+    """Return the argument that passes this package's queue or bucket with the setting, if either has it."""
     if "queue" in optional and name in _OF_MESSAGE_QUEUE:
         return f"queue=MessageQueue(scope, 'Queue', {name}=…, function_timeout=…)"
     is_pipeline = "bucket" in optional and "inbox" in optional
     if is_pipeline and name in _OF_PAYLOAD_BUCKET:
         return f"bucket=PayloadBucket(scope, 'Payloads', {name}=…)"
+    return None
+
+
+def _resource_with(name: str, optional: Collection[str]) -> str | None:
+    """Advise passing the CDK's own queue, bucket, or table, if one of them has the setting."""
     for argument, resource, written in _RESOURCES:
         if argument in optional and _takes(resource, name):
-            return f"{argument}={written}(scope, '{argument.capitalize()}', {name}=…, …)"
+            return (
+                f"pass {argument}={written}(scope, '{argument.capitalize()}', {name}=…, …), which replaces a deployed "
+                "one and has only the protections that you give it, such as encryption and required TLS"
+            )
     return None
 
 
