@@ -75,6 +75,12 @@ def test_it_says_that_its_payload_is_a_replacement(world):
     assert json.loads(message_of(completed(world, envelope, delivery))).items() >= note.items()
 
 
+def test_attributes_that_fit_are_kept(world):
+    envelope = world.envelope()
+    delivery = delivery_of(envelope, attributes=strings(note="for the rerun"))
+    assert "for the rerun" in message_of(completed(world, envelope, delivery))
+
+
 def test_attributes_that_do_not_fit_are_left_out(world):
     envelope = world.envelope()
     delivery = delivery_of(envelope, attributes=strings(note="x" * KEPT_MESSAGE_BYTES))

@@ -427,3 +427,19 @@ def test_its_next_delivery_takes_over_or_finds_it_done(world, key):
     store(world, replace(row, state="PARKED"))
     with pytest.raises(LostLease):
         dead_letter_unclaimed(world)
+
+
+@pytest.mark.parametrize("limits_attempts", [True, False])
+def test_the_gate_counts_attempts_unless_the_caller_decides_when_to_give_up(world, limits_attempts):
+    inbox, envelope = world.inbox(), world.envelope()
+    spent = {"key": world.key(envelope), "fingerprint": envelope.fingerprint, "attempts": inbox.max_attempts}
+    store(world, row_of("FAILED", **spent))
+    answer = inbox.gate(envelope, DELIVERY, lease_seconds=30, limits_attempts=limits_attempts)
+    assert isinstance(answer, Lease) is not limits_attempts
+
+
+def test_a_write_whose_response_was_lost_can_be_repeated(world):
+    row = store(world, row_of("DEAD_LETTERING"))
+    for _ in range(2):
+        world.inbox().finish_dead_lettering(row)
+    assert world.table.rows[row.key].state == "DEAD_LETTERED"

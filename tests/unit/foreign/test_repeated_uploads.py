@@ -249,6 +249,31 @@ def test_nor_one_whose_name_has_only_the_row_of_the_deleted_version(tmp_path):
     assert world.written() == {}
 
 
+def test_a_restored_version_whose_attempt_committed_nothing_is_loaded(tmp_path):
+    def not_yet(*_):
+        raise RetryLater("later", seconds=1)
+
+    world = PartnerWorld(tmp_path, versioned=True)
+    world.send_body(world.put(CORRECTED))
+    world.deliver(world.consumer(not_yet, **world.options))
+    wrong = world.put(BROKEN)
+    world.work()
+    assert (world.written(), world.queued()) == ({}, [])
+    world.delete_newest_version()
+    world.notify(wrong)
+    world.assert_loaded()
+
+
+def test_a_restored_version_takes_back_the_load_that_the_deleted_one_continued(tmp_path):
+    world = PartnerWorld(tmp_path, versioned=True)
+    pause_after_five_rows(world)
+    wrong = world.upload(BROKEN)
+    assert (world.written(), world.reasons()) == (COMMITTED, ["Negative"])
+    world.delete_newest_version()
+    world.notify(wrong)
+    world.assert_loaded()
+
+
 def deny(world, call="head", times=50):
     world.faults.fail(call, AccessDenied("S3 denied access"), times=times)
 
