@@ -33,6 +33,8 @@ _TABLE: Final[dict[str, Any]] = {"BatchGetItem": {"Responses": {}}}
 _HOST: Final = "127.0.0.1"
 _ROOT: Final = Path(__file__).resolve().parents[1]
 _STOP_SECONDS: Final = 5.0
+_ETAG: Final = 'ETag: "unchanging"'
+"""S3 always sends one. Without it, the library can't tie ranges to one object, and reads over a single connection."""
 
 
 class _Answers(socketserver.StreamRequestHandler):
@@ -73,7 +75,7 @@ class _Answers(socketserver.StreamRequestHandler):
 
     def _answer(self, seconds: float, content_type: str, body: bytes | memoryview) -> None:
         _wait(seconds)
-        head = f"HTTP/1.1 200 OK\r\nContent-Type: {content_type}\r\nContent-Length: {len(body)}\r\n\r\n"
+        head = f"HTTP/1.1 200 OK\r\nContent-Type: {content_type}\r\nContent-Length: {len(body)}\r\n{_ETAG}\r\n\r\n"
         self.request.sendall(head.encode() + body[:_BURST])
         began = time.monotonic()
         for start in range(_BURST, len(body), _BURST):
