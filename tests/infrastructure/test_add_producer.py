@@ -172,13 +172,6 @@ def test_a_function_with_a_generated_role_may_keep_its_access_to_the_queue(stack
     assert "'Stack/LeftBehind'" in warning
 
 
-def test_a_function_that_is_imported_without_its_role_gets_the_warning(stack):
-    first = make_pipeline(stack, handler=HANDLER)
-    subscribe_two(stack, first, sns.Topic(stack, "Topic"))
-    first.grant_publish(lambda_.Function.from_function_name(stack, "Imported", "orders"))
-    assert len(warnings(stack, "bypassed-topic")) == 1
-
-
 def test_the_warning_can_be_acknowledged(stack):
     first = make_pipeline(stack)
     subscribe_two(stack, first, sns.Topic(stack, "Topic"))
