@@ -1,7 +1,7 @@
 """The claim-check pattern in its plain form.
 
-To start your own stack, copy this file with ``app_stack.py`` and ``settings.py``, and point `HANDLER` and
-`HANDLER_PACKAGE` at your code.
+To start your own stack, copy this file, ``app_stack.py``, and ``settings.py`` into a folder named ``stacks``. Point
+`HANDLER` and `HANDLER_PACKAGE` at your code, choose the other two constants, and check the handler's table and grant.
 
 The stack retains its data, whatever ``Settings.removal_policy`` says. To delete the data along with the stack, call
 ``RemovalPolicies.of(app).destroy()`` in your app, as ``app.py`` does.

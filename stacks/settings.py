@@ -30,7 +30,7 @@ class Settings:
     """What differs from environment to environment.
 
     Attributes:
-        environment: Its name, part of the stack's name.
+        environment: The environment's name, which ``app.py`` puts in the stack's name.
         removal_policy: What happens to data when it leaves the stack. Only ``app.py`` applies it, not the stacks.
         log_retention: How long logs are kept.
         max_concurrency: Concurrent invocations of a consumer.

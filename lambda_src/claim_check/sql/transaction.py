@@ -185,7 +185,10 @@ class Transaction(BaseTransaction):
     def _send_commit(
         self, state: TransactionState, statement: bytes, values: Mapping[str, Any] | None, *, resets: bool
     ) -> None:
-        """A reset that is sent with the commit costs no round trip, and a proxy passes it to the same session."""
+        """Send the inbox's update, ``COMMIT``, and any session reset in one round trip.
+
+        If the update fails, the server skips the commit. A proxy passes the reset to the session that committed.
+        """
         connection = state.connection
         if state.streamed:  # libpq would keep the mode of stream() for the first statement of a pipeline
             connection.execute(b"")

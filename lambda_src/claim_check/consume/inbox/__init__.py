@@ -4,9 +4,10 @@ A consumer keeps one row for each event, keyed by the consumer's name, the tenan
 message, it makes two conditional writes to that row:
 
 1. The *gate* takes a *lease*. It sets the row to ``IN_PROGRESS``, and stores an expiry time and a new random *owner
-   token*. The write fails if the row is ``COMPLETED``, or if another delivery's lease hasn't expired.
+   token*. The write fails if the row is ``COMPLETED``, or if another delivery's lease hasn't expired. It also fails
+   if the row is for different content, or has no attempts left.
 2. The *commit* sets the row to ``COMPLETED``, in the same database transaction as the handler's writes. The transaction
-   fails unless the row is still ``IN_PROGRESS`` and still has that token.
+   fails unless the row is still ``IN_PROGRESS``, and still has that token and the same fingerprint.
 
 **The gate stops duplicates.** Once an event is committed, another delivery can't get a lease, so it never reaches the
 handler. Completed rows do expire, but `claim_check.consume.acceptance` rejects a message that is older than a row's
@@ -40,13 +41,19 @@ Each transition is a method of `Inbox`::
     DEAD_LETTERING                     DEAD_LETTERED    finish_dead_lettering  The copy is in the DLQ
     DEAD_LETTERING                     FAILED           reopen                 The consumer no longer has a DLQ
     DEAD_LETTERED, DEAD_LETTERING      IN_PROGRESS      gate                   The message was redriven
+    COMPLETED                          COMPLETED        gate                   A newer duplicate renews the row
+    any state, without a lease         FAILED           replace_payload        A dropped file is uploaded again
 
 Operators can also change a row, through the CLI::
 
     COMPLETED                          FAILED           rerun                  claim-check inbox rerun
     FAILED, or an expired lease        COMPLETED        skip                   claim-check inbox skip
     not COMPLETED                      DEAD_LETTERED    replace_payload        claim-check dlq replace
+    not COMPLETED                      DEAD_LETTERED    mark_deleted           claim-check dlq delete
     any state                          COMPLETED        erase                  claim-check erase
+
+A message that can't use its event's row is dead-lettered through a row of its own, by
+`Inbox.start_dead_lettering_unclaimed`.
 
 Read on in this order:
 

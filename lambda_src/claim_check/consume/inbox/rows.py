@@ -76,7 +76,8 @@ class InboxRow:
     Two other kinds of row share the table. A *rejection* stands for a message that can't be matched to an event (see
     `is_rejection`). A *marker* records a replaced payload, or links one event ID to another (see `is_replaced_record`).
 
-    Six fields have more than one meaning, which keeps the stored format the same across releases.
+    Six fields have more than one meaning, which keeps the stored format the same across releases. In addition, the
+    ``message_id`` of a link is the ID of the event that it leads to.
 
     ``fingerprint``
         - Normally, `Envelope.fingerprint`, which tells a duplicate from a conflict.
@@ -102,6 +103,7 @@ class InboxRow:
         - Normally, the error code of the last failure, with its text in ``last_message``. A commit clears both.
         - A status that isn't an error: `PAUSED`, `RERUN`, `SKIPPED`, `ERASED`, `DELETED`, or `WITHDRAWN`. A handler's
           error can have the same name, so check ``state`` as well.
+        - In a marker, always `ERASED`, because it holds no data of an event.
 
     ``message``
         - In a row that the handler completed, the short form of the message that a rerun needs. See `kept_messages`.
