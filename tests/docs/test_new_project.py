@@ -26,5 +26,5 @@ def test_a_handler_that_reads_is_tested_in_a_new_project(tmp_path):
             "AWS_MAX_ATTEMPTS": "1",
         }
         tested = subprocess.run(command, cwd=tmp_path, env=shell, capture_output=True, text=True, check=False)  # noqa: S603 - ours
-    assert "4 passed" in tested.stdout, tested.stdout
+    assert "5 passed" in tested.stdout, tested.stdout
     assert tested.returncode == 0

@@ -75,5 +75,6 @@ def test_a_test_can_import_the_handler_with_the_conftest(tmp_path: Path) -> None
 
 
 def test_every_example_stack_is_listed() -> None:
-    stacks = {f"stacks/{path.name}" for path in (ROOT / "stacks").glob("*_stack.py")} - {"stacks/app_stack.py"}
+    base_classes = {"stacks/app_stack.py", "stacks/documents_stack.py"}
+    stacks = {f"stacks/{path.name}" for path in (ROOT / "stacks").glob("*_stack.py")} - base_classes
     assert set(re.findall(r"^\| \[`\w+`\]\((stacks/\w+\.py)\)", TEXT, re.MULTILINE)) == stacks
