@@ -95,7 +95,7 @@ def test_a_purge_is_reported_until_the_event_is_sent_again(shop, monkeypatch):
     assert (shop.applied(), shop.status()["findings"]) == ({"o-1": 1}, [])
 
 
-def test_an_event_that_reuses_an_id_has_a_way_out(shop, tmp_path):
+def test_an_event_that_reuses_an_id_gets_advice(shop, tmp_path):
     for content in ("first", "second"):
         shop.publish(order("o-1", content))
         shop.settle()

@@ -28,7 +28,10 @@ _OTHER_NAMES: Final = {
 _OWN_OPTIONS: Final = frozenset(
     {"code", "dead_letter_queue", "ephemeral_storage_size", "handler", "memory_size", "role", "timeout"}
 )
-"""Arguments of the CDK's function that ``function_options`` doesn't take."""
+"""Arguments of the CDK's function that ``function_options`` doesn't take.
+
+A test keeps this equal to the set in `claim_check_function`, which imports this module through its argument checks.
+"""
 
 _OF_MESSAGE_QUEUE: Final = frozenset(
     {"max_message_size", "max_receive_count", "outage", "queue_name", "visibility_timeout"}
@@ -73,10 +76,10 @@ def _instead_of(name: str, parameters: Collection[str], optional: Collection[str
         return f"pass function_options={{{name!r}: …}}"
     if part := _part_with(name, optional):
         return f"pass {part}, which replaces a deployed one and needs its own encryption_key, if you use one"
-    return _resource_with(name, optional) or _similar_to(name, parameters)
+    return _advise_own_resource(name, optional) or _advise_similar_name(name, parameters)
 
 
-def _similar_to(name: str, parameters: Collection[str]) -> str | None:
+def _advise_similar_name(name: str, parameters: Collection[str]) -> str | None:
     similar = get_close_matches(name, list(parameters), n=1, cutoff=0.8)
     return f"pass {similar[0]} instead of {name}" if similar else None
 
@@ -91,7 +94,7 @@ def _part_with(name: str, optional: Collection[str]) -> str | None:
     return None
 
 
-def _resource_with(name: str, optional: Collection[str]) -> str | None:
+def _advise_own_resource(name: str, optional: Collection[str]) -> str | None:
     """Advise passing the CDK's own queue, bucket, or table, if one of them has the setting."""
     for argument, resource, written in _RESOURCES:
         if argument in optional and _takes(resource, name):

@@ -59,7 +59,7 @@ def resume_under_either_rules(run_handler: Callable[[], None]) -> None:
         lenient = RowRules(is_lenient=True)
         try:
             _run_under(lenient, run_handler)
-        except Exception:
+        except Exception:  # always raised again; this only chooses which of the two errors to report
             if lenient.have_failed and not lenient.are_confirmed:
                 raise strict_error from strict_error.__cause__
             raise

@@ -81,7 +81,7 @@ class Planned:
 
     @property
     def stays_for_good(self) -> bool:
-        """Whether the consumer rejects the message itself, so that deleting it may be the only way out."""
+        """Whether the consumer rejects the message itself, so that it may have to be deleted."""
         return self.action == "stay" and (self.code == ErrorCode.CONFLICT or self.message.refusal is not None)
 
     @property

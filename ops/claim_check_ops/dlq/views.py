@@ -278,7 +278,7 @@ def group_facts(document: Document) -> Iterator[str]:
         yield "A redrive sends nothing, and deletes what is obsolete."
         return
     verdict = {"yes": "Can be redriven", "some": "Some can be redriven", "no": "Cannot be redriven"}
-    if {NEWER_UPLOAD, LOAD_GIVEN_UP}.issuperset(document["why"]):  # the sentences above have the way out
+    if {NEWER_UPLOAD, LOAD_GIVEN_UP}.issuperset(document["why"]):  # the sentences above say what to do
         verdict["no"] = "Held back"
     why = f" ({', '.join(document['why'])})" if document["why"] else ""
     depends_on_settings = _DEPEND_ON_SETTINGS.intersection(document["why"])
