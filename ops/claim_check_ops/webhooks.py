@@ -120,7 +120,7 @@ def add(
         name = endpoint_id or id_hash(url)[:12]
         endpoint = Endpoint(key=tenant, endpoint_id=name, url=url, event_types=tuple(event_types or ()))
         secrets = signing_secrets(secret(shared().client("secretsmanager"), settings.secret), endpoint)
-        endpoints.register(endpoint)
+        endpoints.add(endpoint)
     terminal.show({"id": name, "secrets": secrets}, f"id: {name}", f"secret: {' '.join(secrets)}", as_json=as_json)
 
 

@@ -112,12 +112,15 @@ def test_tenants_sharing_a_receiver_get_distinct_ids_except_for_legacy_endpoints
         (settings,) = (json.loads(value) for name, value in stack.outputs.items() if PRODUCER_OUTPUT in name)
         clients = Clients(embedded_aws.session)
         publisher = producer(ProducerSettings.from_environment(settings), clients=clients, runtime=Runtime())
-        endpoints = DynamoDbEndpoints(clients.dynamodb, WebhookSettings.from_environment(variables).table)
+        table = WebhookSettings.from_environment(variables).table
+        endpoints = DynamoDbEndpoints(clients.dynamodb, table)
         endpoints.add(Endpoint(key="old", endpoint_id="shared", url=server.url("204")))
+        old_key = {"pk": {"S": "old"}, "sk": {"S": "shared"}}
+        clients.dynamodb.update_item(TableName=table, Key=old_key, UpdateExpression="REMOVE tenantInId")
         for tenant in ("old", "new-1", "new-2"):
-            for _ in range(2):  # replacing an endpoint doesn't change its IDs
-                command = ["webhooks", "add", tenant, server.url("204"), "--id", "shared"]
-                assert run_command(embedded_aws, *command, **variables).returncode == 0
+            command = ["webhooks", "add", tenant, server.url("204"), "--id", "shared"]
+            assert run_command(embedded_aws, *command, **variables).returncode == 0
+            endpoints.add(Endpoint(key=tenant, endpoint_id="shared", url=server.url("204")))  # keeps its IDs
             publisher.publish(Event.json(tenant, event_type="Paid", tenant_id=tenant, message_id="order-1"))
         wait_until(lambda: len(server.requests) == 3, what="the event of each tenant")
     ids = {json.loads(body)["data"]: headers["webhook-id"] for _, headers, body in server.requests}

@@ -30,13 +30,10 @@ class DynamoDbEndpoints:
         self._table = table
 
     def add(self, endpoint: Endpoint) -> None:
-        """Add an endpoint, or replace the one with the same ID."""
-        self._client.put_item(TableName=self._table, Item=_item(endpoint))
+        """Add an endpoint, or replace the one with the same ID.
 
-    def register(self, endpoint: Endpoint) -> None:
-        """Add an endpoint whose webhook IDs include the tenant (``tenant_in_id``).
-
-        If it replaces an endpoint without that flag, the flag stays off, so that the receiver's IDs don't change.
+        A new endpoint's webhook IDs include the tenant. A replacement keeps the stored endpoint's ``tenant_in_id``, so
+        that the receiver still recognizes a repeated delivery.
         """
         try:
             self._client.put_item(
@@ -48,7 +45,7 @@ class DynamoDbEndpoints:
         except ClientError as error:
             if error.response["Error"]["Code"] != "ConditionalCheckFailedException":
                 raise
-            self.add(replace(endpoint, tenant_in_id=False))
+            self._client.put_item(TableName=self._table, Item=_item(replace(endpoint, tenant_in_id=False)))
 
     def remove(self, tenant_id: str, endpoint_id: str) -> bool:
         """Remove an endpoint, and return whether it existed. Events that are waiting for it won't be delivered.

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Final, Protocol
 
 from claim_check.errors import InvalidSetting
@@ -42,7 +42,8 @@ class Endpoint:
     """An HTTPS endpoint of the tenant `key`. It receives the events in `event_types`, or all events if that's empty.
 
     Attributes:
-        tenant_in_id: Whether the ``webhook-id`` header depends on the tenant. False for endpoints from before 0.7.
+        tenant_in_id: Whether the ``webhook-id`` header depends on the tenant. The table sets this when the endpoint is
+            added. It's false for endpoints from before 0.7.
         failures: The number of consecutive failures.
         open_until: When the next delivery may be sent, in epoch seconds, while deliveries are sent one at a time.
         next_rank: The rank of the delivery that has reserved the next turn. A lower rank takes precedence.
@@ -57,7 +58,7 @@ class Endpoint:
     next_rank: str | None = None
     last_answer: str | None = None
     answered_at: float = 0.0
-    tenant_in_id: bool = False
+    tenant_in_id: bool = field(default=False, compare=False)
 
     def __post_init__(self) -> None:
         """Validate the fields that users supply.
