@@ -319,7 +319,7 @@ class Transaction(BaseTransaction, RacingTransaction):
         """Append values to a list attribute, creating the list and the item if necessary.
 
         The list isn't read first, so concurrent writers never overwrite each other. Appending to the same list again in
-        one transaction extends the earlier write.
+        one transaction extends the earlier write, and the lower ``most`` applies.
 
         Args:
             table: The table that holds the item.
@@ -361,11 +361,7 @@ class Transaction(BaseTransaction, RacingTransaction):
             if present is None:
                 self._add(write, if_full)
             else:
-                self._check_open()
-                more = [*self._pending.writes[present].values[":more"], *write.values[":more"]]
-                with self._left_out.watching(write.identity, is_write=True):
-                    self._grow(size_of(write))
-                self._pending.writes[present] = replace(write, values={**write.values, ":more": more})
+                self._extend_append(present, write, if_full)
 
     def refusal(self, index: int) -> ConsumeError:
         """Return the error for a failed condition on the write at ``index``. Only the library calls this."""
@@ -520,6 +516,18 @@ class Transaction(BaseTransaction, RacingTransaction):
         if not count:
             return None
         return min(items * _MAX_WRITES // count, items * _MAX_BYTES // self._pending.size)
+
+    def _extend_append(self, index: int, write: TableWrite, if_full: ConsumeError | None) -> None:
+        """Merge an append into the one at ``index``. The lower ``most`` applies, with its ``if_full`` if it has one."""
+        self._check_open()
+        with self._left_out.watching(write.identity, is_write=True):
+            self._grow(size_of(write))
+        earlier, earlier_error = self._pending.writes[index], self._pending.refusals[index]
+        more = [*earlier.values[":more"], *write.values[":more"]]
+        most = min(earlier.values[":most"], write.values[":most"])
+        self._pending.writes[index] = replace(write, values={**write.values, ":more": more, ":most": most})
+        is_stricter = most < earlier.values[":most"]
+        self._pending.refusals[index] = (if_full or earlier_error) if is_stricter else (earlier_error or if_full)
 
     def _earlier_append(self, write: TableWrite) -> int | None:
         """Return the index of an earlier append to the same list, or None."""

@@ -15,6 +15,7 @@ from claim_check.dynamodb.items import item_size, value_size
 from claim_check.dynamodb.transaction import Condition, Table, TableWrite, Transaction
 from claim_check.errors import (
     ErrorCode,
+    PermanentError,
     TransactionLimit,
 )
 from claim_check.runtime import Deadline
@@ -206,3 +207,12 @@ def test_append_warns_when_it_takes_a_value_apart(tx: Transaction, value: Any, s
     with pytest.warns(UserWarning, match=r"pass \[value\]"):
         tx.append(DOCUMENTS, {"pk": "a"}, "history", value, most=9)
     assert tx.writes[0].values[":more"] == stored
+
+
+@pytest.mark.parametrize("limits", [(2, 100), (100, 2)])
+def test_two_appends_to_one_list_keep_the_lower_limit_and_its_error(tx, limits):
+    for most in limits:
+        tx.append(DOCUMENTS, {"pk": "a"}, "names", ["x"], most=most, if_full=PermanentError(f"more than {most}"))
+
+    (write,) = tx.writes
+    assert (write.values[":most"], str(tx.refusal(0))) == (2, "more than 2")
