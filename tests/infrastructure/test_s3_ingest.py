@@ -38,6 +38,7 @@ from tests.support.templates import (
     only,
     resources,
     statements,
+    warnings_of,
 )
 
 HANDLERS: Final[dict[str, Any]] = {
@@ -583,6 +584,25 @@ def test_a_bucket_that_already_has_a_notification_configuration_is_rejected() ->
         return ingest(stack, bucket=bucket)
 
     assert "already has a notification configuration, and a bucket can have only one" in refusal(make)
+
+
+@pytest.mark.parametrize("is_replaced", [False, True])
+@pytest.mark.parametrize("in_one_stack", [False, True])
+def test_replacing_the_buckets_notifications_after_creating_the_ingest_warns(in_one_stack, is_replaced):
+    app = cdk.App(context={**flags(), "claim-check:strict-template": True})
+    home = cdk.Stack(app, "Home")
+    bucket = s3.Bucket(home, "Inbox", bucket_name="team-inbox")
+    ingest(home if in_one_stack else cdk.Stack(app, "Stack"), bucket=bucket)
+    if is_replaced:
+        other = s3.CfnBucket.QueueConfigurationProperty(
+            event="s3:ObjectTagging:*", queue=sqs.Queue(home, "Other").queue_arn
+        )
+        replacement = s3.CfnBucket.NotificationConfigurationProperty(queue_configurations=[other])
+        bucket.node.default_child.notification_configuration = replacement
+
+    warnings = warnings_of(home, "event-source")
+
+    assert ["has no entry for an S3Ingest's queue" in warning for warning in warnings] == [True] * is_replaced
 
 
 def test_add_event_notification_on_the_bucket_fails_synthesis() -> None:

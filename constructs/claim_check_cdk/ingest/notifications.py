@@ -21,7 +21,11 @@ from constructs import Construct
 from claim_check.limits import KIB
 from claim_check_cdk.ingest.filters import KeyFilter, encoded, key_patterns, overlapping
 from claim_check_cdk.pipeline.parts import PipelineQueue
-from claim_check_cdk.rules.bucket_events import check_notification_count, check_notifies_event_bridge
+from claim_check_cdk.rules.bucket_events import (
+    check_notification_count,
+    check_notifies_event_bridge,
+    check_notifies_queue,
+)
 from claim_check_cdk.rules.findings import Finding, check_final_template
 from claim_check_cdk.rules.template import Templates
 from claim_check_cdk.shared.service_access import key_of, refuse_managed_key
@@ -162,6 +166,8 @@ def configure(bucket: s3.CfnBucket, configuration: Mapping[str, Any], queue: sqs
             yield from check_notification_count(final)
             if "EventBridgeConfiguration" in configuration:
                 yield from check_notifies_event_bridge(templates, final)
+            else:
+                yield from check_notifies_queue(final, templates.value_of(queue, queue.queue_arn))
 
     check_final_template(bucket, check)
 

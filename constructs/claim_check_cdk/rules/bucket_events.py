@@ -36,6 +36,16 @@ def check_notifies_event_bridge(templates: Templates, bucket: Resource) -> Itera
         yield Finding("event-source", bucket, "EventBridge notifications = off", limit, fix)
 
 
+@rule
+def check_notifies_queue(bucket: Resource, queue_arn: object) -> Iterator[Finding]:
+    """Check that a bucket still has a notification for a queue."""
+    if all(entry.get("Queue") != queue_arn for entry in bucket.objects(f"{_NOTIFICATIONS}.QueueConfigurations")):
+        value = f"{_NOTIFICATIONS} has no entry for an S3Ingest's queue"
+        limit = "needs one, or its files never reach the queue"
+        fix = f"add to the bucket's {_NOTIFICATIONS} instead of replacing it"
+        yield Finding("event-source", bucket, value, limit, fix, severity=Severity.WARNING)
+
+
 def check_name(bucket: Resource, expected: object) -> Iterator[Finding]:
     """Check that a bucket still has the name that another stack uses to refer to it."""
     if bucket.raw("BucketName") != expected:
