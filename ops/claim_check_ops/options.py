@@ -186,7 +186,7 @@ Function = Annotated[str | None, typer.Option(help="Select the consumer by its L
 Consumer = Annotated[str | None, typer.Option(help="Consumer to use if you have several, such as Shop/orders.")]
 Tenants = Annotated[list[str] | None, typer.Option("--tenant", help="Only this tenant. Repeatable.")]
 Types = Annotated[list[str] | None, typer.Option("--type", help="Only this event type. Repeatable.")]
-Go = Annotated[bool, typer.Option("--dry-run/--go", help="Preview the changes, or make them.")]
+DryRun = Annotated[bool, typer.Option("--dry-run/--go", help="Preview the changes, or make them.")]
 Note = Annotated[str, typer.Option(help="Your reason, which is recorded with your name.")]
 Rate = Annotated[float, typer.Option(min=MIN_RATE, help="Messages per second.")]
 BytesPerSecond = Annotated[

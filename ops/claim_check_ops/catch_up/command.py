@@ -23,7 +23,7 @@ from claim_check_ops.catch_up.missed_files import CatchUp, File
 from claim_check_ops.deployments import consumer_settings
 from claim_check_ops.former_retention import former_retention_of
 from claim_check_ops.inventory import current_inventory
-from claim_check_ops.options import Consumer, Function, Go, age_or_time, moment
+from claim_check_ops.options import Consumer, DryRun, Function, age_or_time, moment
 from claim_check_ops.signals import exit_on_sigterm
 from claim_check_ops.terminal import counted
 
@@ -45,7 +45,7 @@ def catch_up(
         ),
     ] = None,
     reveal: Annotated[bool, typer.Option("--reveal", help="Print each file's state, ID, and key.")] = False,
-    dry_run: Go = True,
+    dry_run: DryRun = True,
     consumer: Consumer = None,
     function: Function = None,
     as_json: terminal.AsJson = False,

@@ -49,8 +49,8 @@ from claim_check_ops.dlq.role import ConsumerRole
 from claim_check_ops.options import (
     BytesPerSecond,
     Consumer,
+    DryRun,
     Function,
-    Go,
     Rate,
     Tenants,
     Types,
@@ -72,7 +72,7 @@ def redrive(
     identity: Ids = None,
     older_than: Older = None,
     since: Since = None,
-    dry_run: Go = True,
+    dry_run: DryRun = True,
     rate: Rate = DEFAULT_RATE,
     max_bytes_per_second: BytesPerSecond = None,
     limit: Annotated[int | None, typer.Option(min=1, help="Maximum number of messages to redrive.")] = None,

@@ -47,8 +47,8 @@ from claim_check_ops.dlq.uploads import is_by_name
 from claim_check_ops.inbox.loads import what_stays
 from claim_check_ops.options import (
     Consumer,
+    DryRun,
     Function,
-    Go,
     Note,
     Tenants,
     Types,
@@ -66,7 +66,7 @@ def replace_(
     ],
     *,
     tenant: Annotated[str | None, typer.Option(help="The event's tenant, if others may use the same ID.")] = None,
-    dry_run: Go = True,
+    dry_run: DryRun = True,
     content_type: Annotated[
         str | None, typer.Option(help="Media type. Default: the event's, unless the file's extension implies another.")
     ] = None,
@@ -166,7 +166,7 @@ def delete(
     identity: Ids = None,
     older_than: Older = None,
     since: Since = None,
-    dry_run: Go = True,
+    dry_run: DryRun = True,
     note: Note = "",
     function: Function = None,
     consumer: Consumer = None,

@@ -20,7 +20,7 @@ from claim_check_ops.erase.erasure import Erasure
 from claim_check_ops.erase.report import ErasureReport
 from claim_check_ops.erase.senders import payloads_left
 from claim_check_ops.inventory import Deployment, WorkersUnknown, current_inventory
-from claim_check_ops.options import Go
+from claim_check_ops.options import DryRun
 from claim_check_ops.signals import exit_on_sigterm
 
 
@@ -31,7 +31,7 @@ def erase(
         list[str] | None,
         typer.Option("--id", help="Only this event, by ID, or by idempotency key if it has one. Repeatable."),
     ] = None,
-    dry_run: Go = True,
+    dry_run: DryRun = True,
     stack: Annotated[str | None, typer.Option(help="Only this stack's data. Default: all stacks.")] = None,
     reveal: Annotated[
         bool, typer.Option("--reveal", help="List the keys of payloads that remain in other producers' buckets.")

@@ -27,8 +27,8 @@ from claim_check_ops.inbox.views import after_skip, row_document, row_table, sta
 from claim_check_ops.inventory import current_inventory
 from claim_check_ops.options import (
     Consumer,
+    DryRun,
     Function,
-    Go,
     Note,
     parse_stuck_after,
 )
@@ -175,7 +175,7 @@ def skip(
     identity: Identity,
     *,
     tenant: Tenant = None,
-    dry_run: Go = True,
+    dry_run: DryRun = True,
     note: Note = "",
     consumer: Consumer = None,
     function: Function = None,

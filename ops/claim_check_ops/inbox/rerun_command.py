@@ -24,7 +24,17 @@ from claim_check_ops.inbox.former import InboxComparison
 from claim_check_ops.inbox.recovery import Recovery, RecoveryPlanner, copy_records
 from claim_check_ops.inbox.rerun import CompletedEvents, KeptMessages, Rerun, RerunPlanner
 from claim_check_ops.inventory import current_inventory
-from claim_check_ops.options import BytesPerSecond, Consumer, Function, Go, Rate, Tenants, Types, age_or_time, moment
+from claim_check_ops.options import (
+    BytesPerSecond,
+    Consumer,
+    DryRun,
+    Function,
+    Rate,
+    Tenants,
+    Types,
+    age_or_time,
+    moment,
+)
 from claim_check_ops.selection import Selection
 from claim_check_ops.signals import exit_on_sigterm
 from claim_check_ops.terminal import AsJson, counted
@@ -65,7 +75,7 @@ def rerun(
             help="After a restore, the DynamoDB table name or PostgreSQL URL of the inbox that was in use before.",
         ),
     ] = None,
-    dry_run: Go = True,
+    dry_run: DryRun = True,
     rate: Rate = 10.0,
     max_bytes_per_second: BytesPerSecond = None,
     consumer: Consumer = None,
