@@ -51,7 +51,7 @@ GOOD: dict[str, Any] = {
         pytest.param(json.dumps({**GOOD, "eventType": "Other"}), ErrorCode.UNSUPPORTED_VERSION, id="event type"),
     ],
 )
-def test_a_bad_message_is_dead_lettered_under_a_row_of_its_own(world: Fakes, body: str, code: str) -> None:
+def test_an_invalid_message_is_dead_lettered_without_taking_a_lease(world: Fakes, body: str, code: str) -> None:
     sqs_message_id = world.send_body(body)
     assert world.deliver(world.consumer(event_types={EVENT_TYPE: {1, 2}})) == []
     assert world.dead_lettered() == [(sqs_message_id, code)]
@@ -67,13 +67,13 @@ def test_a_bad_message_is_dead_lettered_under_a_row_of_its_own(world: Fakes, bod
     }
 
 
-def test_the_types_and_versions_of_a_consumer_are_accepted(world: Fakes) -> None:
+def test_a_message_with_an_accepted_event_type_and_version_is_processed(world: Fakes) -> None:
     sent = world.send(world.envelope(event_version=2))
     assert world.deliver(world.consumer(event_types={EVENT_TYPE: {1, 2}, "Other": {1}})) == []
     assert world.effects(sent) == 1
 
 
-def test_a_good_message_beside_a_bad_one_is_processed(world: Fakes) -> None:
+def test_a_valid_message_is_processed_despite_a_malformed_one_in_its_batch(world: Fakes) -> None:
     world.send_body("{")
     good = world.send()
     assert world.deliver() == []
@@ -81,7 +81,7 @@ def test_a_good_message_beside_a_bad_one_is_processed(world: Fakes) -> None:
 
 
 @pytest.mark.parametrize("state, age", [("DEAD_LETTERED", TTL_SECONDS + 1), ("COMPLETED", TTL_SECONDS)])
-def test_older_than_the_inbox_remembers_is_dead_lettered_as_stale(world: Fakes, state: str, age: int) -> None:
+def test_a_message_older_than_the_inbox_ttl_is_dead_lettered_as_stale(world: Fakes, state: str, age: int) -> None:
     published_at = datetime.fromtimestamp(world.clock.now() - age, UTC)
     sent = world.send(replace(world.envelope(), published_at=published_at))
     world.deliver()
@@ -91,14 +91,14 @@ def test_older_than_the_inbox_remembers_is_dead_lettered_as_stale(world: Fakes, 
     assert world.effects(sent) == (state == "COMPLETED")
 
 
-def test_without_a_time_of_publishing_the_time_of_sending_tells_the_age(world: Fakes) -> None:
+def test_message_age_falls_back_to_the_sqs_send_time_without_published_at(world: Fakes) -> None:
     sent = world.send()
     world.clock.advance(TTL_SECONDS + 1)
     world.deliver()
     assert world.dead_lettered() == [(sent.sqs_message_id, ErrorCode.STALE)]
 
 
-def test_a_redriven_copy_is_as_old_as_its_event(world: Fakes) -> None:
+def test_redriving_a_stale_message_does_not_reset_its_age(world: Fakes) -> None:
     world.send(replace(world.envelope(), published_at=datetime.fromtimestamp(world.clock.now(), UTC)))
     world.clock.advance(TTL_SECONDS + 1)
     for _ in range(2):  # the copy has another SQS message id and another SentTimestamp
@@ -125,7 +125,7 @@ KEY = f"payloads/tenants/{TENANT}/{EVENT_TYPE}/{'0' * 32}/{'0' * 64}"
         pytest.param({"key": f"{KEY}.{'9' * 700}"}, id="absurd generation"),
     ],
 )
-def test_an_untrusted_reference_is_dead_lettered_before_any_call_of_s3(world: Fakes, claim: dict[str, Any]) -> None:
+def test_an_untrusted_reference_is_dead_lettered_without_calling_s3(world: Fakes, claim: dict[str, Any]) -> None:
     """Only its own bucket and prefix, only the tenant and type the message names."""
     sent = world.send(world.envelope(**claim))
     world.deliver()
@@ -134,7 +134,7 @@ def test_an_untrusted_reference_is_dead_lettered_before_any_call_of_s3(world: Fa
     assert world.calls("open", "head", "read", "take") == []
 
 
-def test_events_of_other_tenants_are_refused_inline_ones_too(world: Fakes) -> None:
+def test_an_inline_event_from_an_unlisted_tenant_is_dead_lettered(world: Fakes) -> None:
     ours, other = (replace(world.envelope(b"{}", inline=True), tenant_id=tenant) for tenant in ("t-1", "t-2"))
     accepted, refused = world.send(ours), world.send(other)
     assert world.deliver(world.consumer(tenants=["t-1", "t-3"])) == []
@@ -142,7 +142,7 @@ def test_events_of_other_tenants_are_refused_inline_ones_too(world: Fakes) -> No
     assert (world.effects(accepted), world.effects(refused)) == (1, 0)
 
 
-def test_no_key_is_too_absurd_to_be_read() -> None:
+def test_parsing_a_malformed_object_key_returns_none_instead_of_raising() -> None:
     assert object_keys.parse_object_key(f"{KEY}.{'9' * 5000}") is None
     assert object_keys.parse_object_key(KEY.replace(TENANT, "..")) is None
     parts = object_keys.parse_object_key(f"{KEY}.{'9' * 9}")
@@ -150,7 +150,7 @@ def test_no_key_is_too_absurd_to_be_read() -> None:
     assert parts.generation == 999_999_999
 
 
-def test_a_second_delivery_of_a_message_dead_lettered_without_an_identity_is_acknowledged(world: Fakes) -> None:
+def test_a_redelivered_malformed_message_is_dead_lettered_only_once(world: Fakes) -> None:
     sqs_message_id = world.send_body("{")
     world.faults.fail("replace", OUTAGE, when="after", skip=1)  # DEAD_LETTERED was written, its answer was lost
     with pytest.raises(InfrastructureUnavailable):
@@ -161,7 +161,7 @@ def test_a_second_delivery_of_a_message_dead_lettered_without_an_identity_is_ack
 
 @pytest.mark.parametrize("index", range(3))
 @pytest.mark.parametrize("when", ["before", "after"])
-def test_dead_lettering_without_an_identity_is_finished_by_the_next_delivery(
+def test_redelivery_finishes_dead_lettering_a_malformed_message_after_a_crash(
     world: Fakes, index: int, when: When
 ) -> None:
     sqs_message_id = world.send_body("{")
@@ -202,7 +202,9 @@ def claim_of(envelope: Envelope) -> Claim:
     [claim_of, lambda _: None, lambda envelope: replace(claim_of(envelope), version_id="v1")],
     ids=["as-recorded", "no-record", "version-known-to-one-only"],
 )
-def test_a_claim_that_is_as_recorded_is_processed(world: Fakes, find: Callable[[Envelope], Claim | None]) -> None:
+def test_a_message_whose_claim_matches_the_recorded_claim_is_processed(
+    world: Fakes, find: Callable[[Envelope], Claim | None]
+) -> None:
     sent = world.send()
     world.deliver(world.consumer(handler(find)))
     assert world.row(sent).state == "COMPLETED"
@@ -214,7 +216,7 @@ def test_a_claim_that_is_as_recorded_is_processed(world: Fakes, find: Callable[[
     [{"bucket": "b"}, {"key": "k"}, {"content_length": 1}, {"sha256": "0" * 64}],
     ids=["bucket", "key", "length", "hash"],
 )
-def test_any_difference_dead_letters_the_message_before_its_payload_is_fetched(
+def test_a_claim_mismatch_dead_letters_the_message_before_its_payload_is_fetched(
     world: Fakes, change: dict[str, str | int]
 ) -> None:
     sent = world.send()
@@ -227,20 +229,20 @@ def test_any_difference_dead_letters_the_message_before_its_payload_is_fetched(
     assert world.effects(sent) == 0
 
 
-def test_another_version_is_a_difference(world: Fakes) -> None:
+def test_a_different_object_version_is_a_claim_mismatch(world: Fakes) -> None:
     sent = world.send(world.envelope(version_id="v2"))
     world.deliver(world.consumer(handler(lambda envelope: replace(claim_of(envelope), version_id="v1"))))
     assert world.row(sent).last_code == "ClaimMismatch"
 
 
-def test_a_payload_that_travels_inline_is_none_of_the_record(world: Fakes) -> None:
+def test_an_inline_payload_is_a_mismatch_when_a_claim_was_recorded(world: Fakes) -> None:
     recorded = claim_of(world.envelope())
     sent = world.send(world.envelope(b"{}", inline=True))
     world.deliver(world.consumer(handler(lambda _: recorded)))
     assert world.row(sent).last_code == "ClaimMismatch"
 
 
-def test_a_record_that_cannot_be_asked_is_a_failure_of_the_handler(world: Fakes) -> None:
+def test_an_error_looking_up_the_recorded_claim_counts_as_a_handler_failure(world: Fakes) -> None:
     def fails(_: Envelope) -> Claim | None:
         raise OSError("no answer")
 
@@ -249,7 +251,7 @@ def test_a_record_that_cannot_be_asked_is_a_failure_of_the_handler(world: Fakes)
     assert (world.row(sent).state, world.row(sent).last_code) == ("FAILED", "HandlerFailed")
 
 
-def test_the_reason_tells_no_key(world: Fakes) -> None:
+def test_the_claim_mismatch_error_does_not_reveal_object_keys(world: Fakes) -> None:
     sent = world.send()
     world.deliver(world.consumer(handler(lambda envelope: replace(claim_of(envelope), key="secret-key"))))
     assert "secret-key" not in str(world.row(sent).last_message)

@@ -45,7 +45,7 @@ from tests.support.protocol_handlers import (
 # --- possibly crashing messages: an attempt was never closed ----------------------------------------------------------
 
 
-def test_a_possibly_crashing_message_runs_alone_after_all_others(world: Fakes) -> None:
+def test_a_message_suspected_of_a_crash_runs_alone_after_all_others(world: Fakes) -> None:
     running: list[str] = []
     beside: dict[str, list[str]] = {}
 
@@ -64,7 +64,7 @@ def test_a_possibly_crashing_message_runs_alone_after_all_others(world: Fakes) -
     assert world.row(crashing).attempts == 2
 
 
-def test_setting_a_possibly_crashing_message_aside_costs_no_attempt(world: Fakes) -> None:
+def test_deferring_a_message_suspected_of_a_crash_uses_no_attempt(world: Fakes) -> None:
     sent = world.send()
     world.seed_row(sent, "IN_PROGRESS", lease_until=world.clock.now() - 1, attempts=3)
     world.faults.on("take", lambda: world.clock.advance(REMAINING_SECONDS), when="after")  # no time is left to run it
@@ -75,7 +75,7 @@ def test_setting_a_possibly_crashing_message_aside_costs_no_attempt(world: Fakes
     assert world.row(sent).attempts == 4
 
 
-def test_once_it_ended_on_its_own_it_is_not_suspected_any_more(world: Fakes) -> None:
+def test_a_message_is_no_longer_suspected_of_a_crash_after_an_ordinary_failure(world: Fakes) -> None:
     sent = world.send()
     world.seed_row(sent, "IN_PROGRESS", lease_until=world.clock.now() - 1)
     world.deliver(world.consumer(broken))
@@ -86,7 +86,7 @@ def test_once_it_ended_on_its_own_it_is_not_suspected_any_more(world: Fakes) -> 
 
 
 @pytest.mark.parametrize("failure", ["lost lease", "no answer"])
-def test_a_possibly_crashing_message_that_cannot_be_set_aside_is_left_alone(world: Fakes, failure: str) -> None:
+def test_a_suspected_message_is_retried_later_if_deferring_it_fails(world: Fakes, failure: str) -> None:
     sent, _ = world.send(), world.send_body("{")
     world.seed_row(sent, "IN_PROGRESS", lease_until=world.clock.now() - 1)
     if failure == "no answer":
@@ -103,7 +103,7 @@ def test_a_possibly_crashing_message_that_cannot_be_set_aside_is_left_alone(worl
 # --- the batch --------------------------------------------------------------------------------------------------------
 
 
-def test_one_identity_twice_in_a_batch_runs_one_after_the_other(world: Fakes) -> None:
+def test_duplicates_in_one_batch_never_run_concurrently(world: Fakes) -> None:
     sent = world.send()
     for _ in range(3):
         world.send(sent.envelope)
@@ -119,7 +119,7 @@ def test_one_identity_twice_in_a_batch_runs_one_after_the_other(world: Fakes) ->
     assert world.telemetry.counts[Metric.DUPLICATE] == 3
 
 
-def test_one_message_twice_in_a_batch_is_answered_once(world: Fakes) -> None:
+def test_a_failed_record_repeated_in_a_batch_is_reported_once(world: Fakes) -> None:
     sent = world.send()
     event = world.queue.lambda_event(world.queue_url)
     event["Records"] *= 2
@@ -127,7 +127,7 @@ def test_one_message_twice_in_a_batch_is_answered_once(world: Fakes) -> None:
     assert answer == {"batchItemFailures": [{"itemIdentifier": sent.sqs_message_id}]}
 
 
-def test_lanes_run_side_by_side(world: Fakes) -> None:
+def test_independent_messages_run_concurrently(world: Fakes) -> None:
     barrier = threading.Barrier(4, timeout=60)
 
     def handler(message: Message, tx: Transaction) -> None:
@@ -140,7 +140,7 @@ def test_lanes_run_side_by_side(world: Fakes) -> None:
     assert world.telemetry.counts[Metric.PROCESSED] == 4
 
 
-def test_when_every_record_fails_for_the_infrastructure_the_function_raises(world: Fakes) -> None:
+def test_the_function_raises_when_an_outage_fails_every_record(world: Fakes) -> None:
     sent = [world.send() for _ in range(3)]
     world.faults.fail("take", OUTAGE, times=3)
     with pytest.raises(InfrastructureUnavailable, match="all 3 records"):
@@ -149,13 +149,13 @@ def test_when_every_record_fails_for_the_infrastructure_the_function_raises(worl
     assert world.telemetry.flushed[-1][Metric.RETRIED] == 3
 
 
-def test_when_one_record_did_not_it_answers(world: Fakes) -> None:
+def test_an_outage_that_spares_one_record_returns_a_partial_batch_response(world: Fakes) -> None:
     sent = [world.send() for _ in range(3)]
     world.faults.fail("take", OUTAGE, times=2)
     assert world.deliver() == [one.sqs_message_id for one in sent[:2]]
 
 
-def test_an_empty_batch_is_answered_emptily(world: Fakes) -> None:
+def test_an_empty_batch_reports_no_failures_and_makes_no_calls(world: Fakes) -> None:
     assert world.consumer().handle_lambda({"Records": []}, remaining_seconds=60) == {"batchItemFailures": []}
     assert world.calls() == []
 
@@ -176,14 +176,14 @@ def test_an_empty_batch_is_answered_emptily(world: Fakes) -> None:
     ],
     ids=repr,
 )
-def test_what_is_no_batch_is_refused_before_any_side_effect(world: Fakes, event: object) -> None:
+def test_an_event_that_is_not_a_batch_is_rejected_before_any_side_effect(world: Fakes, event: object) -> None:
     with pytest.raises(MalformedBatch):
         world.consumer().handle_lambda(event, remaining_seconds=60)
     assert world.calls() == []
 
 
 @pytest.mark.parametrize("source", ["aws:s3", "aws:kinesis", None, 7])
-def test_events_of_another_source_are_refused_and_never_answered_emptily(world: Fakes, source: object) -> None:
+def test_a_batch_from_a_source_other_than_sqs_raises_malformed_batch(world: Fakes, source: object) -> None:
     world.send()
     with pytest.raises(MalformedBatch, match="aws:sqs"):
         world.consumer().handle_lambda({"Records": [record(world, eventSource=source)]}, remaining_seconds=60)
@@ -191,7 +191,7 @@ def test_events_of_another_source_are_refused_and_never_answered_emptily(world: 
 
 
 @pytest.mark.parametrize("name", [None, "", 7, ["x"]])
-def test_a_record_without_an_id_is_refused_before_any_side_effect(world: Fakes, name: object) -> None:
+def test_a_record_without_a_message_id_is_rejected_before_any_side_effect(world: Fakes, name: object) -> None:
     world.send()
     world.send()
     good, bad = world.queue.lambda_event(world.queue_url)["Records"]
@@ -206,7 +206,7 @@ def test_a_record_without_an_id_is_refused_before_any_side_effect(world: Fakes, 
     [{"body": None}, {"body": 7}, {"receiptHandle": ""}, {"receiptHandle": None}, {"eventSource": "aws:s3"}],
     ids=repr,
 )
-def test_a_record_that_is_no_message_fails_alone_and_is_never_acknowledged(
+def test_a_malformed_record_is_reported_as_failed_while_the_others_succeed(
     world: Fakes, changes: dict[str, Any]
 ) -> None:
     good = world.send()
@@ -234,7 +234,7 @@ def test_a_record_that_is_no_message_fails_alone_and_is_never_acknowledged(
     ],
     ids=repr,
 )
-def test_attributes_of_unknown_types_are_no_error(world: Fakes, attributes: object) -> None:
+def test_message_attributes_of_unknown_types_are_tolerated(world: Fakes, attributes: object) -> None:
     good = world.send()
     event = {"Records": [record(world, messageAttributes=attributes)]}
     assert world.consumer().handle_lambda(event, remaining_seconds=60) == {"batchItemFailures": []}
@@ -242,7 +242,7 @@ def test_attributes_of_unknown_types_are_no_error(world: Fakes, attributes: obje
 
 
 @pytest.mark.parametrize("system", [None, [], {}, {"SentTimestamp": "x", "ApproximateReceiveCount": "-1"}], ids=repr)
-def test_system_attributes_that_are_no_numbers_are_no_error(world: Fakes, system: object) -> None:
+def test_non_numeric_system_attributes_are_tolerated(world: Fakes, system: object) -> None:
     good = world.send()
     event = {"Records": [record(world, attributes=system, eventSourceARN=7)]}
     assert world.consumer().handle_lambda(event, remaining_seconds=60) == {"batchItemFailures": []}
@@ -268,7 +268,9 @@ LONG_TEXT = "x" * 500_000
     ],
 )
 @pytest.mark.parametrize("access", ["stream", "memory"])
-def test_what_no_inbox_row_can_hold_is_no_envelope(world: Fakes, change: dict[str, Any], access: PayloadAccess) -> None:
+def test_an_envelope_that_the_inbox_cannot_store_is_dead_lettered_as_invalid(
+    world: Fakes, change: dict[str, Any], access: PayloadAccess
+) -> None:
     document = json.loads(encode(world.envelope()))
     for name, value in change.items():
         document[name] = {**document[name], **value} if isinstance(value, dict) else value
@@ -278,7 +280,7 @@ def test_what_no_inbox_row_can_hold_is_no_envelope(world: Fakes, change: dict[st
     assert world.calls("take") == []
 
 
-def test_an_unexpected_failure_fails_its_record_alone(world: Fakes) -> None:
+def test_an_unexpected_error_fails_only_its_own_record(world: Fakes) -> None:
     sent, healthy = world.send(), world.send()
     world.faults.fail("take", ZeroDivisionError())
     assert world.deliver() == [sent.sqs_message_id]
@@ -287,7 +289,9 @@ def test_an_unexpected_failure_fails_its_record_alone(world: Fakes) -> None:
 
 
 @pytest.mark.parametrize("error", [SystemExit, KeyboardInterrupt, Crash])
-def test_a_process_that_is_asked_to_end_answers_nothing(world: Fakes, error: type[BaseException]) -> None:
+def test_an_exit_exception_from_the_handler_propagates_and_leaves_the_message_queued(
+    world: Fakes, error: type[BaseException]
+) -> None:
     def handler(_message: Message, _tx: Transaction) -> None:
         raise error
 
@@ -297,7 +301,7 @@ def test_a_process_that_is_asked_to_end_answers_nothing(world: Fakes, error: typ
     assert len(world.queued()) == 1
 
 
-def test_what_is_logged_about_an_error(world: Fakes) -> None:
+def test_the_error_log_identifies_the_message_without_revealing_the_object_key(world: Fakes) -> None:
     """The key's hash, never the key; no payload."""
     sent = world.send()
     world.deliver(world.consumer(broken))
@@ -318,7 +322,7 @@ def test_what_is_logged_about_an_error(world: Fakes) -> None:
     assert claim.key not in str(line)
 
 
-def test_the_age_of_work_is_the_time_since_it_was_sent(world: Fakes) -> None:
+def test_the_message_age_metric_is_the_time_since_the_message_was_sent(world: Fakes) -> None:
     """SQS's own metric omits what was received three times or more."""
     world.send()
     world.clock.advance(100)
@@ -341,7 +345,7 @@ def failing_on(*failing: Sent, error: Exception | None = None) -> Handler:
     return handler
 
 
-def test_after_a_failure_the_group_stops_and_comes_back_as_one(fifo: Fakes) -> None:
+def test_a_failure_stops_its_fifo_group_which_is_then_redelivered_in_order(fifo: Fakes) -> None:
     """Head and tail are hidden for the same time; other groups go on."""
     first, head, tail = (fifo.send(group="g-1") for _ in range(3))
     other = fifo.send(group="g-2")
@@ -358,7 +362,7 @@ def test_after_a_failure_the_group_stops_and_comes_back_as_one(fifo: Fakes) -> N
 @pytest.mark.parametrize(
     "why", ["deferred", "out of time", "not dead-lettered", "lost lease", "no answer of the gate", "unexpected"]
 )
-def test_whatever_stops_the_head_stops_its_group(fifo: Fakes, why: str) -> None:
+def test_a_fifo_group_stops_whenever_its_first_message_cannot_finish(fifo: Fakes, why: str) -> None:
     head, tail = fifo.send(group="g-1"), fifo.send(group="g-1")
     other = fifo.send(fifo.envelope(b"{}", inline=True), group="g-2")
     handler: Handler = documents
@@ -381,7 +385,7 @@ def test_whatever_stops_the_head_stops_its_group(fifo: Fakes, why: str) -> None:
     assert fifo.effects(other) == (why != "out of time")
 
 
-def test_a_dead_lettered_head_lets_its_group_go_on(fifo: Fakes) -> None:
+def test_a_fifo_group_continues_after_its_first_message_is_dead_lettered(fifo: Fakes) -> None:
     """The copy's deduplication id is the source's message id, so that a second copy is no duplicate."""
     head, tail = fifo.send(group="g-1"), fifo.send(group="g-1")
     for dead_lettered in (1, 2):
@@ -396,7 +400,7 @@ def test_a_dead_lettered_head_lets_its_group_go_on(fifo: Fakes) -> None:
             fifo.redrive()
 
 
-def test_groups_are_worked_on_side_by_side(fifo: Fakes) -> None:
+def test_different_fifo_groups_run_concurrently(fifo: Fakes) -> None:
     barrier = threading.Barrier(3, timeout=60)
 
     def handler(message: Message, tx: Transaction) -> None:
@@ -411,7 +415,7 @@ def test_groups_are_worked_on_side_by_side(fifo: Fakes) -> None:
     assert fifo.telemetry.counts[Metric.PROCESSED] == 6
 
 
-def test_a_possibly_crashing_head_takes_its_group_with_it_to_the_end(fifo: Fakes) -> None:
+def test_a_fifo_group_runs_last_if_its_first_message_is_suspected_of_a_crash(fifo: Fakes) -> None:
     order: list[str] = []
 
     def handler(message: Message, _tx: Transaction) -> None:
@@ -424,7 +428,7 @@ def test_a_possibly_crashing_head_takes_its_group_with_it_to_the_end(fifo: Fakes
     assert order == [one.envelope.message_id for one in (other, head, tail)]
 
 
-def test_when_every_group_is_stopped_by_the_infrastructure_the_function_raises(fifo: Fakes) -> None:
+def test_the_function_raises_when_an_outage_stops_every_fifo_group(fifo: Fakes) -> None:
     for group in ("g-1", "g-1", "g-2"):
         fifo.send(group=group)
     fifo.faults.fail("take", OUTAGE, times=2)
@@ -437,14 +441,14 @@ def failing(_: Message, __: Transaction) -> None:
     raise ValueError("no")
 
 
-def test_a_record_that_comes_twice_in_a_batch_is_answered_once(world: Fakes) -> None:
+def test_a_repeated_record_whose_handler_raises_is_reported_once(world: Fakes) -> None:
     sent = world.send()
     (record,) = world.queue.lambda_event(world.queue_url)["Records"]
     answer = world.consumer(failing).handle_lambda({"Records": [record, record]}, remaining_seconds=REMAINING_SECONDS)
     assert answer == {"batchItemFailures": [{"itemIdentifier": sent.sqs_message_id}]}
 
 
-def test_a_record_that_is_not_of_sqs_is_answered_and_keeps_an_outage_from_failing_the_whole(world: Fakes) -> None:
+def test_an_outage_does_not_fail_the_whole_batch_if_it_has_a_non_sqs_record(world: Fakes) -> None:
     sent = world.send()
     (record,) = world.queue.lambda_event(world.queue_url)["Records"]
     world.faults.fail("take", OUTAGE, times=9)
@@ -455,28 +459,28 @@ def test_a_record_that_is_not_of_sqs_is_answered_and_keeps_an_outage_from_failin
         world.consumer().handle_lambda({"Records": [record]}, remaining_seconds=REMAINING_SECONDS)
 
 
-def test_one_success_keeps_an_outage_from_failing_the_whole(world: Fakes) -> None:
+def test_an_outage_does_not_fail_the_whole_batch_if_one_record_succeeds(world: Fakes) -> None:
     good, bad = world.send(), world.send()
     world.faults.fail("take", OUTAGE, skip=1)
     assert world.deliver() == [bad.sqs_message_id]
     assert world.effects(good) == 1
 
 
-def test_nothing_is_no_batch_that_failed(world: Fakes) -> None:
+def test_an_empty_batch_does_not_count_as_a_failed_batch(world: Fakes) -> None:
     assert world.consumer().handle_lambda({"Records": []}, remaining_seconds=1) == {"batchItemFailures": []}
 
 
 @pytest.mark.parametrize(
     "ahead,age", [(0, 0), (30, 30), (-5, 0)], ids=["just sent", "half a minute ago", "by a clock that is ahead"]
 )
-def test_the_age_of_a_message_is_never_negative(world: Fakes, ahead: float, age: float) -> None:
+def test_the_message_age_metric_is_never_negative(world: Fakes, ahead: float, age: float) -> None:
     world.send()
     world.clock.advance(ahead)
     world.deliver()
     assert world.telemetry.counts[Metric.MESSAGE_AGE] == pytest.approx(age, abs=0.01)
 
 
-def test_a_message_without_a_time_has_no_age(world: Fakes) -> None:
+def test_no_age_metric_is_emitted_for_a_message_without_a_sent_timestamp(world: Fakes) -> None:
     world.send()
     (record,) = world.queue.lambda_event(world.queue_url)["Records"]
     record["attributes"].pop("SentTimestamp")
@@ -486,7 +490,7 @@ def test_a_message_without_a_time_has_no_age(world: Fakes) -> None:
 
 
 @pytest.mark.parametrize("remaining", [30.0, 60.5])
-def test_a_lease_lasts_until_the_invocation_has_surely_ended(world: Fakes, remaining: float) -> None:
+def test_a_lease_lasts_for_the_remaining_invocation_time_plus_a_margin(world: Fakes, remaining: float) -> None:
     sent = world.send()
     leases = list[float]()
 
@@ -498,7 +502,7 @@ def test_a_lease_lasts_until_the_invocation_has_surely_ended(world: Fakes, remai
     assert leases == pytest.approx([remaining + LEASE_SLACK_SECONDS], abs=0.001)
 
 
-def test_a_mistake_of_our_own_fails_that_message_alone(world: Fakes) -> None:
+def test_an_internal_library_error_fails_only_the_affected_message(world: Fakes) -> None:
     """Here the jitter of the one that fails cannot be drawn."""
     bad, good = world.send(world.envelope(identity="bad")), world.send()
 
@@ -519,7 +523,7 @@ def test_a_mistake_of_our_own_fails_that_message_alone(world: Fakes) -> None:
     assert not world.queue.visibility_changes, "it comes again when the queue's own timeout ends"
 
 
-def test_metrics_are_emitted_once_for_a_batch(world: Fakes) -> None:
+def test_metrics_are_emitted_once_per_batch(world: Fakes) -> None:
     for _ in range(3):
         world.send()
     world.deliver()
@@ -527,7 +531,7 @@ def test_metrics_are_emitted_once_for_a_batch(world: Fakes) -> None:
 
 
 @pytest.mark.parametrize("fifo", [False, True], ids=["standard", "FIFO"])
-def test_a_queue_that_hides_a_little_more_than_twice_as_long_is_worth_a_call(*, fifo: bool) -> None:
+def test_a_visibility_timeout_over_twice_the_lease_is_shortened(*, fifo: bool) -> None:
     """A message whose function crashes is visible again soon."""
     world = Fakes(fifo=fifo)
     world.send()
@@ -536,7 +540,7 @@ def test_a_queue_that_hides_a_little_more_than_twice_as_long_is_worth_a_call(*, 
     assert [change.seconds for change in world.queue.visibility_changes] == [short]
 
 
-def test_a_batch_that_takes_more_than_one_call_keeps_the_queues_timeout(world: Fakes) -> None:
+def test_the_visibility_timeout_is_not_shortened_for_a_batch_of_more_than_ten(world: Fakes) -> None:
     for _ in range(11):
         world.send()
     event = world.queue.lambda_event(world.queue_url, 11)
@@ -546,7 +550,9 @@ def test_a_batch_that_takes_more_than_one_call_keeps_the_queues_timeout(world: F
     assert world.calls("change_visibility") == []
 
 
-def test_a_handler_that_cannot_be_imported_is_tried_again_soon(world: Fakes, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_messages_are_retried_soon_if_the_handler_cannot_be_imported(
+    world: Fakes, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr("claim_check.aws.sqs.SqsQueue", lambda _: world.queue)
     monkeypatch.setattr("claim_check.aws.session.shared", lambda: SimpleNamespace(sqs=None))
     world.queue.create(world.queue_url, visibility_timeout=1080)

@@ -20,7 +20,7 @@ def deliver_with_throttles(times):
     return world.telemetry
 
 
-def test_a_throttled_commit_is_logged_less_and_less_often_but_never_falls_silent():
+def test_a_throttled_commit_keeps_logging_warnings_at_growing_intervals():
     lines = [line for line in deliver_with_throttles(200).lines if line.level == "warning"]
     assert [line.fields["attempts"] for line in lines] == [1, 2, 4, 8, 16, 32, 64, 128, 192]
     assert {line.event for line in lines} == {f"the commit is repeated: {THROTTLED}"}
@@ -28,7 +28,7 @@ def test_a_throttled_commit_is_logged_less_and_less_often_but_never_falls_silent
 
 
 @pytest.mark.parametrize("error", [THROTTLED, TransactionConflict("deadlock")], ids=["commit", "handler"])
-def test_the_line_names_the_message(error):
+def test_the_commit_retry_warning_identifies_the_message(error):
     world = Fakes()
     sent = world.send()
     world.faults.fail("complete", error)
@@ -38,7 +38,7 @@ def test_the_line_names_the_message(error):
     assert named == [sent.sqs_message_id, sent.envelope.message_id, sent.envelope.tenant_id]
 
 
-def test_the_line_of_an_ingester_names_the_object():
+def test_the_commit_retry_warning_of_an_ingester_includes_the_object_key_hash():
     world = IngestWorld()
     record = world.bucket.put("report.csv", b"content")
     world.faults.fail("write_row", THROTTLED)
@@ -48,6 +48,6 @@ def test_the_line_of_an_ingester_names_the_object():
 
 
 @pytest.mark.parametrize("times, counted", [(3, 0), (4, 1), (20, 17)])
-def test_failures_are_counted_if_they_last(times, counted):
+def test_commit_failures_count_toward_the_metric_only_if_they_persist(times, counted):
     """Conflicts that pass at once are normal, and must not cause an alarm."""
     assert deliver_with_throttles(times).counts.get(ErrorCode.UNAVAILABLE, 0) == counted

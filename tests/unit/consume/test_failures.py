@@ -38,7 +38,7 @@ def raising(error):
     ],
     ids=["number", "text", "fraction", "date", "past", "negative", "huge", "no header", "empty", "word", "nan"],
 )
-def test_retry_later_takes_the_header_retry_after(world, seconds, delay):
+def test_retry_later_accepts_the_value_of_a_retry_after_header(world, seconds, delay):
     handler = raising(RetryLater("busy", seconds=seconds() if callable(seconds) else seconds))
     sent = world.send()
     world.deliver(world.consumer(handler))
@@ -49,7 +49,7 @@ def test_retry_later_takes_the_header_retry_after(world, seconds, delay):
 
 
 @pytest.mark.parametrize("tracebacks", [False, True])
-def test_a_traceback_is_logged_only_with_the_setting_and_never_stored(world, tracebacks):
+def test_a_traceback_is_logged_only_when_enabled_and_is_never_stored(world, tracebacks):
     handler = raising(KeyError("secret" + "x" * 10**6))
     sent = world.send()
     world.deliver(world.consumer(handler, tracebacks=tracebacks))
@@ -63,7 +63,7 @@ def test_a_traceback_is_logged_only_with_the_setting_and_never_stored(world, tra
     assert "secret" not in str(world.row(sent))
 
 
-def test_a_test_shows_the_traceback_of_its_handler_once(capsys):
+def test_the_test_helpers_print_a_failing_handlers_traceback_once(capsys):
     run(lambda message, _: message.json()["total"], b"{}")
     printed = capsys.readouterr().err
     assert 'message.json()["total"]' in printed
@@ -73,12 +73,12 @@ def test_a_test_shows_the_traceback_of_its_handler_once(capsys):
     assert "ZeroDivisionError: division by zero" in capsys.readouterr().err
 
 
-def test_a_test_that_succeeds_prints_nothing(capsys):
+def test_the_test_helper_prints_nothing_when_the_handler_succeeds(capsys):
     run(lambda _, tx: tx.put(Table("rows", partition_key="id"), {"id": "1"}))
     assert capsys.readouterr() == ("", "")
 
 
-def test_an_invalid_payload_with_a_code_of_its_own_keeps_its_text():
+def test_an_invalid_payload_subclass_with_a_custom_code_keeps_its_message():
     class InvalidReport(InvalidPayload):
         code = "InvalidReport"
 
@@ -86,18 +86,18 @@ def test_an_invalid_payload_with_a_code_of_its_own_keeps_its_text():
 
 
 @pytest.mark.parametrize("code", ["Paused", "Rerun", "HandlerCrashed", "Processed"])
-def test_a_code_of_the_handler_is_never_a_mark_of_the_library(world, code):
+def test_a_reserved_error_code_from_a_handler_is_recorded_as_handler_failed(world, code):
     sent = world.send()
     world.deliver(world.consumer(raising(type("Own", (ConsumeError,), {"code": code})())))
     assert world.row(sent).last_code == "HandlerFailed"
 
 
-def test_a_handler_can_have_the_code_erased():
+def test_a_handler_may_use_erased_as_a_custom_error_code():
     class Erased(PermanentError):
         code = "Erased"
 
     assert run(raising(Erased())).dead_lettered == "Erased"
 
 
-def test_a_handler_for_postgresql_without_a_database_gets_a_hint():
+def test_using_tx_connection_in_a_test_without_a_database_suggests_the_fix():
     assert "database= to testing.run" in str(run(lambda _, tx: tx.connection, max_attempts=1).error)

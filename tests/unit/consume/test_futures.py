@@ -89,11 +89,11 @@ HANDLERS = {
 
 
 @pytest.mark.parametrize("kind", HANDLERS)
-def test_the_work_is_committed(kind):
+def test_writes_made_by_returned_futures_are_committed(kind):
     assert run(HANDLERS[kind], b"invoice").rows("invoices") == [{"id": "a"}]
 
 
-def test_an_error_in_a_pool_fails_the_message_once_the_other_work_has_ended():
+def test_a_failed_future_fails_the_message_after_the_other_futures_finish():
     other = Late(int)
     with ThreadPoolExecutor(1) as pool:
         result = run(lambda *_: [pool.submit(reject), other], b"invoice")
@@ -101,7 +101,7 @@ def test_an_error_in_a_pool_fails_the_message_once_the_other_work_has_ended():
 
 
 @pytest.mark.parametrize("kind", [Future, asyncio.Future])
-def test_a_failure_advises_against_returning_a_handled_one(kind):
+def test_the_error_from_an_already_failed_future_advises_against_returning_it(kind):
     async def handle():
         failed = kind()
         failed.set_exception(KeyError())
@@ -111,7 +111,7 @@ def test_a_failure_advises_against_returning_a_handled_one(kind):
         synchronous(handle)()
 
 
-def test_the_wait_for_a_task_ends_at_the_deadline():
+def test_waiting_for_an_asyncio_task_stops_at_the_deadline():
     async def handle(_):
         return [asyncio.create_task(asyncio.Event().wait())]
 
@@ -119,7 +119,7 @@ def test_the_wait_for_a_task_ends_at_the_deadline():
         synchronous(handle)(Transaction(Deadline(Runtime(), 0.01)))
 
 
-def test_the_wait_ends_at_the_deadline():
+def test_a_pending_future_is_canceled_at_the_deadline():
     queued = Future()
     with pytest.raises(DeadlineExceeded):
         synchronous(lambda *_: queued)(None, Transaction(Deadline(Runtime(), 0.01)))

@@ -113,7 +113,7 @@ def used_up_before(world: Fakes, sent: Sent) -> None:
 
 @pytest.mark.parametrize("first, second", list(itertools.combinations_with_replacement(ENDINGS, 2)))
 @pytest.mark.usefixtures("no_pools")
-def test_two_workers_on_one_message_in_every_order(first: str, second: str) -> None:
+def test_two_workers_racing_for_a_new_message_are_safe_in_every_interleaving(first: str, second: str) -> None:
     """Whoever is late, and however each ends."""
     assert run_every_order(first, second, nothing_before) > 20
 
@@ -128,7 +128,7 @@ def test_two_workers_on_one_message_in_every_order(first: str, second: str) -> N
     ],
 )
 @pytest.mark.usefixtures("no_pools")
-def test_two_workers_on_a_message_with_a_past_in_every_order(
+def test_two_workers_racing_for_a_retried_message_are_safe_in_every_interleaving(
     before: Callable[[Fakes, Sent], None], first: str, second: str
 ) -> None:
     assert run_every_order(first, second, before) > 20
@@ -138,7 +138,7 @@ def test_two_workers_on_a_message_with_a_past_in_every_order(
 @pytest.mark.parametrize(
     "first, second", [pair for pair in itertools.product(ENDINGS, repeat=2) if EVERYTHING or pair[0] <= pair[1]]
 )
-def test_two_messages_of_one_identity_in_every_order(first: str, second: str) -> None:
+def test_two_workers_with_duplicate_messages_are_safe_in_every_interleaving(first: str, second: str) -> None:
     assert run_every_order(first, second, nothing_before, messages=2) > 20
 
 
@@ -180,7 +180,7 @@ def assert_nothing_is_lost(world: Fakes, sent: Sent) -> None:
 
 
 @pytest.mark.parametrize("handler", ENDINGS.values(), ids=ENDINGS)
-def test_two_consumers_get_one_message_at_once(handler: Handler) -> None:
+def test_two_threads_given_the_same_message_commit_at_most_once(handler: Handler) -> None:
     """The same with real threads."""
     for _ in range(20):
         world = Fakes()
@@ -218,7 +218,7 @@ def zombie(world: Fakes, ending: Handler, meanwhile: Callable[[], object]) -> Ha
 
 @pytest.mark.parametrize("ending", ENDINGS.values(), ids=ENDINGS)
 @pytest.mark.parametrize("other", ENDINGS.values(), ids=[f"the other {name}" for name in ENDINGS])
-def test_a_zombie_changes_nothing(world: Fakes, ending: Handler, other: Handler) -> None:
+def test_a_worker_whose_lease_was_taken_over_changes_nothing(world: Fakes, ending: Handler, other: Handler) -> None:
     """It outlives its lease, another worker takes over and comes to an end, and then the zombie comes to its own."""
     sent = world.send()
     rows: list[InboxRow] = []
@@ -241,7 +241,7 @@ def test_a_zombie_changes_nothing(world: Fakes, ending: Handler, other: Handler)
     assert world.effects(sent) == (other is not permanent)
 
 
-def test_a_zombie_whose_message_nobody_took_over_may_still_commit(world: Fakes) -> None:
+def test_a_worker_with_an_expired_lease_can_commit_if_no_other_took_over(world: Fakes) -> None:
     """The owner's token fences, not the clock: no work is thrown away that nobody else has begun."""
     sent = world.send()
     assert world.deliver(world.consumer(zombie(world, documents, lambda: None))) == []
@@ -255,7 +255,9 @@ def test_a_zombie_whose_message_nobody_took_over_may_still_commit(world: Fakes) 
 @pytest.mark.parametrize("when", ["before", "after"])
 @pytest.mark.parametrize("times", [1, 2, 5])
 @pytest.mark.parametrize("handler", ENDINGS.values(), ids=ENDINGS)
-def test_the_table_does_not_answer(world: Fakes, call: str, when: When, times: int, handler: Handler) -> None:
+def test_an_inbox_outage_neither_loses_a_message_nor_commits_it_twice(
+    world: Fakes, call: str, when: When, times: int, handler: Handler
+) -> None:
     """One effect, or one dead-lettering, however often and wherever an answer is lost."""
     sent = world.send()
     world.faults.fail(call, OUTAGE, when=when, times=times)
@@ -278,7 +280,7 @@ def test_the_table_does_not_answer(world: Fakes, call: str, when: When, times: i
     assert bool(reasons) == (handler is not documents)
 
 
-def test_throttles_of_a_whole_day_dead_letter_nothing(world: Fakes) -> None:
+def test_prolonged_throttling_uses_no_attempts_and_dead_letters_nothing(world: Fakes) -> None:
     """What the infrastructure spoils costs no attempt."""
     sent = world.send()
     for call in itertools.islice(itertools.cycle(["take", "open", "read", "complete"]), 100):
@@ -296,7 +298,7 @@ def test_throttles_of_a_whole_day_dead_letter_nothing(world: Fakes) -> None:
 # --- Redriven, forged -------------------------------------------------------------------------------------------------
 
 
-def test_a_dead_lettered_copy_is_redriven_for_several_rounds(world: Fakes) -> None:
+def test_a_message_redriven_repeatedly_gets_fresh_attempts_each_time(world: Fakes) -> None:
     """Each redrive is a life of its own with attempts of its own; in the last the handler is fixed."""
     sent = world.send()
     for round_number in range(1, 5):
@@ -312,7 +314,7 @@ def test_a_dead_lettered_copy_is_redriven_for_several_rounds(world: Fakes) -> No
     assert world.row(sent).first_seen_at < world.row(sent).updated_at
 
 
-def test_a_copy_that_is_redriven_twice_has_one_effect(world: Fakes) -> None:
+def test_a_dead_letter_redriven_twice_is_committed_once(world: Fakes) -> None:
     """A redrive that dies between its send and its delete."""
     sent = world.send()
     world.deliver(world.consumer(permanent))
@@ -336,7 +338,9 @@ def test_a_copy_that_is_redriven_twice_has_one_effect(world: Fakes) -> None:
         pytest.param({"sha256": "0" * 64}, id="content"),
     ],
 )
-def test_a_forged_message_under_a_real_events_identity(world: Fakes, forgery: dict[str, Any], moment: str) -> None:
+def test_a_forged_message_reusing_a_real_id_is_dead_lettered(
+    world: Fakes, forgery: dict[str, Any], moment: str
+) -> None:
     """What has no claim on an identity never touches its row: the real event is processed all the same."""
     real = world.envelope(identity="real")
     forged = world.envelope(identity="real", **forgery)
@@ -409,7 +413,7 @@ def deliver_to_mortal(world: Fakes, handler: Handler, **options: Any) -> None:
 
 
 @pytest.mark.parametrize("place", range(10))
-def test_a_process_that_dies_of_one_record_never_dead_letters_the_nine_others(world: Fakes, place: int) -> None:
+def test_a_record_that_crashes_the_process_is_the_only_one_dead_lettered(world: Fakes, place: int) -> None:
     """One after the other, the deadly one at any place."""
     sent = [world.send() for _ in range(10)]
     handler = deadly(sent[place].envelope.message_id)
@@ -426,9 +430,7 @@ def test_a_process_that_dies_of_one_record_never_dead_letters_the_nine_others(wo
 
 
 @pytest.mark.parametrize("max_attempts", [2, 5])
-def test_a_process_that_dies_with_ten_records_in_their_handlers_dead_letters_one(
-    world: Fakes, max_attempts: int
-) -> None:
+def test_a_crash_among_ten_concurrent_handlers_dead_letters_only_the_culprit(world: Fakes, max_attempts: int) -> None:
     """Side by side; all ten attempts are left open, and only one of them is to blame."""
     sent = [world.send() for _ in range(10)]
     culprit = sent[4]
@@ -460,7 +462,9 @@ def test_a_process_that_dies_with_ten_records_in_their_handlers_dead_letters_one
 
 
 @pytest.mark.parametrize("concurrency", [1, 4])
-def test_two_deadly_records_in_one_batch(world: Fakes, concurrency: int) -> None:
+def test_two_crashing_records_are_dead_lettered_and_the_rest_of_the_batch_succeeds(
+    world: Fakes, concurrency: int
+) -> None:
     sent = [world.send() for _ in range(10)]
     culprits = {sent[2].envelope.message_id, sent[7].envelope.message_id}
 

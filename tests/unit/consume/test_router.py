@@ -32,7 +32,7 @@ def decorated(handler):
     return traced
 
 
-def test_each_event_reaches_the_handler_of_its_type():
+def test_each_event_is_routed_to_the_handler_for_its_type():
     types = ["OrderPlaced", "OrderCanceled", "Unknown", "OrderChanged"]
     result = run_batch(router, [Event(name, tenant_id="acme", message_id=name, payload=b"") for name in types])
     calls = {row["id"]: row["by"] for row in result.rows("calls")}
@@ -40,12 +40,12 @@ def test_each_event_reaches_the_handler_of_its_type():
     assert result.dead_letters == {"Unknown": ErrorCode.UNSUPPORTED_VERSION}
 
 
-def test_a_route_stays_a_function_of_its_own():
+def test_a_routed_function_can_still_be_used_as_a_standalone_handler():
     assert run(save).rows("calls") == [{"id": "event-1", "by": "save"}]
 
 
 @pytest.mark.parametrize("handler", [router, decorated(router)], ids=["plain", "decorated"])
-def test_an_event_without_a_route_is_dead_lettered_before_its_download(world, handler):
+def test_an_event_without_a_route_is_dead_lettered_before_its_payload_is_downloaded(world, handler):
     sent = world.send()
     world.deliver(world.consumer(handler))
     assert world.dead_lettered() == [(sent.sqs_message_id, ErrorCode.UNSUPPORTED_VERSION)]
@@ -54,7 +54,7 @@ def test_an_event_without_a_route_is_dead_lettered_before_its_download(world, ha
 
 
 @pytest.mark.parametrize("outermost", ["expecting", "on"])
-def test_the_claim_that_a_route_expects_is_compared(world, outermost):
+def test_a_routes_expected_claim_is_checked_in_either_decorator_order(world, outermost):
     own = Router()
     other_claim = expecting(lambda envelope: replace(envelope.payload, sha256="0" * 64))
     inner, outer = (own.on(EVENT_TYPE), other_claim) if outermost == "expecting" else (other_claim, own.on(EVENT_TYPE))
@@ -65,7 +65,7 @@ def test_the_claim_that_a_route_expects_is_compared(world, outermost):
     assert world.calls("open") == []
 
 
-def test_an_error_names_the_line_of_the_route(world):
+def test_a_handler_error_points_to_the_routed_functions_source_line(world):
     own = Router()
     own.on(EVENT_TYPE)(lambda message, _: message.open_text("no such encoding"))
     sent = world.send()
@@ -88,6 +88,6 @@ def generator(*_):
     ],
     ids=["no call", "no type", "bad name", "twice", "generator"],
 )
-def test_mistakes_are_refused_when_the_module_is_loaded(mistake, text):
+def test_an_invalid_route_raises_invalid_setting_when_it_is_defined(mistake, text):
     with pytest.raises(InvalidSetting, match=text):
         mistake()
