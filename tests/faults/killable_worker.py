@@ -26,12 +26,12 @@ from claim_check.consume.inbox import Inbox
 from claim_check.consume.message import Message
 from claim_check.consume.processor import Processor
 from claim_check.dynamodb.transaction import Table, Transaction
-from claim_check.errors import PermanentError
 from claim_check.messages.delivery import from_api
 from claim_check.payloads.objects import OpenedObject
 from claim_check.runtime import Runtime
 from claim_check.settings import ConsumerSettings
 from tests.support.fakes.telemetry import RecordedTelemetry
+from tests.support.handler_errors import Unreadable
 
 STOPPED = "STOPPED"
 
@@ -53,12 +53,6 @@ class Place:
     bucket: str
     inbox: str
     documents: str
-
-
-class Unreadable(PermanentError):
-    """A reason of the handler's own."""
-
-    code = "Unreadable"
 
 
 class Calls:

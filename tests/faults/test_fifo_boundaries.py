@@ -23,7 +23,6 @@ from claim_check.errors import (
     ErrorCode,
     InfrastructureUnavailable,
     InvalidEnvelope,
-    PermanentError,
     PublishError,
     Unavailable,
 )
@@ -33,6 +32,7 @@ from claim_check.publish.producer import Producer, Unpublished
 from claim_check.testing.faults import Crash, When
 from tests.support.effort import boundaries_of, effort, sampled
 from tests.support.fifo_producer import QUEUE_SECONDS, producer
+from tests.support.handler_errors import Unreadable
 from tests.support.harness import EVENT_TYPE, TENANT, Fakes, documents
 
 EVER = 1_000_000
@@ -43,12 +43,6 @@ BLOCKED_ROUNDS = effort(20, sample=MAX_ATTEMPTS)
 """Poison that blocks is mended after the round with this number, counted from 0."""
 SILENT = {"change_visibility"}
 """Calls that answer with what was refused, and never fail."""
-
-
-class Unreadable(PermanentError):
-    """A reason of the handler's own."""
-
-    code = "Unreadable"
 
 
 @dataclass

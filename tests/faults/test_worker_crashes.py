@@ -15,22 +15,17 @@ import pytest
 
 from claim_check.consume.message import Message
 from claim_check.dynamodb.transaction import Transaction
-from claim_check.errors import ErrorCode, PermanentError
+from claim_check.errors import ErrorCode
 from claim_check.metrics import Metric
 from claim_check.testing.faults import Crash, When
 from tests.support.effort import sampled
+from tests.support.handler_errors import Unreadable
 from tests.support.harness import Fakes, Sent, documents
 from tests.support.worker_world import Process, Started, make_worker
 
 pytestmark = pytest.mark.usefixtures("patient_worker")
 
 WHENS: tuple[When, ...] = ("before", "after")
-
-
-class Unreadable(PermanentError):
-    """A reason of the handler's own."""
-
-    code = "Unreadable"
 
 
 @dataclass

@@ -19,7 +19,6 @@ from claim_check.errors import (
     ErrorCode,
     InfrastructureUnavailable,
     InvalidEnvelope,
-    PermanentError,
     PublishError,
     Unavailable,
 )
@@ -32,6 +31,7 @@ from claim_check.publish.producer import Producer, Unpublished
 from claim_check.testing.faults import Crash, Faults, When
 from claim_check.testing.inbox import InMemoryInbox
 from tests.support.effort import boundaries_of
+from tests.support.handler_errors import Unreadable
 from tests.support.harness import BUCKET, DOCUMENTS, EVENT_TYPE, TENANT, Fakes, Sent, documents
 
 EVER = 1_000_000
@@ -41,12 +41,6 @@ LOAD_ITEMS = 7
 BEFORE_SEND_SECONDS = 3600.0
 LARGE = b"a large file, in three parts" * 2
 """What the producer here uploads in parts; all else is smaller."""
-
-
-class Unreadable(PermanentError):
-    """A reason of the handler's own."""
-
-    code = "Unreadable"
 
 
 def handler(message: Message, tx: Transaction) -> None:

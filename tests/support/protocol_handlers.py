@@ -8,7 +8,6 @@ from claim_check.consume.message import Message
 from claim_check.consume.processor import Handler
 from claim_check.dynamodb.transaction import Transaction
 from claim_check.errors import (
-    PermanentError,
     Unavailable,
 )
 from tests.support.harness import (
@@ -22,12 +21,6 @@ OUTAGE = Unavailable("the service did not answer")
 
 
 EVER = 1_000_000
-
-
-class Unreadable(PermanentError):
-    """A reason of the handler's own."""
-
-    code = "Unreadable"
 
 
 def ignoring(message: Message, tx: Transaction) -> None:

@@ -26,6 +26,7 @@ from claim_check.metrics import Metric
 from claim_check.retry import Backoff
 from claim_check.settings import PayloadAccess
 from claim_check.testing.faults import Crash
+from tests.support.handler_errors import Unreadable
 from tests.support.harness import (
     REMAINING_SECONDS,
     VISIBILITY_SECONDS,
@@ -36,7 +37,6 @@ from tests.support.harness import (
 )
 from tests.support.protocol_handlers import (
     OUTAGE,
-    Unreadable,
     broken,
     failing_late,
     record,

@@ -28,6 +28,7 @@ from claim_check.testing.faults import Crash
 from claim_check.wire_format import ATTRIBUTE_PAYLOAD_SIZE
 from tests.support.canary import Canary
 from tests.support.foreign_world import FOREIGN_BUCKET, pointer, size
+from tests.support.handler_errors import Unreadable
 from tests.support.harness import BUCKET, DOCUMENTS, EVENT_TYPE, TENANT, TTL_SECONDS, Fakes, chunks
 
 TRACE_ID = "1-6b0ce1e3-8c6d02daab7cd9289efa3c10"
@@ -251,12 +252,6 @@ def _declared(error: Callable[[str], errors.ConsumeError]) -> Make:
         return handle, {}
 
     return make
-
-
-class Unreadable(errors.PermanentError):
-    """A handler's own."""
-
-    code = "Unreadable"
 
 
 def _own(world: Told) -> tuple[Handler, dict[str, Any]]:

@@ -20,7 +20,6 @@ from claim_check.errors import (
     ErrorCode,
     InfrastructureUnavailable,
     InvalidEvent,
-    PermanentError,
     PublishError,
     Unavailable,
 )
@@ -35,6 +34,7 @@ from claim_check.retry import DEDUPLICATION_SECONDS, LONGEST_CALL_SECONDS, Backo
 from claim_check.testing.faults import Crash
 from claim_check.testing.queue import StoredMessage
 from tests.support.fifo_producer import QUEUE_SECONDS, producer
+from tests.support.handler_errors import Unreadable
 from tests.support.harness import (
     EVENT_TYPE,
     REMAINING_SECONDS,
@@ -49,12 +49,6 @@ from tests.support.harness import (
 BATCH = SQS_MAX_BATCH_ENTRIES
 
 SHORT_SECONDS = int(REMAINING_SECONDS) + LEASE_SLACK_SECONDS
-
-
-class Unreadable(PermanentError):
-    """A reason of the handler's own."""
-
-    code = "Unreadable"
 
 
 @pytest.fixture

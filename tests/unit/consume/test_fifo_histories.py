@@ -25,7 +25,7 @@ from claim_check.consume.batch import Consumer
 from claim_check.consume.message import Message
 from claim_check.consume.outcomes import Outcome, Reading
 from claim_check.dynamodb.transaction import Transaction
-from claim_check.errors import InfrastructureUnavailable, PermanentError, Unavailable
+from claim_check.errors import InfrastructureUnavailable, Unavailable
 from claim_check.messages.envelope import Envelope, decode
 from claim_check.messages.event import Event
 from claim_check.publish import batching as packing
@@ -35,6 +35,7 @@ from claim_check.testing.faults import Crash
 from claim_check.testing.inbox import InMemoryInbox
 from tests.support.effort import effort
 from tests.support.fifo_producer import QUEUE_SECONDS, producer
+from tests.support.handler_errors import Unreadable
 from tests.support.harness import EVENT_TYPE, REMAINING_SECONDS, TENANT, Fakes, documents
 from tests.support.serial_executor import HereAndNow
 
@@ -54,12 +55,6 @@ ROUNDS: Final = 400
 MODES: Final = ["good"] * 6 + ["flaky", "fails", "poison"]
 LONG_SECONDS: Final = 400
 """Past the deduplication interval of SQS."""
-
-
-class Unreadable(PermanentError):
-    """A reason of the handler's own."""
-
-    code = "Unreadable"
 
 
 @dataclass

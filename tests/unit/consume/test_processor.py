@@ -35,6 +35,7 @@ from claim_check.tables import InboxState, dead_letter_key
 from claim_check.testing.faults import Crash, When
 from claim_check.testing.inbox import InMemoryInbox
 from claim_check.wire_format import ATTRIBUTE_DEAD_LETTERED, ATTRIBUTE_REDRIVE, TEST_PREFIX
+from tests.support.handler_errors import Unreadable
 from tests.support.harness import (
     EVENT_TYPE,
     REMAINING_SECONDS,
@@ -48,7 +49,6 @@ from tests.support.harness import (
 from tests.support.protocol_handlers import (
     EVER,
     OUTAGE,
-    Unreadable,
     broken,
     failing_late,
     failing_until_dead_lettered,

@@ -15,13 +15,14 @@ from claim_check.consume.inbox import InboxRow
 from claim_check.consume.message import Message
 from claim_check.consume.processor import Handler
 from claim_check.dynamodb.transaction import Transaction
-from claim_check.errors import ErrorCode, InfrastructureUnavailable, PermanentError, Unavailable
+from claim_check.errors import ErrorCode, InfrastructureUnavailable, Unavailable
 from claim_check.messages.delivery import Delivery
 from claim_check.messages.envelope import encode
 from claim_check.metrics import Metric
 from claim_check.runtime import Deadline
 from claim_check.testing.faults import Crash, When
 from tests.support.effort import EVERYTHING
+from tests.support.handler_errors import Unreadable
 from tests.support.harness import REMAINING_SECONDS, VISIBILITY_SECONDS, Fakes, Sent, documents
 from tests.support.interleaving import Play, Script, SteppedFaults, every_interleaving, perform
 from tests.support.serial_executor import HereAndNow
@@ -31,12 +32,6 @@ pytestmark = pytest.mark.slow
 EVER = 1_000_000
 OUTAGE = Unavailable("the service did not answer")
 LEASE_SECONDS = REMAINING_SECONDS + 5
-
-
-class Unreadable(PermanentError):
-    """A reason of the handler's own."""
-
-    code = "Unreadable"
 
 
 @pytest.fixture

@@ -16,20 +16,15 @@ from hypothesis.stateful import Bundle, RuleBasedStateMachine, invariant, rule
 from claim_check.consume.inbox import InboxRow
 from claim_check.consume.message import Message
 from claim_check.dynamodb.transaction import Transaction
-from claim_check.errors import ErrorCode, InfrastructureUnavailable, PermanentError, Unavailable
+from claim_check.errors import ErrorCode, InfrastructureUnavailable, Unavailable
 from claim_check.messages.envelope import Envelope, encode
 from claim_check.testing.faults import Crash, When
 from tests.support.effort import effort
+from tests.support.handler_errors import Unreadable
 from tests.support.harness import REMAINING_SECONDS, Fakes, documents
 
 EVER = 1_000_000
 MAX_ATTEMPTS = 4
-
-
-class Unreadable(PermanentError):
-    """A reason of the handler's own."""
-
-    code = "Unreadable"
 
 
 @dataclass(frozen=True)

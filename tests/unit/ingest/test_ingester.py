@@ -18,7 +18,6 @@ from claim_check.errors import (
     CommitFailed,
     ErrorCode,
     InfrastructureUnavailable,
-    PermanentError,
     PublishError,
     Unavailable,
 )
@@ -30,6 +29,7 @@ from claim_check.metrics import Metric
 from claim_check.payloads.verified_stream import VerifiedStream
 from claim_check.testing.faults import Crash, When
 from tests.support.fakes.ingest import BUCKET, FakeBucket, etag_of
+from tests.support.handler_errors import Unreadable
 from tests.support.ingest_world import DLQ, QUEUE, TARGET, TOMBSTONE_SECONDS, IngestWorld, apply_put
 
 KEY = "in/a b+é.txt"
@@ -535,12 +535,6 @@ def test_a_crash_at_any_call_still_applies_the_change_exactly_once(world: Ingest
 
 
 # --- Failures -------------------------------------------------------------------------------------------------------
-
-
-class Unreadable(PermanentError):
-    """A reason of the handler's own."""
-
-    code = "Unreadable"
 
 
 def dead_lettered(world: IngestWorld) -> list[tuple[str, str]]:

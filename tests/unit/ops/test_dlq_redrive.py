@@ -14,7 +14,7 @@ from claim_check.consume.message import Message
 from claim_check.dead_letters.archive import ArchivedMessage
 from claim_check.dead_letters.messages import redrive_deduplication_id, redriven_copy
 from claim_check.dynamodb.transaction import Transaction
-from claim_check.errors import AccessDenied, ErrorCode, PermanentError, PublishError, Unavailable
+from claim_check.errors import AccessDenied, ErrorCode, PublishError, Unavailable
 from claim_check.limits import KIB, SQS_MAX_MESSAGE_BYTES
 from claim_check.messages.delivery import Delivery, MessageAttribute
 from claim_check.messages.envelope import Claim, encode
@@ -26,6 +26,7 @@ from claim_check_ops.dlq.planner import RedrivePlanner
 from claim_check_ops.selection import Selection
 from tests.support.dlq_world import DAY, DLQ_SECONDS, SOURCE_SECONDS, DlqWorld, broken
 from tests.support.fakes.archive import FakeArchive
+from tests.support.handler_errors import Unreadable
 from tests.support.harness import BUCKET, TTL_SECONDS, documents
 
 
@@ -415,12 +416,6 @@ def test_the_canary_has_the_most_common_reason_and_event_type(*, ordered: bool) 
 def unreadable(_message: Message, _tx: Transaction) -> None:
     """Refuse a message for good."""
     raise Unreadable
-
-
-class Unreadable(PermanentError):
-    """The payload is no document."""
-
-    code = "Unreadable"
 
 
 def test_redrive_stops_once_more_than_max_failures_copies_fail(world: DlqWorld) -> None:
