@@ -104,7 +104,7 @@ def naively(event: Mapping[str, Any], bad: str) -> dict[str, Any]:
     return {"batchItemFailures": [{"itemIdentifier": one} for one in failed]}
 
 
-def test_counter_example_a_tail_that_is_only_reported_goes_to_the_dlq_with_its_head(fifo: Fakes) -> None:
+def test_without_the_library_sqs_dead_letters_the_whole_group_behind_a_poison_message(fifo: Fakes) -> None:
     fifo.queue.create(fifo.queue_url, visibility_timeout=VISIBILITY_SECONDS, dlq=fifo.dlq_url, max_receive_count=3)
     send(fifo, "bad", "b", "c", "d")
     for _ in range(4):
@@ -117,7 +117,7 @@ def test_counter_example_a_tail_that_is_only_reported_goes_to_the_dlq_with_its_h
 
 
 @pytest.mark.parametrize("error", [Unreadable(), RuntimeError()], ids=["for good", "every time"])
-def test_the_same_group_on_the_same_queue_loses_only_its_poison(fifo: Fakes, error: Exception) -> None:
+def test_only_the_poison_message_of_a_group_is_dead_lettered(fifo: Fakes, error: Exception) -> None:
     fifo.queue.create(fifo.queue_url, visibility_timeout=VISIBILITY_SECONDS, dlq=fifo.dlq_url, max_receive_count=3)
     bad, *_ = send(fifo, "bad", "b", "c", "d")
     fifo.settle(lambda: fifo.consumer(failing("bad", error=error), max_attempts=3))
@@ -126,7 +126,7 @@ def test_the_same_group_on_the_same_queue_loses_only_its_poison(fifo: Fakes, err
 
 
 @pytest.mark.parametrize("allowed", [False, True], ids=["as on a standard queue", "as on a FIFO queue"])
-def test_a_follower_behind_many_failing_ones_needs_a_higher_backstop(fifo: Fakes, allowed: bool) -> None:  # noqa: FBT001 - a parameter
+def test_a_message_behind_many_failing_ones_needs_a_higher_max_receive_count(fifo: Fakes, allowed: bool) -> None:  # noqa: FBT001 - a parameter
     """SQS counts a receive of the follower for every attempt at each of the nine before it."""
     attempts = 8
     backstop = retry.receive_count_for(Backoff(), attempts_ahead=attempts if allowed else 0)
@@ -139,12 +139,12 @@ def test_a_follower_behind_many_failing_ones_needs_a_higher_backstop(fifo: Fakes
     assert applied(fifo) == (["good"] if allowed else [])
 
 
-def test_the_backstop_on_fifo_leaves_room_for_an_outage_behind_nine_failing_ones() -> None:
+def test_max_receive_count_allows_for_nine_failing_messages_ahead_plus_an_outage() -> None:
     standard, attempts = retry.receive_count_for(Backoff()), DEFAULT_MAX_ATTEMPTS
     assert retry.receive_count_for(Backoff(), attempts_ahead=attempts) == standard + (BATCH - 1) * attempts
 
 
-def test_the_head_comes_first_again_and_the_tail_behind_it(fifo: Fakes) -> None:
+def test_a_failed_message_is_retried_before_the_rest_of_its_group(fifo: Fakes) -> None:
     send(fifo, "a", "b", "c")
     order: list[str] = []
 
@@ -157,7 +157,7 @@ def test_the_head_comes_first_again_and_the_tail_behind_it(fifo: Fakes) -> None:
     assert order == ["a", "a", "a", "b", "c"]
 
 
-def test_the_tail_loses_no_attempt_however_often_its_head_fails(fifo: Fakes) -> None:
+def test_messages_waiting_behind_a_failing_one_use_no_attempts(fifo: Fakes) -> None:
     head, tail, last = send(fifo, "head", "tail", "last")
     for _ in range(4):
         fifo.deliver(fifo.consumer(failing("head")))
@@ -170,7 +170,7 @@ def test_the_tail_loses_no_attempt_however_often_its_head_fails(fifo: Fakes) -> 
     assert applied(fifo) == ["tail", "last"]
 
 
-def test_head_and_tail_are_hidden_in_one_call_for_the_same_time(fifo: Fakes) -> None:
+def test_a_failed_message_and_its_followers_get_the_same_visibility_in_one_call(fifo: Fakes) -> None:
     send(fifo, "a", "head", "b", "c")
     fifo.deliver(fifo.consumer(failing("head")))
     assert fifo.calls("change_visibility") == ["change_visibility"]
@@ -179,14 +179,14 @@ def test_head_and_tail_are_hidden_in_one_call_for_the_same_time(fifo: Fakes) -> 
     assert [change.receipt_handle for change in fifo.queue.visibility_changes] == hidden
 
 
-def test_the_group_is_not_blocked_for_the_queues_own_timeout(fifo: Fakes) -> None:
+def test_a_failed_group_is_retried_after_the_backoff_not_the_visibility_timeout(fifo: Fakes) -> None:
     """FIELD: aws/aws-dotnet-messaging#150, awspring/spring-cloud-aws#1415."""
     head, _ = send(fifo, "head", "tail")
     fifo.deliver(fifo.consumer(failing("head")))
     assert fifo.hidden(head.sqs_message_id) <= Backoff().ceiling(1) < VISIBILITY_SECONDS
 
 
-def test_what_stands_behind_a_failure_is_reported_and_never_deleted(fifo: Fakes) -> None:
+def test_messages_behind_a_failure_are_reported_as_failed_and_stay_queued(fifo: Fakes) -> None:
     """FIELD: aws/aws-dotnet-messaging#174."""
     sent = send(fifo, "head", "tail")
     failed = fifo.deliver(fifo.consumer(failing("head")))
@@ -194,7 +194,7 @@ def test_what_stands_behind_a_failure_is_reported_and_never_deleted(fifo: Fakes)
     assert len(fifo.queued()) == 2
 
 
-def test_a_refused_visibility_change_breaks_no_order(fifo: Fakes) -> None:
+def test_order_is_preserved_if_sqs_rejects_a_visibility_change(fifo: Fakes) -> None:
     head, _, _ = send(fifo, "head", "b", "c")
     consumer = fifo.consumer(failing("head"))
     event = fifo.queue.lambda_event(fifo.queue_url)
@@ -207,7 +207,7 @@ def test_a_refused_visibility_change_breaks_no_order(fifo: Fakes) -> None:
     assert applied(fifo) == ["head", "b", "c"]
 
 
-def test_one_groups_failure_is_not_remembered_in_the_next_invocation(fifo: Fakes) -> None:
+def test_a_group_failure_does_not_carry_over_to_the_next_invocation(fifo: Fakes) -> None:
     """FIELD: aws-powertools/powertools-lambda-typescript#3673; one process, many invocations."""
     send(fifo, "head", "tail")
     fails = [True]
@@ -225,7 +225,7 @@ def test_one_groups_failure_is_not_remembered_in_the_next_invocation(fifo: Fakes
     assert applied(fifo) == ["head", "tail"]
 
 
-def test_a_duplicate_of_what_is_done_does_not_stop_its_group(fifo: Fakes) -> None:
+def test_a_duplicate_of_a_completed_message_does_not_stop_its_group(fifo: Fakes) -> None:
     first, *_ = send(fifo, "a")
     fifo.deliver()
     fifo.send(first.envelope, group="g-1")
@@ -234,7 +234,7 @@ def test_a_duplicate_of_what_is_done_does_not_stop_its_group(fifo: Fakes) -> Non
     assert applied(fifo) == ["a", "b"]
 
 
-def test_records_without_a_group_are_one_lane(fifo: Fakes) -> None:
+def test_records_without_a_group_id_are_treated_as_one_group(fifo: Fakes) -> None:
     """AWS always names the group; should it be missing, order is kept rather than guessed."""
     send(fifo, "a", group="g-1")
     send(fifo, "b", group="g-2")
@@ -245,7 +245,7 @@ def test_records_without_a_group_are_one_lane(fifo: Fakes) -> None:
     assert len(answer["batchItemFailures"]) == 2
 
 
-def test_other_groups_go_on_side_by_side_while_one_fails(fifo: Fakes) -> None:
+def test_other_groups_keep_running_concurrently_while_one_fails(fifo: Fakes) -> None:
     """FIELD: aws-powertools/powertools-lambda-python#1927."""
     barrier = threading.Barrier(3, timeout=60)
 
@@ -264,7 +264,7 @@ def test_other_groups_go_on_side_by_side_while_one_fails(fifo: Fakes) -> None:
     assert applied(fifo).index("b1") < applied(fifo).index("b2")
 
 
-def test_a_group_that_waits_for_its_head_does_not_hold_up_the_next_batch(fifo: Fakes) -> None:
+def test_a_group_awaiting_a_retry_does_not_delay_other_groups_in_the_next_batch(fifo: Fakes) -> None:
     send(fifo, "head", "tail", group="a")
     fifo.deliver(fifo.consumer(failing("head")))
     send(fifo, "late", group="a")
@@ -275,7 +275,7 @@ def test_a_group_that_waits_for_its_head_does_not_hold_up_the_next_batch(fifo: F
     assert applied(fifo) == ["other", "head", "tail", "late"]
 
 
-def test_a_possibly_crashing_message_in_the_middle_runs_at_the_end_with_what_follows_it(fifo: Fakes) -> None:
+def test_a_message_suspected_of_a_crash_runs_last_along_with_its_followers(fifo: Fakes) -> None:
     _, crashing, _ = send(fifo, "a", "crashing", "c", group="g-1")
     send(fifo, "x", "y", group="g-2")
     fifo.seed_row(crashing, "IN_PROGRESS", lease_until=fifo.clock.now() - 1)
@@ -283,7 +283,7 @@ def test_a_possibly_crashing_message_in_the_middle_runs_at_the_end_with_what_fol
     assert applied(fifo) == ["a", "x", "y", "crashing", "c"]
 
 
-def test_a_possibly_crashing_message_that_kills_its_process_again_costs_nobody_else_anything(fifo: Fakes) -> None:
+def test_a_message_that_crashes_again_uses_no_attempts_of_other_messages(fifo: Fakes) -> None:
     crashing, follower = send(fifo, "crashing", "b", group="g-1")
     (other,) = send(fifo, "x", group="g-2")
     fifo.seed_row(crashing, "IN_PROGRESS", lease_until=fifo.clock.now() - 1)
@@ -298,7 +298,7 @@ def test_a_possibly_crashing_message_that_kills_its_process_again_costs_nobody_e
     assert fifo.row(follower).attempts == 1
 
 
-def test_time_that_ends_in_the_middle_of_a_group_hands_the_rest_back_as_one(fifo: Fakes) -> None:
+def test_running_out_of_time_mid_group_defers_the_remaining_messages_together(fifo: Fakes) -> None:
     _, _, third, fourth = send(fifo, "a", "b", "c", "d")
 
     def handler(message: Message, tx: Transaction) -> None:
@@ -313,9 +313,7 @@ def test_time_that_ends_in_the_middle_of_a_group_hands_the_rest_back_as_one(fifo
     assert fifo.telemetry.counts[Metric.DEFERRED] == 2
 
 
-def test_a_handler_that_does_not_end_in_time_keeps_its_group_in_order(
-    fifo: Fakes, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_order_is_preserved_when_a_handler_overruns_the_deadline(fifo: Fakes, monkeypatch: pytest.MonkeyPatch) -> None:
     """Threads cannot be killed: nothing of the group is answered for, nothing behind it starts."""
     go_on, threads = threading.Event(), []
     sent = send(fifo, "slow", "b")
@@ -338,7 +336,7 @@ def test_a_handler_that_does_not_end_in_time_keeps_its_group_in_order(
     assert applied(fifo) == ["slow", "b"]
 
 
-def test_a_lost_lease_at_the_head_touches_nothing_of_its_group(fifo: Fakes) -> None:
+def test_losing_the_first_messages_lease_leaves_the_groups_visibility_unchanged(fifo: Fakes) -> None:
     head, tail = send(fifo, "head", "tail")
     fifo.faults.on("open", lambda: fifo.seed_row(head, "IN_PROGRESS", owner="thief", lease_until=1e12))
     assert len(fifo.deliver()) == 2
@@ -347,7 +345,7 @@ def test_a_lost_lease_at_the_head_touches_nothing_of_its_group(fifo: Fakes) -> N
     assert fifo.hidden(head.sqs_message_id) == fifo.hidden(tail.sqs_message_id) == VISIBILITY_SECONDS
 
 
-def test_a_group_whose_head_is_leased_elsewhere_waits_for_that_lease_as_one(fifo: Fakes) -> None:
+def test_a_whole_group_waits_while_its_first_message_is_leased_elsewhere(fifo: Fakes) -> None:
     head, tail = send(fifo, "head", "tail")
     fifo.seed_row(head, "IN_PROGRESS", lease_until=fifo.clock.now() + 77)
     fifo.deliver()
@@ -355,7 +353,7 @@ def test_a_group_whose_head_is_leased_elsewhere_waits_for_that_lease_as_one(fifo
     assert fifo.row(head).attempts == 1
 
 
-def test_a_batch_has_one_call_that_shortens_its_visibility(fifo: Fakes) -> None:
+def test_the_visibility_timeout_of_a_batch_is_shortened_in_one_call(fifo: Fakes) -> None:
     sent = send(fifo, "a", "b") + send(fifo, "x", group="g-2")
     fifo.deliver(fifo.consumer(visibility_seconds=QUEUE_SECONDS), remaining=REMAINING_SECONDS - 0.5)
     assert fifo.faults.count("change_visibility") == 1
@@ -365,20 +363,20 @@ def test_a_batch_has_one_call_that_shortens_its_visibility(fifo: Fakes) -> None:
 @pytest.mark.parametrize(
     "visibility", [0, 1, SHORT_SECONDS, MUCH_LONGER * SHORT_SECONDS], ids=["unknown", "tiny", "as long", "not much"]
 )
-def test_no_call_is_spent_where_the_queues_timeout_is_not_much_longer(fifo: Fakes, visibility: int) -> None:
+def test_the_visibility_timeout_is_not_shortened_if_it_is_already_short(fifo: Fakes, visibility: int) -> None:
     send(fifo, "a")
     fifo.deliver(fifo.consumer(visibility_seconds=visibility))
     assert fifo.calls("change_visibility") == []
 
 
-def test_no_time_left_is_a_value_and_shortens_to_the_slack(fifo: Fakes) -> None:
+def test_zero_remaining_time_shortens_visibility_to_the_lease_margin(fifo: Fakes) -> None:
     (sent,) = send(fifo, "a")
     fifo.deliver(fifo.consumer(visibility_seconds=QUEUE_SECONDS), remaining=0.0)
     assert fifo.queue.visibility_changes[0].seconds == LEASE_SLACK_SECONDS
     assert fifo.key(sent.envelope) not in fifo.table.rows
 
 
-def test_a_crash_costs_the_rest_of_the_invocation_not_the_queues_timeout(fifo: Fakes) -> None:
+def test_after_a_crash_the_group_is_redelivered_without_waiting_for_the_queue_timeout(fifo: Fakes) -> None:
     fifo.queue.create(fifo.queue_url, visibility_timeout=QUEUE_SECONDS)
     head, _ = send(fifo, "head", "tail")
     with pytest.raises(Crash):
@@ -390,7 +388,7 @@ def test_a_crash_costs_the_rest_of_the_invocation_not_the_queues_timeout(fifo: F
     assert applied(fifo) == ["head", "tail"]
 
 
-def test_after_a_refused_shortening_the_batch_is_handled_all_the_same(fifo: Fakes) -> None:
+def test_a_batch_is_processed_even_if_shortening_its_visibility_fails(fifo: Fakes) -> None:
     send(fifo, "a", "b")
     event = fifo.queue.lambda_event(fifo.queue_url)
     fifo.queue.refuse_handles = {record["receiptHandle"]: 9 for record in event["Records"]}
@@ -413,7 +411,7 @@ def test_a_dead_lettered_copy_keeps_its_group_and_gets_a_fresh_deduplication_id(
     assert applied(fifo) == ["b"]
 
 
-def test_dead_lettered_twice_within_five_minutes_is_two_copies(fifo: Fakes) -> None:
+def test_a_message_dead_lettered_again_after_a_redrive_gets_a_new_deduplication_id(fifo: Fakes) -> None:
     """An id of the event's own would be swallowed the second time."""
     send(fifo, "bad")
     found = []
@@ -424,7 +422,7 @@ def test_dead_lettered_twice_within_five_minutes_is_two_copies(fifo: Fakes) -> N
     assert len({copy.message.deduplication_id for copy in found}) == 2
 
 
-def test_a_copy_whose_answer_was_lost_is_one_copy_within_five_minutes(fifo: Fakes) -> None:
+def test_a_dlq_send_retried_after_a_lost_response_is_deduplicated(fifo: Fakes) -> None:
     """FIELD: awsdocs/amazon-sqs-developer-guide#54 - SQS's own move uses the message id, too."""
     bad, *_ = send(fifo, "bad", "b")
     fifo.faults.fail("send_batch", Unavailable("no answer"), when="after")
@@ -433,7 +431,7 @@ def test_a_copy_whose_answer_was_lost_is_one_copy_within_five_minutes(fifo: Fake
     assert applied(fifo) == ["b"]
 
 
-def test_nothing_overtakes_a_head_whose_copy_the_dlq_did_not_take(fifo: Fakes) -> None:
+def test_a_group_waits_until_its_poison_message_reaches_the_dlq(fifo: Fakes) -> None:
     bad, *_ = send(fifo, "bad", "b")
     fifo.faults.fail("send_batch", Unavailable("no answer"), times=3)
     for _ in range(3):
@@ -446,7 +444,7 @@ def test_nothing_overtakes_a_head_whose_copy_the_dlq_did_not_take(fifo: Fakes) -
     assert applied(fifo) == ["b"]
 
 
-def test_a_head_whose_copy_the_dlq_refuses_takes_nothing_with_it(fifo: Fakes) -> None:
+def test_only_the_poison_message_ends_up_in_the_dlq_if_sending_to_it_is_denied(fifo: Fakes) -> None:
     """A permission is missing: SQS itself moves the message in the end, and those behind it must not follow."""
     fifo.queue.create(fifo.queue_url, visibility_timeout=VISIBILITY_SECONDS, dlq=fifo.dlq_url, max_receive_count=5)
     good = [f"good-{number}" for number in range(2 * BATCH)]
@@ -463,7 +461,7 @@ def blocking(world: Fakes, handler: Handler = documents, **rules: Any) -> Consum
     return world.consumer(handler, dead_letter=False, **rules)
 
 
-def test_a_poison_message_blocks_its_group_alone_and_is_counted(fifo: Fakes) -> None:
+def test_in_block_mode_a_poison_message_blocks_only_its_group_and_emits_a_metric(fifo: Fakes) -> None:
     send(fifo, "bad", "b")
     send(fifo, "x", group="g-2")
     fifo.deliver(blocking(fifo, failing("bad", error=Unreadable())))
@@ -481,7 +479,7 @@ def test_a_failing_message_counts_as_blocking_once_its_retries_are_used_up(fifo:
         fifo.pass_time()
 
 
-def test_what_cannot_even_be_decoded_blocks_and_is_counted_each_time(fifo: Fakes) -> None:
+def test_in_block_mode_a_malformed_message_emits_group_blocked_on_every_delivery(fifo: Fakes) -> None:
     fifo.send_body("{", group="g-1")
     send(fifo, "b")
     for times in (1, 2):
@@ -491,7 +489,7 @@ def test_what_cannot_even_be_decoded_blocks_and_is_counted_each_time(fifo: Fakes
     assert applied(fifo) == []
 
 
-def test_a_message_that_kills_every_process_is_counted_before_it_kills_the_next(fifo: Fakes) -> None:
+def test_group_blocked_is_emitted_before_a_repeatedly_crashing_handler_runs(fifo: Fakes) -> None:
     """What a dying process only counted is lost with it, and the group would be blocked in silence."""
     send(fifo, "bad", "b")
     for _ in range(5):
@@ -506,13 +504,13 @@ def test_a_message_that_kills_every_process_is_counted_before_it_kills_the_next(
     assert applied(fifo) == ["bad", "b"]
 
 
-def test_nothing_counts_as_blocking_where_it_can_be_dead_lettered(fifo: Fakes) -> None:
+def test_group_blocked_is_not_emitted_when_dead_lettering_is_enabled(fifo: Fakes) -> None:
     send(fifo, "bad", "b")
     fifo.settle(lambda: fifo.consumer(failing("bad"), max_attempts=2))
     assert Metric.GROUP_BLOCKED not in fifo.telemetry.counts
 
 
-def test_a_blocked_group_goes_on_in_order_once_the_cause_is_fixed(fifo: Fakes) -> None:
+def test_a_blocked_group_resumes_in_order_once_the_cause_is_fixed(fifo: Fakes) -> None:
     send(fifo, "bad", "b")
     for _ in range(12):
         fifo.deliver(blocking(fifo, failing("bad", error=Unreadable())))
@@ -523,7 +521,7 @@ def test_a_blocked_group_goes_on_in_order_once_the_cause_is_fixed(fifo: Fakes) -
     assert not fifo.queued()
 
 
-def test_a_blocked_group_is_looked_at_again_at_least_every_quarter_of_an_hour(fifo: Fakes) -> None:
+def test_a_blocked_group_is_retried_at_least_every_15_minutes(fifo: Fakes) -> None:
     """What the alarm on blocked groups relies on: some attempt falls into every half hour."""
     (bad,) = send(fifo, "bad")
     for _ in range(30):
@@ -532,7 +530,7 @@ def test_a_blocked_group_is_looked_at_again_at_least_every_quarter_of_an_hour(fi
         fifo.pass_time()
 
 
-def test_a_row_that_was_being_dead_lettered_is_taken_up_again_where_nothing_may_be_dead_lettered(fifo: Fakes) -> None:
+def test_a_half_dead_lettered_message_is_processed_after_switching_to_block_mode(fifo: Fakes) -> None:
     """A deployment may turn `dead-letter` into `block` while a dead-lettering was left half done."""
     bad, _ = send(fifo, "bad", "b")
     fifo.seed_row(bad, "DEAD_LETTERING", lease_until=0.0, attempts=0, attempts_spent=5, last_code="Unreadable")
@@ -598,7 +596,7 @@ def test_a_retry_within_five_minutes_is_one_message_and_later_one_effect(
     assert applied(fifo) == ["m-1"], "a retry that came too late for SQS is what the inbox is for"
 
 
-def test_the_deduplication_id_survives_offloading(fifo: Fakes) -> None:
+def test_the_deduplication_id_is_the_same_for_inline_and_s3_payloads(fifo: Fakes) -> None:
     """The same event, once inside the message and once in S3, is the same to SQS."""
     producer(fifo).publish(movement("m-1"))
     producer(fifo, inline="never").publish(movement("m-1"))
@@ -606,13 +604,13 @@ def test_the_deduplication_id_survives_offloading(fifo: Fakes) -> None:
     assert len(fifo.queued()) == 1
 
 
-def test_every_entry_names_its_group_and_an_explicit_deduplication_id(fifo: Fakes) -> None:
+def test_every_published_message_has_a_group_id_and_a_deduplication_id(fifo: Fakes) -> None:
     producer(fifo).publish_batch([movement(f"m-{number}", group_id=f"g-{number % 3}") for number in range(12)])
     assert len(outgoing(fifo)) == 12
     assert all(message.group_id and message.deduplication_id for message in outgoing(fifo))
 
 
-def test_the_deduplication_id_covers_tenant_identity_and_content_and_nothing_else(fifo: Fakes) -> None:
+def test_the_deduplication_id_depends_only_on_tenant_identity_and_content(fifo: Fakes) -> None:
     same = {"tenant_id": "t-1", "idempotency_key": "k"}
     others: list[dict[str, Any]] = [
         {"tenant_id": "t-2"},
@@ -628,7 +626,7 @@ def test_the_deduplication_id_covers_tenant_identity_and_content_and_nothing_els
     assert len(set(ids)) == 1 + len(others)
 
 
-def test_other_content_under_a_known_identity_reaches_the_consumer_as_a_conflict(fifo: Fakes) -> None:
+def test_reusing_a_message_id_with_different_content_is_dead_lettered_as_a_conflict(fifo: Fakes) -> None:
     producer(fifo).publish(movement("m-1"))
     producer(fifo).publish(replace(movement("m-1"), payload=b'{"cents":2}'))
     assert len(fifo.queued()) == 2
@@ -648,13 +646,13 @@ def test_group_ids_are_1_to_128_characters() -> None:
 
 
 @pytest.mark.parametrize("group_id", ["g", "x" * 128])
-def test_a_message_has_the_group_of_its_tenant(fifo: Fakes, group_id: str) -> None:
+def test_the_message_group_id_is_scoped_to_the_tenant(fifo: Fakes, group_id: str) -> None:
     producer(fifo).publish(movement("m-1", group_id=group_id))
     (message,) = outgoing(fifo)
     assert message.group_id == message_group("t-1", group_id)
 
 
-def test_all_sends_of_a_message_start_within_the_deduplication_interval(fifo: Fakes) -> None:
+def test_all_send_retries_fall_within_the_sqs_deduplication_interval(fifo: Fakes) -> None:
     """Calls that hang, then one that is refused as a whole, so that its messages are sent one by one."""
     times: dict[str, list[float]] = {}
     send_batch = fifo.queue.send_batch
@@ -680,7 +678,7 @@ def test_all_sends_of_a_message_start_within_the_deduplication_interval(fifo: Fa
     assert len(fifo.queued()) == BATCH, "each is there once"
 
 
-def test_a_lost_answer_in_the_middle_of_a_batch_keeps_the_order_of_every_group(fifo: Fakes) -> None:
+def test_group_order_is_preserved_when_a_response_is_lost_mid_batch(fifo: Fakes) -> None:
     fifo.faults.fail("send_batch", Unavailable("no answer"), when="after", skip=1)
     events = [movement(f"{group}{number}", group_id=group) for number in range(3) for group in "abc"]
     results = producer(fifo, parallel=4).publish_batch(events)
@@ -691,7 +689,7 @@ def test_a_lost_answer_in_the_middle_of_a_batch_keeps_the_order_of_every_group(f
 
 
 @pytest.mark.parametrize("fair, groups", [(True, ["t-1", "t-2", "t-1#own"]), (False, [None, None, "t-1#own"])])
-def test_on_a_fair_queue_the_tenant_is_the_group_and_gives_no_order(fair: bool, groups: list[str | None]) -> None:  # noqa: FBT001 - a parameter
+def test_a_fair_queue_groups_messages_by_tenant_without_ordering_them(fair: bool, groups: list[str | None]) -> None:  # noqa: FBT001 - a parameter
     world = Fakes()
     publisher = producer(world, fair_queues=fair)
     for name, tenant, group in (("a", "t-1", None), ("b", "t-2", None), ("c", "t-1", "own")):

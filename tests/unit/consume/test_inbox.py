@@ -42,7 +42,7 @@ def other_rows(world: Fakes, sent: Sent) -> list[InboxRow]:
 # --- gate: taken ------------------------------------------------------------------------------------------------------
 
 
-def test_an_absent_row_is_taken(world: Fakes) -> None:
+def test_a_first_delivery_creates_and_completes_an_inbox_row(world: Fakes) -> None:
     sent = world.send()
     assert world.deliver() == []
     row = world.row(sent)
@@ -86,7 +86,9 @@ def seen_attempt(world: Fakes, sent: Sent) -> int:
         ),
     ],
 )
-def test_the_gate_takes_a_row(world: Fakes, state: InboxState, fields: dict[str, Any], attempt: int) -> None:
+def test_a_delivery_takes_the_lease_on_an_available_existing_row(
+    world: Fakes, state: InboxState, fields: dict[str, Any], attempt: int
+) -> None:
     """The last one is an extension of ours: native moves and redrives may outlive a dead-lettering nobody finishes."""
     sent = world.send()
     if "lease_until" in fields:
@@ -128,7 +130,7 @@ def with_lost_answers(world: Fakes) -> LostAnswers:
     return LostAnswers(faults=world.faults, rows=world.table.rows, applied=world.table.applied)
 
 
-def test_refused_by_its_own_token_the_lease_is_mine(world: Fakes) -> None:
+def test_lost_responses_to_the_lease_write_and_commit_use_only_one_attempt(world: Fakes) -> None:
     """The answers to gate and commit are lost: one attempt, one effect, one acknowledgement."""
     sent = world.send()
     assert world.deliver(world.consumer(table=with_lost_answers(world))) == []
@@ -136,7 +138,7 @@ def test_refused_by_its_own_token_the_lease_is_mine(world: Fakes) -> None:
     assert world.effects(sent) == 1
 
 
-def test_a_row_completed_by_its_own_token_is_done(world: Fakes) -> None:
+def test_a_completed_row_is_a_duplicate_only_if_another_owner_completed_it(world: Fakes) -> None:
     sent = world.send()
     row = world.seed_row(sent, "COMPLETED", owner="mine")
     wanted = replace(row, state="IN_PROGRESS")
@@ -144,7 +146,7 @@ def test_a_row_completed_by_its_own_token_is_done(world: Fakes) -> None:
     assert judge(row, replace(wanted, owner="another"), now=0, max_attempts=5) is Verdict.DUPLICATE
 
 
-def test_failing_with_lost_answers_costs_one_attempt(world: Fakes) -> None:
+def test_a_failure_uses_only_one_attempt_even_if_inbox_responses_are_lost(world: Fakes) -> None:
     sent = world.send()
     table = with_lost_answers(world)
 
@@ -158,7 +160,7 @@ def test_failing_with_lost_answers_costs_one_attempt(world: Fakes) -> None:
     assert world.row(sent).attempts_spent == 5
 
 
-def test_a_duplicate_is_acknowledged_without_effect_by_one_write(world: Fakes) -> None:
+def test_a_duplicate_is_acknowledged_after_one_inbox_call_and_commits_nothing(world: Fakes) -> None:
     sent = world.send()
     world.deliver()
     world.faults.clear()
@@ -184,7 +186,7 @@ STATES: list[tuple[InboxState, float]] = [
 @pytest.mark.parametrize("attempts", [1, 5])
 @pytest.mark.parametrize("change", ["content", "event version"])
 @pytest.mark.parametrize("state, lease", STATES)
-def test_other_content_under_a_known_identity_is_a_conflict_and_touches_no_row_of_it(
+def test_reusing_an_id_with_different_content_is_a_conflict_and_leaves_the_row_unchanged(
     world: Fakes, state: InboxState, lease: float, change: str, attempts: int
 ) -> None:
     """The fingerprint is checked in every state, that of a forged message under a real identity too."""
@@ -202,7 +204,7 @@ def test_other_content_under_a_known_identity_is_a_conflict_and_touches_no_row_o
     assert world.calls("open") == []
 
 
-def test_leased_by_another_it_is_handed_back_until_that_lease_ends(world: Fakes) -> None:
+def test_a_message_leased_by_another_worker_is_deferred_until_the_lease_ends(world: Fakes) -> None:
     """Without an attempt, and hidden for so long that its receive count is not burned."""
     sent = world.send()
     before = world.seed_row(sent, "IN_PROGRESS", lease_until=world.clock.now() + 200, attempts=5)
@@ -213,14 +215,14 @@ def test_leased_by_another_it_is_handed_back_until_that_lease_ends(world: Fakes)
     assert world.telemetry.counts[Metric.DEFERRED] == 1
 
 
-def test_no_message_is_hidden_for_longer_than_sqs_allows(world: Fakes) -> None:
+def test_a_deferral_is_capped_at_the_sqs_maximum_visibility_timeout(world: Fakes) -> None:
     sent = world.send()
     world.seed_row(sent, "IN_PROGRESS", lease_until=world.clock.now() + 10**6)
     world.deliver()
     assert world.hidden(sent.sqs_message_id) == SQS_MAX_VISIBILITY_SECONDS
 
 
-def test_dead_lettered_under_this_message_id_it_is_acknowledged(world: Fakes) -> None:
+def test_a_redelivery_of_a_dead_lettered_message_is_acknowledged(world: Fakes) -> None:
     sent = world.send()
     before = world.seed_row(sent, "DEAD_LETTERED", attempts=0, attempts_spent=5)
     assert world.deliver() == []
@@ -231,7 +233,7 @@ def test_dead_lettered_under_this_message_id_it_is_acknowledged(world: Fakes) ->
 
 
 @pytest.mark.parametrize("lease", [30.0, -1.0])
-def test_dead_lettering_under_this_message_id_is_finished(world: Fakes, lease: float) -> None:
+def test_a_redelivery_finishes_its_own_interrupted_dead_lettering(world: Fakes, lease: float) -> None:
     sent = world.send()
     world.seed_row(
         sent,
@@ -254,7 +256,7 @@ def test_dead_lettering_under_this_message_id_is_finished(world: Fakes, lease: f
     assert reason_of(world.queue.messages(world.dlq_url)[0])["attempts"] == 4
 
 
-def test_dead_lettering_under_another_message_id_is_handed_back_until_its_lease_ends(world: Fakes) -> None:
+def test_a_message_is_deferred_while_a_duplicate_is_being_dead_lettered(world: Fakes) -> None:
     sent = world.send()
     before = world.seed_row(
         sent, "DEAD_LETTERING", attempts=0, sqs_message_id="another", lease_until=world.clock.now() + 40
@@ -273,7 +275,7 @@ def test_dead_lettering_under_another_message_id_is_handed_back_until_its_lease_
         pytest.param("IN_PROGRESS", None, ErrorCode.HANDLER_CRASHED, id="never closed, first life"),
     ],
 )
-def test_with_its_attempts_used_up_it_is_dead_lettered_with_the_last_reason(
+def test_a_message_with_no_attempts_left_is_dead_lettered_with_its_last_error(
     world: Fakes, state: InboxState, code: str | None, reason: str
 ) -> None:
     sent = world.send()
@@ -286,7 +288,7 @@ def test_with_its_attempts_used_up_it_is_dead_lettered_with_the_last_reason(
     assert world.calls("open") == []
 
 
-def test_a_gate_that_does_not_answer_costs_nothing(world: Fakes) -> None:
+def test_an_inbox_outage_while_taking_the_lease_uses_no_attempt(world: Fakes) -> None:
     sent, healthy = world.send(), world.send()
     world.faults.fail("take", OUTAGE)
     assert world.deliver() == [sent.sqs_message_id]
@@ -297,7 +299,7 @@ def test_a_gate_that_does_not_answer_costs_nothing(world: Fakes) -> None:
     assert world.row(sent).attempts == 1
 
 
-def test_a_row_that_vanishes_while_the_gate_looks_is_the_infrastructures(world: Fakes) -> None:
+def test_a_row_that_vanishes_while_taking_the_lease_is_treated_as_an_outage(world: Fakes) -> None:
     class Vanishing(InMemoryInbox):
         def take(self, wanted: InboxRow, *, now: float, max_attempts: int) -> Taken | Refused:
             super().take(wanted, now=now, max_attempts=max_attempts)

@@ -41,7 +41,7 @@ from tests.support.protocol_handlers import (
 # --- open claim -------------------------------------------------------------------------------------------------------
 
 
-def test_a_claim_costs_one_gate_one_get_and_one_commit(world: Fakes) -> None:
+def test_an_s3_payload_needs_only_one_lease_write_one_get_and_one_commit(world: Fakes) -> None:
     """In this order; no HEAD, no LIST, no second read of the row."""
     sent = world.send()
     world.deliver()
@@ -50,14 +50,14 @@ def test_a_claim_costs_one_gate_one_get_and_one_commit(world: Fakes) -> None:
     assert world.telemetry.counts[Metric.PAYLOAD_BYTES] == sent.envelope.payload.content_length
 
 
-def test_the_latency_of_the_fetch_is_measured(world: Fakes) -> None:
+def test_fetch_latency_is_recorded(world: Fakes) -> None:
     world.send()
     world.faults.on("open", lambda: world.clock.advance(1.5))
     world.deliver()
     assert world.telemetry.counts[Metric.FETCH_MILLISECONDS] == pytest.approx(1500)
 
 
-def test_the_latency_of_a_fetch_that_s3_refuses_is_measured_too(world: Fakes) -> None:
+def test_fetch_latency_is_recorded_even_if_s3_denies_access(world: Fakes) -> None:
     world.send()
     world.faults.on("open", lambda: world.clock.advance(2))
     world.faults.fail("open", AccessDenied("S3 refused to read the payload"))
@@ -65,7 +65,7 @@ def test_the_latency_of_a_fetch_that_s3_refuses_is_measured_too(world: Fakes) ->
     assert world.telemetry.counts[Metric.FETCH_MILLISECONDS] == pytest.approx(2000)
 
 
-def test_what_is_left_of_a_payloads_life_is_measured_at_each_fetch(world: Fakes) -> None:
+def test_the_retention_left_metric_reports_the_oldest_payload_in_the_batch(world: Fakes) -> None:
     """By the object's age and the plan; a batch tells its smallest."""
     world.send()
     world.clock.advance(12 * 86_400)
@@ -74,7 +74,7 @@ def test_what_is_left_of_a_payloads_life_is_measured_at_each_fetch(world: Fakes)
     assert world.telemetry.counts[Metric.PAYLOAD_RETENTION_LEFT] == pytest.approx(30 - 12)
 
 
-def test_what_s3_says_about_a_payloads_end_goes_before_the_plan(world: Fakes) -> None:
+def test_the_expiry_date_from_s3_overrides_the_configured_retention(world: Fakes) -> None:
     sent = world.send()
     claim: Any = sent.envelope.payload
     end = datetime.fromtimestamp(world.clock.now() + 3.5 * 86_400, UTC)
@@ -85,7 +85,7 @@ def test_what_s3_says_about_a_payloads_end_goes_before_the_plan(world: Fakes) ->
     assert world.telemetry.counts[Metric.PAYLOAD_RETENTION_LEFT] == pytest.approx(3.5)
 
 
-def test_a_life_that_cannot_be_told_is_not_measured(world: Fakes) -> None:
+def test_no_retention_metric_is_emitted_when_the_payloads_age_is_unknown(world: Fakes) -> None:
     missing, ageless, inline = world.send(), world.send(), world.send(world.envelope(b"{}", inline=True))
     lost, claim = missing.envelope.payload, ageless.envelope.payload
     assert not isinstance(lost, Inline)
@@ -100,7 +100,7 @@ def test_a_life_that_cannot_be_told_is_not_measured(world: Fakes) -> None:
 
 
 @pytest.mark.parametrize("attribute", [ATTRIBUTE_REDRIVE, ATTRIBUTE_DEAD_LETTERED])
-def test_work_from_a_dlq_is_counted_apart_from_new_work(world: Fakes, attribute: str) -> None:
+def test_redriven_messages_are_counted_separately_from_new_ones(world: Fakes, attribute: str) -> None:
     """Sent back by the redrive command, or moved by SQS itself, which leaves a dead-lettered copy as it is."""
     world.send(attributes={attribute: MessageAttribute(data_type="String", value="{}")})
     for _ in range(2):
@@ -110,7 +110,7 @@ def test_work_from_a_dlq_is_counted_apart_from_new_work(world: Fakes, attribute:
     assert world.telemetry.counts[Metric.NEW] == 2
 
 
-def test_an_inline_payload_costs_one_gate_and_one_commit(world: Fakes) -> None:
+def test_an_inline_payload_needs_only_one_lease_write_and_one_commit(world: Fakes) -> None:
     sent = world.send(world.envelope(b'{"small":true}', inline=True))
     world.deliver()
     assert world.calls() == ["take", "complete"]
@@ -130,7 +130,7 @@ def test_a_missing_payload_is_retried_with_growing_delays_and_then_dead_lettered
     assert world.dead_lettered() == [(sent.sqs_message_id, ErrorCode.MISSING_PAYLOAD)]
 
 
-def test_denied_access_is_retried_once_shortly_and_then_dead_lettered(world: Fakes) -> None:
+def test_access_denied_is_retried_once_and_then_dead_lettered(world: Fakes) -> None:
     """A misconfiguration. The metric of its code is what the alarm watches."""
     sent = world.send()
     world.faults.fail("open", AccessDenied("no"), times=EVER)
@@ -149,20 +149,20 @@ def test_a_payload_over_the_maximum_is_dead_lettered_without_a_get(world: Fakes)
     assert world.calls("open") == []
 
 
-def test_a_payload_of_the_maximum_is_taken(world: Fakes) -> None:
+def test_a_payload_of_exactly_the_maximum_size_is_processed(world: Fakes) -> None:
     sent = world.send()
     world.deliver(world.consumer(max_payload_bytes=sent.envelope.payload.content_length))
     assert world.effects(sent) == 1
 
 
-def test_a_claim_of_a_wrong_type_is_dead_lettered_without_a_get(world: Fakes) -> None:
+def test_a_claim_with_an_unsupported_content_type_is_dead_lettered_without_a_get(world: Fakes) -> None:
     sent = world.send(world.envelope(content_type="text/html"))
     world.deliver(world.consumer(content_types={"image/*", "application/octet-stream"}))
     assert world.dead_lettered() == [(sent.sqs_message_id, ErrorCode.UNSUPPORTED_CONTENT_TYPE)]
     assert world.calls("open") == []
 
 
-def test_a_wrong_type_in_the_answers_headers_is_dead_lettered_before_reading(world: Fakes) -> None:
+def test_an_unsupported_content_type_in_the_s3_response_is_dead_lettered_unread(world: Fakes) -> None:
     sent = world.send(world.envelope(content_type="text/csv"))
     world.deliver(world.consumer(content_types={"text/csv"}))
     assert world.dead_lettered() == [(sent.sqs_message_id, ErrorCode.UNSUPPORTED_CONTENT_TYPE)]
@@ -171,13 +171,13 @@ def test_a_wrong_type_in_the_answers_headers_is_dead_lettered_before_reading(wor
 
 
 @pytest.mark.parametrize("accepted", ["application/*", "application/octet-stream"])
-def test_types_are_compared_without_case_and_parameters(world: Fakes, accepted: str) -> None:
+def test_content_type_matching_ignores_case_and_parameters(world: Fakes, accepted: str) -> None:
     sent = world.send(world.envelope(content_type="Application/Octet-Stream; x=1"))
     world.deliver(world.consumer(content_types={accepted}))
     assert world.effects(sent) == 1
 
 
-def test_another_length_in_the_answers_headers_is_a_mismatch_before_reading(world: Fakes) -> None:
+def test_a_wrong_content_length_in_the_s3_response_is_dead_lettered_unread(world: Fakes) -> None:
     sent = world.send()
     claim: Any = sent.envelope.payload
     world.objects.tamper(BUCKET, claim.key, b"shorter")
@@ -187,7 +187,7 @@ def test_another_length_in_the_answers_headers_is_a_mismatch_before_reading(worl
     assert [body.closed for body in world.objects.bodies] == [True, True]
 
 
-def test_an_outage_of_s3_is_refunded_and_never_dead_letters(world: Fakes) -> None:
+def test_an_s3_outage_uses_no_attempts_and_never_dead_letters(world: Fakes) -> None:
     sent, healthy = world.send(), world.send(world.envelope(b"{}", inline=True))
     world.faults.fail("open", OUTAGE, times=12)
     assert world.deliver() == [sent.sqs_message_id]
@@ -203,7 +203,7 @@ def test_an_outage_of_s3_is_refunded_and_never_dead_letters(world: Fakes) -> Non
     assert (world.effects(sent), world.row(sent).attempts) == (1, 1)
 
 
-def test_the_delay_after_a_refund_grows_with_the_receives(world: Fakes) -> None:
+def test_the_retry_delay_during_an_outage_grows_with_the_receive_count(world: Fakes) -> None:
     sent = world.send()
     world.faults.fail("open", OUTAGE, times=6)
     delays = []
@@ -215,7 +215,7 @@ def test_the_delay_after_a_refund_grows_with_the_receives(world: Fakes) -> None:
     assert delays == [Backoff().delay(receives, 0.5) for receives in range(1, 7)]
 
 
-def test_a_body_that_breaks_off_is_the_infrastructures(world: Fakes) -> None:
+def test_an_interrupted_download_is_retried_without_using_an_attempt(world: Fakes) -> None:
     sent, _ = world.send(), world.send_body("{")
     world.objects.break_next_body(10)
     assert world.deliver() == [sent.sqs_message_id]
@@ -228,7 +228,7 @@ def test_a_body_that_breaks_off_is_the_infrastructures(world: Fakes) -> None:
 # --- payload access ---------------------------------------------------------------------------------------------------
 
 
-def test_access_none_opens_nothing_and_says_so(world: Fakes) -> None:
+def test_reading_the_payload_with_access_none_raises_without_calling_s3(world: Fakes) -> None:
     errors = []
 
     def handler(message: Message, tx: Transaction) -> None:
@@ -244,14 +244,14 @@ def test_access_none_opens_nothing_and_says_so(world: Fakes) -> None:
     assert (len(errors), world.effects(sent)) == (3, 1)
 
 
-def test_a_failure_with_access_none_keeps_its_own_reason(world: Fakes) -> None:
+def test_a_handler_error_with_access_none_is_recorded_unchanged(world: Fakes) -> None:
     sent = world.send()
     world.deliver(world.consumer(broken, access="none"))
     assert str(world.row(sent).last_message).startswith("builtins.RuntimeError at")
 
 
 @pytest.mark.parametrize("access", ["stream", "memory", "file"])
-def test_a_payload_can_be_read_again(world: Fakes, access: PayloadAccess) -> None:
+def test_a_payload_can_be_read_more_than_once(world: Fakes, access: PayloadAccess) -> None:
     def handler(message: Message, tx: Transaction) -> None:
         with message.open() as stream:
             assert stream.read(2) == b"[1"
@@ -263,7 +263,7 @@ def test_a_payload_can_be_read_again(world: Fakes, access: PayloadAccess) -> Non
     assert world.effects(sent) == 1
 
 
-def test_read_text_and_json_give_the_verified_payload(world: Fakes) -> None:
+def test_text_and_json_return_the_decoded_payload(world: Fakes) -> None:
     results: list[object] = []
 
     def handler(message: Message, _tx: Transaction) -> None:
@@ -275,7 +275,7 @@ def test_read_text_and_json_give_the_verified_payload(world: Fakes) -> None:
     assert results == [{"a": 1}, "häll✓"]
 
 
-def test_a_download_is_verified_when_it_returns(world: Fakes, tmp_path: Path) -> None:
+def test_download_returns_the_path_of_a_file_containing_the_payload(world: Fakes, tmp_path: Path) -> None:
     """A path for libraries that need a file."""
     path = tmp_path / "payload"
 
@@ -288,7 +288,7 @@ def test_a_download_is_verified_when_it_returns(world: Fakes, tmp_path: Path) ->
     assert world.effects(sent) == 1
 
 
-def test_a_download_that_does_not_verify_leaves_no_file(world: Fakes, tmp_path: Path) -> None:
+def test_a_download_with_a_checksum_mismatch_leaves_no_file(world: Fakes, tmp_path: Path) -> None:
     path = tmp_path / "payload"
     left: list[bool] = []
 
@@ -303,7 +303,9 @@ def test_a_download_that_does_not_verify_leaves_no_file(world: Fakes, tmp_path: 
     assert world.dead_lettered() == [(sent.sqs_message_id, ErrorCode.CHECKSUM_MISMATCH)]
 
 
-def test_a_full_disk_is_no_fault_of_the_message(world: Fakes, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_full_disk_is_retried_without_using_an_attempt(
+    world: Fakes, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     def full(*_: object) -> None:
         raise OSError(errno.ENOSPC, "No space left on device")
 
@@ -322,7 +324,7 @@ def test_a_full_disk_is_no_fault_of_the_message(world: Fakes, tmp_path: Path, mo
     assert world.effects(sent) == 1
 
 
-def test_a_download_that_is_larger_than_the_disk_is_refused_at_once(world, tmp_path, monkeypatch):
+def test_downloading_a_payload_larger_than_the_disk_dead_letters_the_message(world, tmp_path, monkeypatch):
     usage = shutil.disk_usage(tmp_path)._replace(total=10)
     monkeypatch.setattr(shutil, "disk_usage", lambda _: usage)
     sent = world.send()
@@ -330,7 +332,7 @@ def test_a_download_that_is_larger_than_the_disk_is_refused_at_once(world, tmp_p
     assert world.dead_lettered() == [(sent.sqs_message_id, ErrorCode.PAYLOAD_TOO_LARGE)]
 
 
-def test_an_empty_payload_is_verified_too(world: Fakes) -> None:
+def test_the_checksum_of_an_empty_payload_is_verified(world: Fakes) -> None:
     sent = world.send(world.envelope(b""))
     assert world.deliver() == []
     assert world.effects(sent) == 1
@@ -339,7 +341,7 @@ def test_an_empty_payload_is_verified_too(world: Fakes) -> None:
     assert world.dead_lettered() == [(other.sqs_message_id, ErrorCode.CHECKSUM_MISMATCH)]
 
 
-def test_a_byte_damaged_in_one_answer_of_s3_is_no_verdict(world: Fakes) -> None:
+def test_a_payload_corrupted_in_one_s3_response_is_fetched_again_and_processed(world: Fakes) -> None:
     sent = world.send(world.envelope(b"a payload"))
     key = world.objects.keys(BUCKET)[0]
     world.faults.on("open", lambda: world.objects.corrupt(BUCKET, key, b"a payloae"))
@@ -353,7 +355,7 @@ def test_a_byte_damaged_in_one_answer_of_s3_is_no_verdict(world: Fakes) -> None:
 # --- Derived data -----------------------------------------------------------------------------------------------------
 
 
-def test_derived_data_is_one_more_object_of_the_event_however_often_the_handler_runs(world: Fakes) -> None:
+def test_derive_stores_only_one_object_even_if_the_handler_is_retried(world: Fakes) -> None:
     claims = []
 
     def handler(message: Message, _: Transaction) -> None:

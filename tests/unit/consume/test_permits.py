@@ -65,7 +65,7 @@ def test_a_record_that_waits_for_memory_holds_no_lease(world: Fakes) -> None:
     assert world.effects(first) == world.effects(second) == 1
 
 
-def test_a_payload_that_takes_the_whole_budget_gets_it(world: Fakes) -> None:
+def test_a_payload_as_large_as_the_memory_budget_is_processed(world: Fakes) -> None:
     sent = world.send()
     length = sent.envelope.payload.content_length
     permits = Permits(settings(payload_access="memory", memory_budget_bytes=length))
@@ -75,9 +75,7 @@ def test_a_payload_that_takes_the_whole_budget_gets_it(world: Fakes) -> None:
     assert world.effects(sent) == 1
 
 
-def test_a_record_whose_memory_is_not_free_in_time_is_handed_back(
-    world: Fakes, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_a_record_is_deferred_if_memory_is_not_available_in_time(world: Fakes, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("claim_check.consume.processor.START_SECONDS", 0.01)
     sent = world.send()
     permits = Permits(settings(payload_access="memory", memory_budget_bytes=10))
@@ -88,7 +86,7 @@ def test_a_record_whose_memory_is_not_free_in_time_is_handed_back(
     assert world.hidden(sent.sqs_message_id) == 1
 
 
-def test_a_handler_that_never_returns_keeps_no_memory_from_later_messages(
+def test_a_hung_handler_does_not_keep_memory_reserved_in_later_invocations(
     world: Fakes, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("claim_check.consume.processor.START_SECONDS", 0.01)
@@ -110,7 +108,7 @@ def test_a_handler_that_never_returns_keeps_no_memory_from_later_messages(
 
 
 @pytest.mark.parametrize("remaining", [1.9, 1.0, 0.6])
-def test_without_enough_time_nothing_is_started_and_nothing_costs(world: Fakes, remaining: float) -> None:
+def test_a_message_is_deferred_without_using_an_attempt_when_time_is_short(world: Fakes, remaining: float) -> None:
     """Handing back for lack of time costs no attempt."""
     sent = world.send()
     assert world.deliver(remaining=remaining) == [sent.sqs_message_id]
@@ -119,13 +117,13 @@ def test_without_enough_time_nothing_is_started_and_nothing_costs(world: Fakes, 
     assert world.telemetry.counts[Metric.DEFERRED] == 1
 
 
-def test_no_time_at_all_is_a_value(world: Fakes) -> None:
+def test_zero_remaining_time_defers_the_message(world: Fakes) -> None:
     sent = world.send()
     assert world.deliver(remaining=0.0) == [sent.sqs_message_id]
     assert world.calls("take") == []
 
 
-def test_just_enough_time_is_enough(world: Fakes) -> None:
+def test_a_message_is_processed_with_the_minimum_remaining_time(world: Fakes) -> None:
     sent = world.send()
     assert world.deliver(remaining=2.0) == []
     assert world.effects(sent) == 1
@@ -141,7 +139,7 @@ def test_just_enough_time_is_enough(world: Fakes) -> None:
         ("memory", 500, Amount(memory=100)),
     ],
 )
-def test_the_advance_is_what_the_access_needs_and_never_more_than_there_is(access, length, need):
+def test_the_initial_reservation_depends_on_the_access_mode_and_is_capped_at_the_budget(access, length, need):
     permits = Permits(settings(payload_access=access, memory_budget_bytes=100, temp_budget_bytes=100, expansion=1.5))
     assert permits.need(length) == need
 
@@ -172,7 +170,7 @@ def deliver_together(world, handler, count, *, content=LARGE, **budget):
 
 
 @pytest.mark.parametrize("way", ["read", "text", "json", "stream", "seek", "download"])
-def test_ten_large_records_take_turns(world, way, tmp_path, monkeypatch):
+def test_ten_large_payloads_that_exceed_the_budget_together_are_all_processed(world, way, tmp_path, monkeypatch):
     usage = shutil.disk_usage(tmp_path)._replace(free=3 * MIB)
     monkeypatch.setattr(shutil, "disk_usage", lambda _: usage)
     ways = {
@@ -201,7 +199,7 @@ def test_ten_large_records_take_turns(world, way, tmp_path, monkeypatch):
     ],
     ids=["streams", "small payloads"],
 )
-def test_what_needs_no_room_runs_side_by_side(world, read, content):
+def test_reads_that_need_no_reservation_run_concurrently(world, read, content):
     together = threading.Barrier(40, timeout=60)
 
     def handler(message, _):
@@ -211,7 +209,7 @@ def test_what_needs_no_room_runs_side_by_side(world, read, content):
     deliver_together(world, handler, 40, content=content, memory_budget_bytes=MIB, temp_budget_bytes=0)
 
 
-def test_json_keeps_only_what_its_content_needs(world):
+def test_json_keeps_only_the_memory_that_its_content_needs_reserved(world):
     together = threading.Barrier(3, timeout=60)
 
     def handler(message, _):
@@ -237,7 +235,7 @@ def test_handlers_that_each_hold_what_the_other_needs_do_not_deadlock(world):
     assert len(calls) == 3
 
 
-def test_with_access_memory_no_handler_is_repeated_because_json_needs_more_than_its_advance(world):
+def test_with_access_memory_json_can_exceed_its_reservation_without_rerunning_the_handler(world):
     together = threading.Barrier(3, timeout=60)
 
     def handler(message, _):
@@ -267,7 +265,7 @@ def test_no_handler_waits_for_memory_in_an_sql_transaction(world):
     assert calls == ["transaction", "memory is released", "transaction"]
 
 
-def test_a_message_whose_turn_does_not_come_loses_no_attempt(world, monkeypatch):
+def test_a_message_that_times_out_waiting_for_memory_uses_no_attempt(world, monkeypatch):
     monkeypatch.setattr("claim_check.consume.permits._MAX_WAIT_SECONDS", 0)
     sent = world.send(world.envelope(LARGE))
     permits = Permits(settings(memory_budget_bytes=5 * MIB))

@@ -97,7 +97,7 @@ def declaring(message: Message, tx: Transaction) -> None:
 
 
 @pytest.mark.parametrize("handler", [documents, ignoring, reading_half, closing_early, swallowing, wrapping, declaring])
-def test_tampered_bytes_are_dead_lettered_and_never_lead_to_an_effect(world: Fakes, handler: Handler) -> None:
+def test_a_tampered_payload_is_dead_lettered_and_nothing_is_committed(world: Fakes, handler: Handler) -> None:
     """Whatever the handler reads, ignores, swallows or makes of it."""
     sent = tampered(world)
     assert world.deliver(world.consumer(handler)) == []
@@ -107,7 +107,7 @@ def test_tampered_bytes_are_dead_lettered_and_never_lead_to_an_effect(world: Fak
 
 
 @pytest.mark.parametrize("handler", [ignoring, reading_half, closing_early])
-def test_what_a_handler_leaves_unread_is_drained_and_verified(world: Fakes, handler: Handler) -> None:
+def test_bytes_that_the_handler_leaves_unread_are_read_before_the_commit(world: Fakes, handler: Handler) -> None:
     sent = world.send()
     assert world.deliver(world.consumer(handler)) == []
     assert world.effects(sent) == 1
@@ -115,9 +115,7 @@ def test_what_a_handler_leaves_unread_is_drained_and_verified(world: Fakes, hand
 
 
 @pytest.mark.parametrize("handler", [swallowing, wrapping, declaring])
-def test_a_connection_that_breaks_is_the_infrastructures_whatever_a_handler_makes_of_it(
-    world: Fakes, handler: Handler
-) -> None:
+def test_a_broken_connection_uses_no_attempt_however_the_handler_reacts(world: Fakes, handler: Handler) -> None:
     sent, _ = world.send(), world.send_body("{")
     world.objects.break_next_body(10)
     assert world.deliver(world.consumer(handler)) == [sent.sqs_message_id]
@@ -131,7 +129,7 @@ def judging_half(message: Message, _tx: Transaction) -> None:
     raise Unreadable
 
 
-def test_a_verdict_on_bytes_that_were_never_verified_is_none(world: Fakes) -> None:
+def test_a_checksum_mismatch_overrides_a_permanent_error_raised_mid_read(world: Fakes) -> None:
     """The rest is read and verified first."""
     good, bad = world.send(), tampered(world)
     assert world.deliver(world.consumer(judging_half)) == []
@@ -141,14 +139,14 @@ def test_a_verdict_on_bytes_that_were_never_verified_is_none(world: Fakes) -> No
     }
 
 
-def test_a_verdict_on_a_body_that_breaks_off_is_the_infrastructures(world: Fakes) -> None:
+def test_a_broken_connection_overrides_a_permanent_error_raised_mid_read(world: Fakes) -> None:
     sent, _ = world.send(), world.send_body("{")
     world.objects.break_next_body(30)
     assert world.deliver(world.consumer(judging_half)) == [sent.sqs_message_id]
     assert (world.row(sent).state, world.row(sent).attempts) == ("FAILED", 0)
 
 
-def test_a_permanent_error_of_the_handler_is_dead_lettered_at_once_under_its_own_code(world: Fakes) -> None:
+def test_a_permanent_error_dead_letters_the_message_immediately_with_its_code(world: Fakes) -> None:
     """No retry is burned. Its text may hold anything, so neither log nor row has it."""
 
     def handler(_message: Message, _tx: Transaction) -> None:
@@ -163,7 +161,7 @@ def test_a_permanent_error_of_the_handler_is_dead_lettered_at_once_under_its_own
     assert world.telemetry.counts["Unreadable"] == 1
 
 
-def test_any_other_error_of_the_handler_is_a_failure(world: Fakes) -> None:
+def test_an_ordinary_handler_error_is_retried_and_its_message_is_not_logged(world: Fakes) -> None:
     def handler(message: Message, tx: Transaction) -> None:
         ignoring(message, tx)
         raise KeyError("secret")
@@ -180,7 +178,7 @@ def test_any_other_error_of_the_handler_is_a_failure(world: Fakes) -> None:
     assert world.effects(sent) == 0
 
 
-def test_a_test_event_is_completed_without_the_handler(world: Fakes) -> None:
+def test_a_test_event_is_verified_and_completed_without_calling_the_handler(world: Fakes) -> None:
     """Of ``claim-check verify``; its payload is verified all the same."""
 
     @expecting(lambda _: pytest.fail("the domain does not know it"))
@@ -194,7 +192,7 @@ def test_a_test_event_is_completed_without_the_handler(world: Fakes) -> None:
     assert world.dead_lettered() == [(bad.sqs_message_id, ErrorCode.CHECKSUM_MISMATCH)]
 
 
-def test_the_last_failed_attempt_dead_letters_at_once(world: Fakes) -> None:
+def test_a_message_is_dead_lettered_as_soon_as_its_last_attempt_fails(world: Fakes) -> None:
     """An extension of ours: no further delivery is needed to find the attempts used up."""
 
     def handler(_message: Message, _tx: Transaction) -> None:
@@ -206,7 +204,7 @@ def test_the_last_failed_attempt_dead_letters_at_once(world: Fakes) -> None:
     assert world.dead_lettered() == [(sent.sqs_message_id, ErrorCode.HANDLER_FAILED)]
 
 
-def test_the_connection_is_given_back_however_a_handler_ends(world: Fakes) -> None:
+def test_the_s3_connection_is_closed_when_the_handler_raises(world: Fakes) -> None:
     def handler(message: Message, _tx: Transaction) -> None:
         message.open().read(3)
         raise RuntimeError
@@ -217,7 +215,7 @@ def test_the_connection_is_given_back_however_a_handler_ends(world: Fakes) -> No
 
 
 @pytest.mark.parametrize("where", ["stream", "transaction", "commit"])
-def test_past_the_deadline_stream_transaction_and_commit_refuse(world: Fakes, where: str) -> None:
+def test_reads_writes_and_commits_after_the_deadline_fail_with_deadline_exceeded(world: Fakes, where: str) -> None:
     """A handler sees its remaining time; what it does after it raises DeadlineExceeded."""
     sent = world.send()
     assert world.deliver(world.consumer(failing_late(where))) == [sent.sqs_message_id]
@@ -227,7 +225,7 @@ def test_past_the_deadline_stream_transaction_and_commit_refuse(world: Fakes, wh
     assert world.calls("complete") == []
 
 
-def test_a_handler_sees_its_remaining_time(world: Fakes) -> None:
+def test_remaining_seconds_reports_the_time_until_the_handlers_deadline(world: Fakes) -> None:
     seen = []
 
     def handler(message: Message, _tx: Transaction) -> None:
@@ -238,7 +236,9 @@ def test_a_handler_sees_its_remaining_time(world: Fakes) -> None:
     assert seen == [29]
 
 
-def test_what_returns_after_the_deadline_finds_everything_closed(world: Fakes, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_handler_still_running_after_the_batch_ends_cannot_commit(
+    world: Fakes, monkeypatch: pytest.MonkeyPatch
+) -> None:
     """Threads cannot be killed: the batch is answered without it, and its late writes go nowhere."""
     sent = world.send()
     go_on, ended = threading.Event(), threading.Event()
@@ -265,7 +265,7 @@ def test_what_returns_after_the_deadline_finds_everything_closed(world: Fakes, m
 
 
 @pytest.mark.parametrize("crashing", [False, True])
-def test_what_never_started_behind_it_comes_back_at_once(
+def test_a_message_waiting_behind_a_hung_handler_is_redelivered_promptly(
     world: Fakes,
     crashing: bool,  # noqa: FBT001 - a parameter
     monkeypatch: pytest.MonkeyPatch,
@@ -293,7 +293,7 @@ def test_what_never_started_behind_it_comes_back_at_once(
     assert world.telemetry.counts[Metric.DEFERRED] == 1
 
 
-def test_a_handler_gets_what_it_needs_to_know(world: Fakes) -> None:
+def test_the_message_exposes_its_envelope_fields_and_a_stable_token(world: Fakes) -> None:
     """The token is the same at every delivery of this event to this consumer."""
     seen: list[Message] = []
 
@@ -339,7 +339,9 @@ def taken_over(world: Fakes, sent: Sent, state: InboxState) -> Iterator[None]:
 
 @pytest.mark.parametrize("ending", ["succeeds", "fails", "wants to dead-letter", "fails for the last time"])
 @pytest.mark.parametrize("state", ["IN_PROGRESS", "COMPLETED", "DEAD_LETTERING"])
-def test_a_lost_lease_touches_nothing(world: Fakes, state: InboxState, ending: str) -> None:
+def test_a_lost_lease_prevents_commits_dead_lettering_and_visibility_changes(
+    world: Fakes, state: InboxState, ending: str
+) -> None:
     """No commit, no failure record, no dead-letter, no visibility change."""
 
     def handler(message: Message, tx: Transaction) -> None:
@@ -377,7 +379,7 @@ def conditional(if_condition_fails: ConsumeError | None) -> Handler:
     return handler
 
 
-def test_a_write_whose_condition_fails_means_the_error_its_handler_declared(world: Fakes) -> None:
+def test_a_failed_write_condition_raises_the_error_that_the_handler_declared(world: Fakes) -> None:
     sent = world.send()
     world.table.refuse_write = 1
     assert world.deliver(world.consumer(conditional(Unreadable("no money")))) == []
@@ -385,7 +387,7 @@ def test_a_write_whose_condition_fails_means_the_error_its_handler_declared(worl
     assert world.effects(sent) == 0
 
 
-def test_a_write_whose_condition_fails_undeclared_is_a_failed_commit(world: Fakes) -> None:
+def test_a_failed_write_condition_without_a_declared_error_is_a_commit_failure(world: Fakes) -> None:
     sent = world.send()
     world.table.refuse_write = 1
     delays, attempts = failing_until_dead_lettered(world, sent, handler=conditional(None))
@@ -409,9 +411,7 @@ class Watched(InMemoryInbox):
 
 
 @pytest.mark.parametrize("when", ["before", "after"])
-def test_a_commit_in_conflict_or_without_an_answer_is_repeated_as_the_very_same_request(
-    world: Fakes, when: When
-) -> None:
+def test_a_commit_is_retried_with_an_identical_request_after_a_conflict_or_outage(world: Fakes, when: When) -> None:
     """One client token, one request: DynamoDB refuses another request under a token it has seen."""
     sent = world.send()
     table = Watched(faults=world.faults, rows=world.table.rows, applied=world.table.applied)
@@ -424,7 +424,7 @@ def test_a_commit_in_conflict_or_without_an_answer_is_repeated_as_the_very_same_
     assert world.clock.sleeps == pytest.approx([0.075, 0.15, 0.3])
 
 
-def test_a_commit_that_does_not_succeed_before_the_deadline_is_refunded(world: Fakes) -> None:
+def test_a_commit_that_conflicts_until_the_deadline_uses_no_attempt(world: Fakes) -> None:
     sent, _ = world.send(), world.send_body("{")
     world.faults.fail("complete", Unavailable("DynamoDB: TransactionConflict, HTTP 400"), times=EVER)
     assert world.deliver() == [sent.sqs_message_id]
@@ -436,7 +436,7 @@ def test_a_commit_that_does_not_succeed_before_the_deadline_is_refunded(world: F
     assert world.telemetry.counts[ErrorCode.COMMIT_FAILED] == 1
 
 
-def test_a_commit_refused_for_good_is_a_failure_that_counts(world: Fakes) -> None:
+def test_a_commit_that_dynamodb_rejects_as_invalid_uses_an_attempt(world: Fakes) -> None:
     sent = world.send()
     world.faults.fail("complete", CommitFailed("DynamoDB refused the commit: ValidationException"), times=EVER)
     delays, attempts = failing_until_dead_lettered(world, sent)
@@ -444,7 +444,7 @@ def test_a_commit_refused_for_good_is_a_failure_that_counts(world: Fakes) -> Non
     assert world.dead_lettered() == [(sent.sqs_message_id, ErrorCode.COMMIT_FAILED)]
 
 
-def test_without_writes_the_row_alone_is_completed(world: Fakes) -> None:
+def test_a_handler_without_writes_commits_only_the_inbox_row(world: Fakes) -> None:
     def handler(message: Message, _tx: Transaction) -> None:
         message.read()
 
@@ -455,7 +455,7 @@ def test_without_writes_the_row_alone_is_completed(world: Fakes) -> None:
     assert [writes for _, _, writes, _ in table.requests] == [[]]
 
 
-def test_a_completed_row_keeps_no_trace_of_earlier_failures(world: Fakes) -> None:
+def test_completing_a_message_clears_the_last_error_from_its_row(world: Fakes) -> None:
     sent = world.send()
     world.seed_row(sent, "FAILED", attempts=2, last_code="MissingPayload", last_message="gone")
     world.deliver()
@@ -467,7 +467,9 @@ def test_a_completed_row_keeps_no_trace_of_earlier_failures(world: Fakes) -> Non
 
 
 @pytest.mark.parametrize("when", ["before", "after"])
-def test_a_failure_that_cannot_be_recorded_is_hidden_to_the_leases_end(world: Fakes, when: When) -> None:
+def test_a_message_stays_hidden_until_its_lease_ends_if_its_failure_cannot_be_recorded(
+    world: Fakes, when: When
+) -> None:
     sent, _ = world.send(), world.send_body("{")
     world.faults.fail("replace", OUTAGE, when=when)
     assert world.deliver(world.consumer(broken)) == [sent.sqs_message_id]
@@ -479,7 +481,7 @@ def test_a_failure_that_cannot_be_recorded_is_hidden_to_the_leases_end(world: Fa
 
 
 @pytest.mark.parametrize("open_before", [False, True])
-def test_when_nothing_can_be_recorded_it_is_the_infrastructures(world: Fakes, open_before: bool) -> None:  # noqa: FBT001 - a parameter
+def test_the_function_raises_when_an_inbox_outage_prevents_recording_a_failure(world: Fakes, open_before: bool) -> None:  # noqa: FBT001 - a parameter
     sent = world.send()
     if open_before:
         world.seed_row(sent, "IN_PROGRESS", lease_until=world.clock.now())
@@ -488,7 +490,7 @@ def test_when_nothing_can_be_recorded_it_is_the_infrastructures(world: Fakes, op
         world.deliver(world.consumer(broken))
 
 
-def test_a_failure_that_finds_its_commit_done_after_all_is_a_success(world: Fakes) -> None:
+def test_a_commit_whose_responses_were_all_lost_is_recognized_as_successful(world: Fakes) -> None:
     """Every answer to the commit was lost; the row tells."""
     sent = world.send()
     world.faults.fail("complete", OUTAGE, when="after", times=EVER)
@@ -501,7 +503,9 @@ def test_a_failure_that_finds_its_commit_done_after_all_is_a_success(world: Fake
 
 @pytest.mark.parametrize("rand", [0.0, 0.5, 0.999])
 @pytest.mark.parametrize("attempts", [1, 2, 3, 8])
-def test_visibility_grows_from_the_rows_attempts_with_jitter(world: Fakes, attempts: int, rand: float) -> None:
+def test_the_retry_delay_depends_on_attempts_and_not_on_the_receive_count(
+    world: Fakes, attempts: int, rand: float
+) -> None:
     """Not from the receive count, which deferrals raise as well."""
     sent = world.send()
     for _ in range(6):  # somebody else holds the lease
@@ -513,7 +517,7 @@ def test_visibility_grows_from_the_rows_attempts_with_jitter(world: Fakes, attem
     assert world.hidden(sent.sqs_message_id) == Backoff().delay(attempts, rand)
 
 
-def test_all_visibility_changes_of_a_batch_are_one_request_of_the_port(world: Fakes) -> None:
+def test_a_batchs_visibility_changes_go_to_the_queue_adapter_in_one_call(world: Fakes) -> None:
     """The port splits it into calls of ten (its own contract suite)."""
     for _ in range(25):
         world.send()
@@ -522,7 +526,7 @@ def test_all_visibility_changes_of_a_batch_are_one_request_of_the_port(world: Fa
     assert len(world.queue.visibility_changes) == 25
 
 
-def test_a_refused_visibility_change_leaves_the_queues_own(world: Fakes) -> None:
+def test_the_queues_visibility_timeout_applies_if_sqs_rejects_the_change(world: Fakes) -> None:
     sent = world.send()
     event = world.queue.lambda_event(world.queue_url)
     world.queue.refuse_handles[event["Records"][0]["receiptHandle"]] = 2
@@ -539,7 +543,7 @@ def permanent(_message: Message, _tx: Transaction) -> None:
     raise Unreadable
 
 
-def test_dead_lettering_marks_the_row_then_copies_then_marks_it_again(world: Fakes) -> None:
+def test_dead_lettering_updates_the_row_before_and_after_sending_to_the_dlq(world: Fakes) -> None:
     states = []
     sent = world.send()
     world.faults.on("send_batch", lambda: states.append(world.row(sent)))
@@ -557,7 +561,7 @@ DEAD_LETTERING_CALLS = ["take", "replace", "send_batch", "replace"]
 @pytest.mark.parametrize("how", ["crash", "no answer"])
 @pytest.mark.parametrize("when", ["before", "after"])
 @pytest.mark.parametrize("step", [1, 2, 3], ids=["DEAD_LETTERING", "copy", "DEAD_LETTERED"])
-def test_a_dead_lettering_that_breaks_off_is_finished_by_the_next_delivery(
+def test_interrupted_dead_lettering_is_finished_by_the_next_delivery(
     world: Fakes, step: int, when: When, how: str
 ) -> None:
     """Never no copy, at worst two, which have the same original message id."""
@@ -590,7 +594,7 @@ def test_a_dead_lettering_that_breaks_off_is_finished_by_the_next_delivery(
         pytest.param(OUTAGE, id="no answer"),
     ],
 )
-def test_while_the_dlq_takes_no_copy_nothing_is_acknowledged(
+def test_a_message_is_not_acknowledged_until_the_dlq_accepts_its_copy(
     world: Fakes, refusal: tuple[int, bool] | Exception
 ) -> None:
     sent, healthy = world.send(), world.send(world.envelope(b"{}", inline=True))
@@ -613,14 +617,14 @@ def test_while_the_dlq_takes_no_copy_nothing_is_acknowledged(
     assert world.dead_lettered() == [(sent.sqs_message_id, "Unreadable")]
 
 
-def test_a_copy_that_sqs_refuses_is_no_outage(world: Fakes) -> None:
+def test_a_dlq_copy_rejected_by_sqs_fails_the_record_without_raising(world: Fakes) -> None:
     """The function must not make Lambda's poller back off for a message of one sender."""
     sent = world.send()
     world.queue.refuse_entries[encode(sent.envelope)] = (EVER, True)
     assert world.deliver(world.consumer(permanent)) == [sent.sqs_message_id]
 
 
-def test_the_copy_is_the_message_and_its_reason(world: Fakes) -> None:
+def test_the_dlq_copy_contains_the_original_message_and_the_failure_reason(world: Fakes) -> None:
     attributes = {
         "mine": MessageAttribute(data_type="String", value="kept"),
         "raw": MessageAttribute(data_type="Binary", value=b"\x00\xff"),
@@ -645,7 +649,7 @@ def test_the_copy_is_the_message_and_its_reason(world: Fakes) -> None:
     }
 
 
-def test_a_foreign_message_with_ten_attributes_can_be_dead_lettered(world: Fakes) -> None:
+def test_dead_lettering_drops_one_of_ten_attributes_to_fit_the_reason(world: Fakes) -> None:
     attributes = {f"name-{n}": MessageAttribute(data_type="String", value=str(n)) for n in range(10)}
     sent = world.send(attributes=attributes)
     world.deliver(world.consumer(permanent))
@@ -657,7 +661,7 @@ def test_a_foreign_message_with_ten_attributes_can_be_dead_lettered(world: Fakes
 
 @pytest.mark.parametrize("room", [0, 50, 1000])
 @pytest.mark.parametrize("kind", ["standard", "fifo"])
-def test_the_largest_message_is_dead_lettered_without_its_reason_if_need_be(kind: str, room: int) -> None:
+def test_a_maximum_size_message_is_dead_lettered_without_the_reason_attribute(kind: str, room: int) -> None:
     """With the reason it would exceed the limit of SQS, and on FIFO the messages behind it would wait."""
     world = Fakes(fifo=kind == "fifo")
     attributes = {"a": MessageAttribute(data_type="String", value="b")}
@@ -671,7 +675,7 @@ def test_the_largest_message_is_dead_lettered_without_its_reason_if_need_be(kind
     assert world.effects(other) == 1
 
 
-def test_a_message_whose_row_the_inbox_does_not_take_is_dead_lettered(world: Fakes) -> None:
+def test_a_message_is_dead_lettered_if_dynamodb_rejects_its_inbox_row(world: Fakes) -> None:
     sent, other = world.send(), world.send()
     world.faults.fail("take", InvalidEnvelope("DynamoDB refused the write: ValidationException, HTTP 400"))
     assert world.deliver() == []
@@ -679,7 +683,7 @@ def test_a_message_whose_row_the_inbox_does_not_take_is_dead_lettered(world: Fak
     assert world.effects(other) == 1
 
 
-def test_the_text_of_an_error_fits_into_the_row(world: Fakes) -> None:
+def test_a_long_error_message_is_truncated_to_fit_the_inbox_row(world: Fakes) -> None:
     def handler(_message: Message, _tx: Transaction) -> None:
         raise InvalidEnvelope("\ud800" + "ü" * 500_000)
 
@@ -690,7 +694,7 @@ def test_the_text_of_an_error_fits_into_the_row(world: Fakes) -> None:
     assert len(text.encode()) <= 1024
 
 
-def test_a_dead_lettered_copy_opens_a_new_life(world: Fakes) -> None:
+def test_a_redriven_message_starts_with_a_fresh_attempt_count(world: Fakes) -> None:
     """Redriven under another message id its attempts begin at zero; this time the handler is fixed."""
     sent = world.send()
     world.deliver(world.consumer(permanent))
@@ -701,7 +705,7 @@ def test_a_dead_lettered_copy_opens_a_new_life(world: Fakes) -> None:
     assert (row.state, row.attempts, row.attempts_spent, row.sqs_message_id) == ("COMPLETED", 1, 1, again)
 
 
-def test_without_a_dlq_nothing_is_dead_lettered_and_everything_is_retried(fifo: Fakes) -> None:
+def test_with_dead_lettering_disabled_permanent_failures_keep_being_retried(fifo: Fakes) -> None:
     """Order never breaks."""
     sent, bad = fifo.send(), fifo.send_body("{", group="g-2")
     for _ in range(8):
@@ -717,7 +721,7 @@ def test_without_a_dlq_nothing_is_dead_lettered_and_everything_is_retried(fifo: 
 
 
 @pytest.mark.parametrize("seconds, hidden", [(90.2, 91), (10**6, 11 * 3600)])
-def test_a_handler_chooses_the_time_of_the_next_attempt(seconds: float, hidden: int) -> None:
+def test_retry_later_sets_the_delay_before_the_next_attempt(seconds: float, hidden: int) -> None:
     def handle(*_: object) -> None:
         raise RetryLater("busy", seconds=seconds)
 
