@@ -17,7 +17,7 @@ REASON = {"errorCode", "at", "sourceQueue", "attempts", ORIGINAL_MESSAGE_ID}
 @pytest.mark.parametrize("limit", [KIB, 256 * KIB])
 @pytest.mark.parametrize("refused", ["entry", "call"])
 @pytest.mark.parametrize("room, noted", [(0, set()), (100, {ORIGINAL_MESSAGE_ID}), (500, REASON)])
-def test_the_copy_has_as_much_of_the_reason_as_fits(monkeypatch, fifo, limit, refused, room, noted):  # noqa: PLR0917 - its cases
+def test_the_failure_reason_is_trimmed_to_fit_the_dlqs_size_limit(monkeypatch, fifo, limit, refused, room, noted):  # noqa: PLR0917 - its cases
     world = Fakes(fifo=fifo)
     world.queue.create(world.dlq_url, max_message_bytes=limit)
     send_batch = world.queue.send_batch

@@ -13,7 +13,7 @@ SHORT_SECONDS = 30 + LEASE_SLACK_SECONDS
 PATIENCE_SECONDS = 10
 
 
-def test_handlers_run_during_the_call_and_their_backoff_is_set_after_it() -> None:
+def test_handlers_run_while_visibility_is_shortened_and_backoff_is_set_afterward() -> None:
     world = Fakes()
     sent = world.send()
     failed = threading.Event()
@@ -32,7 +32,7 @@ def test_handlers_run_during_the_call_and_their_backoff_is_set_after_it() -> Non
 
 
 @pytest.mark.parametrize("case, calls", [("quick", 1), ("FIFO", 2), ("redelivered", 2), ("after a slow batch", 2)])
-def test_only_quick_first_deliveries_after_a_quick_batch_need_no_call(
+def test_shortening_is_skipped_only_for_first_deliveries_after_a_fast_batch(
     monkeypatch: pytest.MonkeyPatch, case: str, calls: int
 ) -> None:
     monkeypatch.setattr("claim_check.consume.batch.QUICK_SECONDS", PATIENCE_SECONDS)
@@ -49,7 +49,7 @@ def test_only_quick_first_deliveries_after_a_quick_batch_need_no_call(
     assert world.faults.count("change_visibility") == calls
 
 
-def test_a_batch_that_is_not_quick_after_all_gets_its_call_while_it_runs() -> None:
+def test_visibility_is_shortened_mid_batch_if_the_batch_is_unexpectedly_slow() -> None:
     world = Fakes()
     shortened = threading.Event()
     world.faults.on("change_visibility", shortened.set, when="after")
@@ -64,7 +64,7 @@ def test_a_batch_that_is_not_quick_after_all_gets_its_call_while_it_runs() -> No
     assert seen == [True, True]
 
 
-def test_a_handler_that_moves_the_clock_of_a_test_is_still_waited_for() -> None:
+def test_the_consumer_waits_for_a_handler_that_advances_the_fake_clock() -> None:
     world = Fakes()
     sent = world.send()
     time_is_up = threading.Event()

@@ -292,13 +292,15 @@ CASES: Mapping[str, tuple[str, Make]] = {
 }
 
 
-def test_no_code_is_left_out() -> None:
+def test_the_test_cases_cover_every_consumer_error_code() -> None:
     raised_elsewhere = ELSEWHERE | {ErrorCode.OUTBOX_FULL}
     assert {code for code, _ in CASES.values()} >= ERROR_CODES - raised_elsewhere
 
 
 @pytest.mark.parametrize("name", CASES)
-def test_the_line_of_an_error_has_everything_and_nothing_leaks(name: str, capsys: pytest.CaptureFixture[str]) -> None:
+def test_each_error_log_line_has_all_fields_and_leaks_no_sensitive_data(
+    name: str, capsys: pytest.CaptureFixture[str]
+) -> None:
     code, make = CASES[name]
     world = Told()
     handler, options = make(world)

@@ -30,7 +30,7 @@ async def grouped(lock):
 
 @pytest.mark.parametrize("kind", [asyncio.Lock, asyncio.Semaphore, asyncio.Condition])
 @pytest.mark.parametrize("contend", [gathered, grouped])
-def test_the_stored_error_of_the_second_message_has_the_fix(kind, contend):
+def test_sharing_an_asyncio_primitive_between_messages_fails_with_a_suggested_fix(kind, contend):
     shared = kind()
     world = Fakes()
     consumer = world.consumer(lambda *_: contend(shared))
@@ -43,7 +43,7 @@ def test_the_stored_error_of_the_second_message_has_the_fix(kind, contend):
     assert FIX in rows[1].last_message
 
 
-def test_a_client_that_keeps_its_first_loop_is_explained_too():
+def test_using_a_closed_event_loop_from_an_earlier_message_raises_invalid_setting():
     loops = []
 
     async def handle(*_):
@@ -55,7 +55,7 @@ def test_a_client_that_keeps_its_first_loop_is_explained_too():
     assert (type(error), str(error.__cause__)) == (InvalidSetting, "Event loop is closed")
 
 
-def test_any_other_runtime_error_stays_as_it_is():
+def test_an_unrelated_runtime_error_is_not_converted():
     async def handle(*_):
         raise RuntimeError("confidential")
 
@@ -82,7 +82,7 @@ def test_a_handler_wakes_when_another_message_releases_the_lock():
 
 @pytest.mark.parametrize("kind", [asyncio.Lock, asyncio.BoundedSemaphore])
 @pytest.mark.parametrize("wait", [hold, gathered, grouped])
-def test_a_wait_until_the_deadline_names_the_lock(kind, wait):
+def test_waiting_on_a_shared_lock_until_the_deadline_reports_the_lock_type(kind, wait):
     shared = kind()
     asyncio.run(shared.acquire())
     world = Fakes()
@@ -99,7 +99,7 @@ def test_a_wait_until_the_deadline_names_the_lock(kind, wait):
     assert FIX in row.last_message
 
 
-def test_a_late_handler_that_waits_for_something_else_is_not_canceled():
+def test_an_overdue_handler_that_is_not_waiting_on_a_lock_is_not_canceled():
     world = Fakes()
     ended = threading.Event()
 

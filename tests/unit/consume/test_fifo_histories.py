@@ -315,7 +315,7 @@ def _one_thread(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 @pytest.mark.parametrize("part", range(PARTS))
-def test_every_group_takes_effect_in_the_order_sent(part: int) -> None:
+def test_every_group_is_committed_in_the_order_sent(part: int) -> None:
     number = HISTORIES // PARTS
     seen = histories(range(part * number, (part + 1) * number))
     for what in ("death", "no answer", "outlived", "published again", "redriven", "dead_lettered", "attempt, flaky"):
@@ -372,7 +372,7 @@ BROKEN = [
 
 
 @pytest.mark.parametrize("broken", BROKEN, ids=lambda broken: broken.__name__.strip("_"))
-def test_a_broken_rule_is_noticed(
+def test_the_random_histories_detect_each_injected_bug(
     broken: Callable[[pytest.MonkeyPatch], None], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     broken(monkeypatch)

@@ -27,18 +27,18 @@ def test_no_interleaving_breaks_the_order_of_a_group(name: str) -> None:
 
 
 @pytest.mark.parametrize("bug", BUGS)
-def test_a_broken_rule_is_noticed(bug: str) -> None:
+def test_the_model_detects_each_injected_bug(bug: str) -> None:
     found = explore(BUGS[bug], bug)
     assert found.problem
     assert found.trace[0] == "start"
 
 
 @pytest.mark.parametrize("scenario", dict.fromkeys(BUGS.values()), ids=str)
-def test_the_scenario_of_a_broken_rule_is_sound_without_it(scenario: Scenario) -> None:
+def test_each_bug_scenario_passes_without_the_injected_bug(scenario: Scenario) -> None:
     assert not explore(scenario).problem
 
 
-def test_the_command_prints_the_shortest_way_to_a_problem(capsys: pytest.CaptureFixture[str]) -> None:
+def test_the_model_checker_cli_prints_a_counterexample_trace(capsys: pytest.CaptureFixture[str]) -> None:
     assert main(["--bug", "tail-is-acked"]) == 1
     lines = capsys.readouterr().out.splitlines()
     assert lines[0].startswith("tail-is-acked: ")
@@ -46,5 +46,5 @@ def test_the_command_prints_the_shortest_way_to_a_problem(capsys: pytest.Capture
     assert lines[1].strip() == "start"
 
 
-def test_without_mishaps_a_group_is_quickly_done_with() -> None:
+def test_a_single_worker_without_faults_has_a_small_state_space() -> None:
     assert explore(Scenario(workers=1)).states < 300

@@ -100,7 +100,7 @@ async def forgetful(message: Message, tx: Transaction) -> object:
     [coroutine, functools.partial(coroutine), Service(), Service().handle, plain(coroutine), forgetful],
     ids=["function", "partial", "callable object", "method", "decorated", "not awaited"],
 )
-def test_coroutine_functions_run_to_their_end(handler: Callable[..., object]) -> None:
+def test_async_handlers_run_to_completion(handler: Callable[..., object]) -> None:
     world = Fakes()
     sent = world.send()
     assert world.deliver(world.consumer(handler)) == []
@@ -109,7 +109,7 @@ def test_coroutine_functions_run_to_their_end(handler: Callable[..., object]) ->
     assert (result.attempts, result.dead_lettered, [row["size"] for row in result.rows("documents")]) == (1, None, [4])
 
 
-def test_a_write_after_the_handler_has_returned_is_refused() -> None:
+def test_a_write_after_the_handler_has_returned_raises() -> None:
     world, kept = Fakes(), list[Transaction]()
     world.send()
     world.deliver(world.consumer(lambda _, tx: kept.append(tx)))
@@ -117,7 +117,7 @@ def test_a_write_after_the_handler_has_returned_is_refused() -> None:
         kept[0].put(DOCUMENTS, {"pk": "late"})
 
 
-def test_a_worker_runs_coroutine_functions_side_by_side() -> None:
+def test_a_concurrent_worker_processes_every_message_with_an_async_handler() -> None:
     world = Fakes()
     sent = [world.send() for _ in range(12)]
     make_worker(world, coroutine, concurrency=4).run()
@@ -129,7 +129,7 @@ def test_a_worker_runs_coroutine_functions_side_by_side() -> None:
     [generator, async_generator, functools.partial(generator), Yielding(), Yielding],
     ids=["generator", "async generator", "partial", "callable object", "class"],
 )
-def test_what_would_never_run_is_refused_when_it_is_loaded(handler: Callable[..., object]) -> None:
+def test_a_handler_whose_body_would_never_run_is_rejected_at_startup(handler: Callable[..., object]) -> None:
     with pytest.raises(InvalidSetting, match=r"^handler tests\.unit\.consume\.test_handler_kinds:\w+: is a .*\. Fix: "):
         Fakes().consumer(handler)
     with pytest.raises(InvalidSetting):
@@ -145,7 +145,7 @@ def test_what_would_never_run_is_refused_when_it_is_loaded(handler: Callable[...
     [plain(generator), plain(async_generator), Generating(), lambda *_: map(print, [1])],
     ids=["generator", "async generator", "callable object", "map"],
 )
-def test_work_that_was_only_returned_is_a_failure(handler: Callable[..., object]) -> None:
+def test_a_handler_that_returns_unstarted_work_fails(handler: Callable[..., object]) -> None:
     world = Fakes()
     sent = world.send()
     assert world.deliver(world.consumer(handler)) == [sent.sqs_message_id]
@@ -168,7 +168,9 @@ ENVIRONMENT = ConsumerSettings.to_environment(
 )
 
 
-def test_its_module_can_be_imported_without_the_environment_of_lambda(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_lambda_handler_reports_missing_settings_on_invocation_rather_than_on_import(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     for name in ENVIRONMENT:
         monkeypatch.delenv(name, raising=False)
     handler = claim_check.lambda_handler(documents)
@@ -176,7 +178,7 @@ def test_its_module_can_be_imported_without_the_environment_of_lambda(monkeypatc
         handler({"Records": []}, None)  # type: ignore[arg-type]
 
 
-def test_it_imports_what_the_librarys_own_entry_point_imports() -> None:
+def test_lambda_handler_imports_the_same_modules_as_the_built_in_entry_point() -> None:
     def loaded(program: str) -> set[str]:
         command = [sys.executable, "-c", f"import sys, claim_check.handlers; {program}; print(*sys.modules)"]
         environment = {**os.environ, **ENVIRONMENT, "AWS_DEFAULT_REGION": "us-east-1"}
@@ -215,7 +217,7 @@ def canceled_outside(_message: Message, _tx: Transaction) -> None:
     raise asyncio.CancelledError
 
 
-def test_a_coroutine_function_raises_like_a_function() -> None:
+def test_a_permanent_error_from_an_async_handler_dead_letters_the_message() -> None:
     result = run(refusing)
     assert (result.attempts, result.dead_lettered, type(result.error)) == (1, "Refused", Refused)
 
@@ -241,7 +243,7 @@ def test_a_canceled_handler_fails_its_message_and_no_other(handler: Callable[...
     assert run(handler).dead_lettered == ErrorCode.HANDLER_FAILED
 
 
-def test_a_canceled_handler_does_not_end_the_worker() -> None:
+def test_a_canceled_handler_does_not_stop_the_worker() -> None:
     world = Fakes()
     sent, others = world.send(), [world.send() for _ in range(3)]
     make_worker(world, only(sent.envelope.message_id, canceled)).run()
@@ -260,14 +262,14 @@ async def another_claim(envelope: Envelope) -> Claim:
 
 
 @pytest.mark.parametrize("wrap", [lambda one: one, functools.partial, plain])
-def test_a_record_may_be_looked_up_by_a_coroutine_function(wrap: Callable[..., Callable[..., object]]) -> None:
+def test_expecting_accepts_an_async_claim_lookup(wrap: Callable[..., Callable[..., object]]) -> None:
     world = Fakes()
     sent = world.send()
     assert world.deliver(world.consumer(wrap(expecting(another_claim)(plain(documents))))) == []
     assert world.dead_lettered() == [(sent.sqs_message_id, ErrorCode.CLAIM_MISMATCH)]
 
 
-def test_a_partial_may_expect_a_record() -> None:
+def test_expecting_can_decorate_a_functools_partial() -> None:
     world = Fakes()
     sent = world.send()
     world.deliver(world.consumer(expecting(another_claim)(functools.partial(documents))))
@@ -287,7 +289,7 @@ async def remove(change: ObjectChange, tx: Transaction) -> None:
     tx.delete(TARGET, {"key": change.key.text})
 
 
-def test_s3_events_are_applied_by_coroutine_functions() -> None:
+def test_async_handlers_can_process_s3_events() -> None:
     world = IngestWorld()
     ingester = world.ingester(add, remove)
     assert world.handle(world.bucket.put("a", b"content"), ingester=ingester).acknowledged
@@ -296,7 +298,7 @@ def test_s3_events_are_applied_by_coroutine_functions() -> None:
     assert world.target() == world.truth() == {}
 
 
-def test_a_canceled_handler_of_an_s3_event_is_tried_again() -> None:
+def test_an_s3_event_is_retried_if_its_handler_is_canceled() -> None:
     world = IngestWorld()
 
     async def cancel(*_: object) -> None:
@@ -321,7 +323,7 @@ def failing(error: Exception) -> Callable[..., object]:
 @pytest.mark.parametrize(
     "code", [404, None, "", " ", "x" * 300, "two\nlines", "\ud800", Metric.DUPLICATE, METRIC_DIMENSION]
 )
-def test_a_code_that_cannot_name_a_metric_harms_no_other_message(
+def test_an_error_code_that_is_not_a_valid_metric_name_affects_no_other_message(
     code: object, capsys: pytest.CaptureFixture[str]
 ) -> None:
     world = Fakes()
@@ -340,13 +342,13 @@ def test_a_code_that_cannot_name_a_metric_harms_no_other_message(
     assert Metric.DUPLICATE not in metrics
 
 
-def test_an_error_of_a_function_without_a_module_has_a_place() -> None:
+def test_an_error_from_a_builtin_used_as_a_handler_is_an_ordinary_failure() -> None:
     builtin: Any = [].append
     assert run(builtin).dead_lettered == ErrorCode.HANDLER_FAILED
 
 
 @pytest.mark.parametrize("error", [Conflict("\ud800" * 500_000), type("X" * 500_000, (Exception,), {})()])
-def test_a_text_that_no_table_takes_is_cut(error: Exception) -> None:
+def test_an_error_message_that_the_inbox_cannot_store_is_truncated(error: Exception) -> None:
     world = Fakes()
     sent = world.send()
     world.deliver(world.consumer(failing(error), max_attempts=1))
@@ -369,7 +371,7 @@ async def in_a_task(message: Message, tx: Transaction) -> None:
 @pytest.mark.parametrize(
     "handler", [in_the_standard_library, functools.partial(in_the_standard_library), plain(in_a_task)]
 )
-def test_the_place_of_an_error_is_in_the_handlers_package(handler: Callable[..., object]) -> None:
+def test_the_reported_error_location_is_in_the_handlers_own_code(handler: Callable[..., object]) -> None:
     world = Fakes()
     sent = world.send()
     world.deliver(world.consumer(handler))
@@ -380,7 +382,7 @@ def test_the_place_of_an_error_is_in_the_handlers_package(handler: Callable[...,
     assert events.telemetry.events("error") == [f"builtins.KeyError at test_handler_kinds.py:{line}"]
 
 
-def test_an_error_of_boto3_has_the_code_of_aws_and_no_text() -> None:
+def test_a_boto3_error_is_recorded_with_its_aws_code_but_not_its_message() -> None:
     world = Fakes()
     sent = world.send()
     answer: Any = {"Error": {"Code": "AccessDenied", "Message": "canary"}}
@@ -390,7 +392,7 @@ def test_an_error_of_boto3_has_the_code_of_aws_and_no_text() -> None:
     assert text.endswith(", AccessDenied")
 
 
-def test_a_call_of_boto3_that_dynamodb_denies_has_its_action_and_table() -> None:
+def test_a_dynamodb_access_denial_is_recorded_with_its_action_and_table() -> None:
     world = Fakes()
     sent = world.send()
     resource = "arn:aws:dynamodb:eu-west-1:123456789012:table/shop.orders-1/index/canary"
@@ -401,7 +403,7 @@ def test_a_call_of_boto3_that_dynamodb_denies_has_its_action_and_table() -> None
 
 
 @pytest.mark.parametrize("in_lambda", [False, True])
-def test_only_a_cold_start_of_lambda_pauses_garbage_collection(
+def test_garbage_collection_is_paused_only_during_a_lambda_cold_start(
     *, in_lambda: bool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     if in_lambda:

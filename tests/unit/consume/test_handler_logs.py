@@ -34,7 +34,7 @@ def deliver_together(handler, *, concurrency=5, service=None):
     world.deliver(world.consumer(handler, concurrency=concurrency))
 
 
-def test_the_logger_of_a_message_has_its_fields(capsys):
+def test_message_logger_adds_the_messages_fields_to_each_line(capsys):
     service = new_service()
 
     def handle(message, _tx):
@@ -49,7 +49,7 @@ def test_the_logger_of_a_message_has_its_fields(capsys):
     assert all(line.items() >= expected.items() for line in lines)
 
 
-def test_a_test_sees_the_lines(caplog):
+def test_message_logger_output_is_captured_by_caplog(caplog):
     run(lambda message, _: message.logger.info("booked", total=3, level=7, messageId=1), message_id="o-1")
     assert [(line.getMessage(), line.messageId, line.total) for line in caplog.records] == [("booked", "o-1", 3)]
     assert [(line.level_, line.messageId_, line.pathname) for line in caplog.records] == [(7, 1, __file__)]
@@ -74,7 +74,7 @@ def log_in_a_block(logger, identity, wait):
 
 
 @pytest.mark.parametrize("log", [append_and_log, correlate_and_log, log_in_a_block])
-def test_appended_keys_stay_with_their_message(capsys, log):
+def test_appended_log_keys_do_not_leak_between_concurrent_messages(capsys, log):
     logger = Logger(service=new_service())
     logger.append_keys(stage="test")
     together = threading.Barrier(5, timeout=30)
@@ -86,7 +86,7 @@ def test_appended_keys_stay_with_their_message(capsys, log):
 
 
 @pytest.mark.parametrize("method", ["append_keys", "thread_safe_append_keys"])
-def test_a_logger_that_the_handler_creates_keeps_no_keys_of_the_message_before(capsys, method):
+def test_a_logger_created_in_the_handler_has_no_keys_from_the_previous_message(capsys, method):
     service = new_service()
 
     def handle(message, _tx):
@@ -98,7 +98,7 @@ def test_a_logger_that_the_handler_creates_keeps_no_keys_of_the_message_before(c
     assert [(line["service"], line.get("order")) for line in lines_of(capsys)] == [(service, None)] * 5
 
 
-def test_a_decorator_for_entry_points_names_the_fix():
+def test_using_inject_lambda_context_on_a_handler_fails_with_a_suggested_fix():
     handle = Logger(service=new_service()).inject_lambda_context(lambda _message, _tx: None)
     router = Router()
     router.on("Event")(handle)
@@ -107,7 +107,7 @@ def test_a_decorator_for_entry_points_names_the_fix():
 
 
 @pytest.mark.parametrize("level, shown", [("debug", ["DEBUG", "INFO", "ERROR"]), ("WARNING", ["ERROR"])])
-def test_the_level_of_powertools_counts_with_json_logs(capsys, monkeypatch, level, shown):
+def test_powertools_log_level_is_honored_with_lambda_json_logging(capsys, monkeypatch, level, shown):
     monkeypatch.setenv("AWS_LAMBDA_LOG_LEVEL", "DEBUG" if level == "debug" else "INFO")
     monkeypatch.setenv("POWERTOOLS_LOG_LEVEL", level.upper())
     for name in ("boto3", "botocore", "urllib3"):

@@ -16,7 +16,7 @@ def add_to_module(numbers, _tx):
 
 
 @pytest.mark.parametrize("form", ["function", "async", "partial", "helper", "module"])
-def test_a_total_in_a_variable_is_named(form):
+def test_accumulating_in_an_outer_variable_during_a_load_warns_with_its_name(form):
     def handle(_, tx):
         total = 0
 
@@ -36,7 +36,7 @@ def test_a_total_in_a_variable_is_named(form):
     assert {warning.filename for warning in warnings} == {__file__}
 
 
-def test_a_client_that_is_made_on_demand_and_a_variable_of_the_iterator_are_no_mistake():
+def test_a_lazily_created_client_or_iterator_state_causes_no_warning():
     def handle(_, tx):
         client = None
         latest = 0
@@ -57,7 +57,7 @@ def test_a_client_that_is_made_on_demand_and_a_variable_of_the_iterator_are_no_m
     assert run(handle).error is None  # a warning would be an error here
 
 
-def test_a_task_that_is_still_pending_is_named():
+def test_a_task_left_pending_by_the_handler_warns_with_its_name():
     tasks = []
 
     async def save_rows():
@@ -70,7 +70,7 @@ def test_a_task_that_is_still_pending_is_named():
         run(handle)
 
 
-def test_a_task_that_the_handler_has_canceled_is_no_mistake():
+def test_a_task_canceled_by_the_handler_causes_no_warning():
     async def handle(_message, _tx):
         asyncio.create_task(asyncio.Event().wait()).cancel()
 

@@ -60,7 +60,7 @@ def completed(world, envelope, delivery):
 
 
 @pytest.mark.parametrize("has_delivery", [False, True])
-def test_the_short_form_repeats_nothing_of_its_row_and_restores_the_event(world, has_delivery):
+def test_the_compact_message_omits_fields_stored_in_the_row_and_round_trips(world, has_delivery):
     envelope = world.envelope(b"x" * 2 * KEPT_MESSAGE_BYTES)
     row = completed(world, envelope, delivery_of(envelope) if has_delivery else None)
     assert [value for value in (envelope.payload.key, envelope.event_type) if value in row.message] == []
@@ -68,7 +68,7 @@ def test_the_short_form_repeats_nothing_of_its_row_and_restores_the_event(world,
     assert (message_of(row) != encode(envelope)) == has_delivery, "only then is it known that it had no attributes"
 
 
-def test_it_says_that_its_payload_is_a_replacement(world):
+def test_the_stored_message_keeps_its_replacement_marker(world):
     envelope = world.envelope()
     note = {REPLACEMENT: {"original": "place"}}
     delivery = delivery_of(envelope, body=json.dumps(to_document(envelope) | note, separators=(",", ":")))
@@ -96,7 +96,7 @@ def test_a_message_is_kept_up_to_the_last_byte_of_the_limit(world):
     assert (len(kept(room)), kept(room + 1)) == (KEPT_MESSAGE_BYTES, None)
 
 
-def test_a_consumer_can_keep_no_messages(world):
+def test_no_message_is_stored_when_keep_messages_is_off(world):
     assert blocking_inbox(world, keep_messages=False).kept_message(world.envelope(), row_of()) is None
 
 
@@ -107,7 +107,7 @@ def copy_of(envelope, delivery):
     return copy_in(row_of(message=encode_copy(envelope, delivery)))
 
 
-def test_a_copy_has_the_whole_delivery(world):
+def test_a_stored_copy_round_trips_the_whole_delivery(world):
     envelope = world.envelope()
     attributes = strings(text="é") | {"bytes": MessageAttribute(data_type="Binary", value=b"\xff")}
     delivery = delivery_of(envelope, attributes=attributes)
@@ -116,14 +116,14 @@ def test_a_copy_has_the_whole_delivery(world):
     assert copy_in(row_of(message=encode_copy(envelope, delivery).removeprefix("c1"))) is None
 
 
-def test_a_copy_of_another_format_has_its_envelope_if_that_can_be_verified(world):
+def test_a_copy_of_a_foreign_message_includes_its_envelope_only_if_verifiable(world):
     envelope = world.envelope()
     delivery = delivery_of(envelope, body="of another producer")
     assert copy_of(envelope, delivery).decoded == to_document(envelope)
     assert copy_of(unverified(envelope), delivery).decoded is None
 
 
-def test_a_copy_has_a_limit(world):
+def test_a_copy_over_the_size_limit_is_marked_too_large(world):
     body = Random(1).randbytes(COPY_BYTES + 1).hex()  # noqa: S311 - no secret
     assert encode_copy(None, delivery_of(world.envelope(), body=body)) == TOO_LARGE
 
@@ -148,14 +148,14 @@ def test_a_retry_that_can_block_its_group_saves_a_copy_first(world, before, keep
 
 
 @pytest.mark.parametrize("code, has_copy", [("Bad", True), (PAUSED, False)])
-def test_so_does_a_first_attempt_that_fails(world, code, has_copy):
+def test_a_failed_first_attempt_that_can_block_its_group_saves_a_copy(world, code, has_copy):
     envelope, inbox = world.envelope(), blocking_inbox(world)
     lease = inbox.gate(envelope, delivery_of(envelope), lease_seconds=30)
     inbox.fail(inbox.advance(lease, [], Position(1, 1, "d")), code=code, message=None, refund=False)
     assert (copy_in(world.table.rows[lease.row.key]) is not None) == has_copy
 
 
-def test_a_copy_is_made_once(world):
+def test_an_existing_copy_is_not_overwritten(world):
     row = stored_row(world, world.envelope(), "IN_PROGRESS", message="the copy")
     lease = Lease(row, possibly_crashing=False, copy=lambda: "another")
     world.inbox().fail(lease, code="Bad", message=None, refund=False)
@@ -178,7 +178,7 @@ RERUN = strings(**{ATTRIBUTE_REDRIVE: '{"rerun": true}'})
         ({}, "too long, later", "nothing"),
     ],
 )
-def test_the_duplicate_of_a_skipped_event_supplies_its_message(world, before, case, kept):
+def test_a_duplicate_of_a_skipped_event_fills_in_the_rows_missing_message(world, before, case, kept):
     envelope = world.envelope(json.dumps("x" * KEPT_MESSAGE_BYTES if "too long" in case else "").encode(), inline=True)
     row = stored_row(world, envelope, "COMPLETED", ttl=int(START) + TTL_SECONDS, **before)
     world.clock.advance(DAY_SECONDS if "later" in case else 0)
@@ -206,7 +206,7 @@ def reject(world, envelope=None, error=ERROR, *, by_decoder=False, keep_messages
     return rejections.record(delivery, envelope, error, by_decoder=by_decoder)
 
 
-def test_the_record_of_a_rejection_follows_its_deliveries(world):
+def test_a_rejection_row_is_updated_on_each_delivery(world):
     envelope = world.envelope()
     for count in (1, 2):
         assert reject(world, envelope, receive_count=count, group_id="g", sent_at=START - 9) is False
@@ -217,7 +217,7 @@ def test_the_record_of_a_rejection_follows_its_deliveries(world):
     assert (row.group_id, row.first_seen_at, copy_in(row).delivery.body) == ("g", START - 9, encode(envelope))
 
 
-def test_it_leaves_out_what_is_invalid_unknown_or_unwanted(world):
+def test_a_rejection_row_omits_an_invalid_id_an_unknown_time_and_a_disabled_copy(world):
     reject(world, world.envelope(), InvalidEnvelope("messageId"), keep_messages=False, sent_at=0)
     row = world.table.rows[KEY]
     assert (row.message_id, row.message, row.first_seen_at) == (None, None, START)
@@ -226,7 +226,7 @@ def test_it_leaves_out_what_is_invalid_unknown_or_unwanted(world):
 @pytest.mark.parametrize(
     "named, by_decoder, tenant", [("t-1", False, "t-1"), ("t-1", True, None), ("a#b", False, None)]
 )
-def test_without_an_envelope_its_tenant_is_that_of_the_attribute(world, named, by_decoder, tenant):
+def test_a_rejection_without_an_envelope_takes_its_tenant_from_the_message_attribute(world, named, by_decoder, tenant):
     reject(world, by_decoder=by_decoder, attributes=strings(**{ATTRIBUTE_TENANT_ID: named}))
     assert world.table.rows[KEY].tenant_id == tenant
 
@@ -240,13 +240,13 @@ def test_without_an_envelope_its_tenant_is_that_of_the_attribute(world, named, b
         ({"last_code": ERASED, "message": None}, True, 1),
     ],
 )
-def test_a_settled_record_gets_a_copy_only_if_it_was_skipped_without_one(world, before, keep_messages, writes):
+def test_a_completed_rejection_row_gets_a_copy_only_if_it_was_skipped_without_one(world, before, keep_messages, writes):
     world.table.rows[KEY] = row_of("COMPLETED", key=KEY, **before)
     assert reject(world, keep_messages=keep_messages) is True
     assert (world.faults.count("replace"), copy_in(world.table.rows[KEY]) is not None) == (writes, writes == 2)
 
 
-def test_the_record_of_a_later_version_is_left_alone(world):
+def test_a_rejection_row_written_by_a_newer_release_is_left_unchanged(world):
     row = world.table.rows[KEY] = row_of("PARKED", key=KEY)
     assert (reject(world), world.table.rows[KEY]) == (False, row)
 

@@ -46,7 +46,7 @@ QUESTIONS = [
 
 
 @pytest.mark.parametrize("question, row, misses", QUESTIONS)
-def test_each_condition_counts(question, row, misses):
+def test_each_row_predicate_is_false_if_any_one_condition_is_unmet(question, row, misses):
     assert question(row)
     assert [miss for miss in misses if question(replace(row, **miss))] == []
 
@@ -57,7 +57,7 @@ def test_a_position_is_stored_in_the_fingerprint(position, stored):
     assert row_of(fingerprint=stored).position == position
 
 
-def test_a_rejection_is_about_an_event_only_if_it_names_one():
+def test_a_rejection_row_maps_to_an_event_key_only_with_a_tenant_and_fingerprint():
     rejection = row_of(key=REJECTION_KEY)
     assert rows.event_key(rejection) == f"documents#t-1#{rejection.fingerprint}"
     for changes in ({"key": "documents#t-1#own"}, {"tenant_id": None}, {"fingerprint": ""}):
@@ -73,11 +73,11 @@ def test_a_rejection_is_about_an_event_only_if_it_names_one():
         (row_of("IN_PROGRESS"), "HandlerCrashed"),
     ],
 )
-def test_an_attempt_without_an_end_is_a_crash(row, code):
+def test_last_reason_reports_an_unfinished_attempt_as_a_crash(row, code):
     assert rows.last_reason(row)[0] == code
 
 
-def test_an_error_can_have_no_text():
+def test_last_reason_returns_an_empty_string_for_a_missing_error_message():
     assert rows.last_reason(row_of("FAILED", last_message=None)) == ("HandlerFailed", "")
 
 
@@ -93,7 +93,7 @@ def test_an_error_can_have_no_text():
         ({}, "its consumer had"),
     ],
 )
-def test_why_a_row_has_no_message(changes, reason):
+def test_why_not_kept_explains_a_row_without_a_message(changes, reason):
     row = replace(row_of("COMPLETED", message=None), **changes)
     assert (message_of(row), copy_in(row)) == ("", None)
     assert reason in why_not_kept(row)

@@ -166,7 +166,7 @@ def changes_meanwhile():
 
 
 @pytest.mark.parametrize("name, meanwhile", list(changes_meanwhile()), ids=str)
-def test_it_writes_nothing_if_the_row_has_changed(world, name, meanwhile):
+def test_a_transition_writes_nothing_if_the_row_has_changed(world, name, meanwhile):
     change, before, _, _ = TRANSITIONS[name]
     if name == "fail" and "fingerprint" in meanwhile:  # it would follow its own attempt to the later position
         meanwhile |= {"owner": "another/1/6"}
@@ -178,7 +178,7 @@ def test_it_writes_nothing_if_the_row_has_changed(world, name, meanwhile):
 
 @pytest.mark.parametrize("name", [name for name in TRANSITIONS if not name.startswith("delete")])
 @pytest.mark.parametrize("is_gone", [False, True])
-def test_it_reports_a_row_that_is_another_workers_or_gone(world, name, is_gone):
+def test_a_transition_raises_lost_lease_if_the_row_is_gone_or_has_another_owner(world, name, is_gone):
     change, before, _, _ = TRANSITIONS[name]
     if not is_gone:
         store(world, replace(before, owner="another"))
@@ -191,25 +191,25 @@ def test_it_reports_a_row_that_is_another_workers_or_gone(world, name, is_gone):
     [{"state": "COMPLETED"}, {"fingerprint": "f"}, {"message_id": "m-1"}, {"lease_until": START + 1}],
     ids=["completed", "no load", "no file", "leased"],
 )
-def test_deleting_a_moved_message_gives_up_only_an_idle_load_of_a_file(world, changes):
+def test_deleting_a_message_moved_by_sqs_leaves_rows_other_than_idle_file_loads_unchanged(world, changes):
     row = store(world, replace(TRANSITIONS["delete one that SQS has moved"].before, **changes))
     mark_deleted(world.inbox(), row)
     assert world.table.rows == {row.key: row}
 
 
-def test_an_inline_replacement_has_no_location_and_keeps_the_attempts_of_a_dead_letter(world):
+def test_an_inline_replacement_clears_the_s3_location_and_keeps_the_attempts_spent(world):
     row = row_of("DEAD_LETTERED", attempts=0)
     replaced = world.inbox().replace_payload(row, world.envelope(b"{}", inline=True), exists=False)
     assert (replaced.payload_bucket, replaced.payload_key, replaced.payload_version) == (None, None, None)
     assert (replaced.attempts_spent, world.table.rows) == (3, {row.key: replaced})
 
 
-def test_a_replacement_names_its_version(world):
+def test_a_replacement_records_its_object_version(world):
     envelope = world.envelope(version_id="v2")
     assert world.inbox().replace_payload(store(world, row_of("FAILED")), envelope, exists=True).payload_version == "v2"
 
 
-def test_recording_a_replaced_payload_again_renews_the_record(world):
+def test_recording_a_replaced_payload_again_renews_its_ttl(world):
     row = row_of("DEAD_LETTERED")
     for _ in range(2):
         world.clock.advance(DAY_SECONDS)
@@ -217,7 +217,7 @@ def test_recording_a_replaced_payload_again_renews_the_record(world):
         assert world.table.rows[replaced_key(row.key, row.fingerprint)].ttl == int(world.clock.now()) + TTL_SECONDS
 
 
-def test_a_link_can_be_repeated_but_takes_no_other_row(world):
+def test_linking_is_idempotent_and_does_not_overwrite_an_unrelated_row(world):
     inbox, earlier, taken = world.inbox(), row_of("COMPLETED"), store(world, row_of("FAILED"))
     for _ in range(2):
         inbox.link("name", earlier, message_id="first")
@@ -234,7 +234,7 @@ def test_a_link_can_be_repeated_but_takes_no_other_row(world):
     assert linked_id(world.table.rows[taken.key]) == "second"
 
 
-def test_erasing_follows_a_row_that_changes_and_keeps_only_what_recognizes_it(world):
+def test_erase_survives_a_concurrent_change_and_keeps_only_identifying_fields(world):
     seen = row_of("FAILED", fingerprint=PARTIAL)
     store(world, replace(seen, state="IN_PROGRESS", owner="another"))
     world.inbox().erase(seen)
@@ -243,7 +243,7 @@ def test_erasing_follows_a_row_that_changes_and_keeps_only_what_recognizes_it(wo
     assert world.table.rows == {seen.key: erased}
 
 
-def test_a_row_of_a_later_version_is_not_erased(world):
+def test_erasing_a_row_written_by_a_newer_release_raises(world):
     with pytest.raises(UnsupportedVersion):
         world.inbox().erase(store(world, row_of("PARKED")))
 
@@ -265,7 +265,7 @@ def test_a_closed_lease_is_not_extended_until_a_load_advances(world):
     assert world.table.rows[row.key].state == "FAILED"
 
 
-def test_a_lease_stays_as_it_is_if_its_own_attempt_has_ended_or_a_write_is_refused(world):
+def test_a_held_lease_is_unchanged_after_a_rejected_write_or_a_finished_attempt(world):
     row = row_of()
     held = HeldLease(world.inbox(), lease_of(store(world, row)))
     world.table.refuse_write = 0
@@ -285,13 +285,13 @@ def test_the_gate_keeps_the_last_error_for_the_handler(world):
     assert (row.last_code, row.last_message) == (before.last_code, before.last_message)
 
 
-def test_only_its_own_message_is_acknowledged_as_dead_lettered(world):
+def test_a_new_message_for_an_exhausted_dead_lettered_row_is_reported_as_exhausted(world):
     envelope = world.envelope()
     store(world, row_of("DEAD_LETTERED", key=world.key(envelope), fingerprint=envelope.fingerprint, attempts=5))
     assert world.inbox().gate(envelope, DELIVERY, lease_seconds=30).verdict is Verdict.EXHAUSTED
 
 
-def test_a_new_row_names_its_payload_and_can_be_permanent(world):
+def test_a_new_row_records_its_payload_location_and_can_be_set_never_to_expire(world):
     envelope = world.envelope(version_id="v1")
     row = world.inbox().gate(envelope, DELIVERY, lease_seconds=30, expires=False).row
     assert (row.payload_bucket, row.payload_key, row.ttl) == (envelope.payload.bucket, envelope.payload.key, NEVER)
@@ -309,27 +309,29 @@ def test_a_new_row_names_its_payload_and_can_be_permanent(world):
     ],
     ids=["no end", "no end, but progress", "no end since the progress", "failed", "crashed before"],
 )
-def test_when_a_message_may_crash_its_process(world, state, attempts, position, last_code, is_suspect):  # noqa: PLR0917 - a table
+def test_the_gate_decides_from_the_previous_attempt_whether_to_suspect_a_crash(  # noqa: PLR0917 - a table
+    world, state, attempts, position, last_code, is_suspect
+):
     envelope = world.envelope()
     fields = {"attempts": attempts, "last_code": last_code, "lease_until": 0}
     store(world, row_of(state, key=world.key(envelope), fingerprint=envelope.fingerprint + position, **fields))
     assert world.inbox().gate(envelope, DELIVERY, lease_seconds=30).possibly_crashing == is_suspect
 
 
-def test_a_row_whose_attempts_are_used_up_is_waited_for_only_while_a_handler_runs(world):
+def test_the_gate_reports_a_failed_row_with_no_attempts_left_as_exhausted(world):
     envelope = world.envelope()
     store(world, row_of("FAILED", key=world.key(envelope), fingerprint=envelope.fingerprint, attempts=5))
     assert world.inbox().gate(envelope, DELIVERY, lease_seconds=30).verdict is Verdict.EXHAUSTED
 
 
-def test_the_gate_reports_a_row_of_a_later_version(world):
+def test_the_gate_raises_for_a_row_written_by_a_newer_release(world):
     envelope = world.envelope()
     store(world, row_of("PARKED", key=world.key(envelope)))
     with pytest.raises(UnsupportedVersion):
         world.inbox().gate(envelope, DELIVERY, lease_seconds=30)
 
 
-def test_the_gate_of_a_message_that_was_received_often_outlasts_a_short_outage(world):
+def test_the_gate_retries_a_brief_outage_for_a_message_with_a_high_receive_count(world):
     world.faults.fail("take", Unavailable("no response"))
     assert isinstance(world.inbox().gate(world.envelope(), replace(DELIVERY, receive_count=9), lease_seconds=30), Lease)
 
@@ -343,7 +345,7 @@ def test_a_replaced_payload_is_a_duplicate_once_its_replacement_is_completed(wor
     assert world.inbox().gate(envelope, DELIVERY, lease_seconds=30).verdict is verdict
 
 
-def test_each_call_of_a_handler_commits_with_its_own_client_token(world, monkeypatch):
+def test_each_handler_call_commits_with_its_own_client_token(world, monkeypatch):
     tokens = []
     monkeypatch.setattr(world.table, "complete", lambda *_, token, **__: tokens.append(token))
     for number in (1, 2, 2, 3):
@@ -351,7 +353,7 @@ def test_each_call_of_a_handler_commits_with_its_own_client_token(world, monkeyp
     assert (tokens[0], tokens[1], len(set(tokens))) == ("first", tokens[2], 3)
 
 
-def test_a_commit_is_not_taken_for_done_because_its_own_attempt_has_failed(world):
+def test_committing_an_attempt_already_marked_failed_raises_lost_lease(world):
     row = row_of()
     store(world, replace(row, state="FAILED"))
     with pytest.raises(LostLease):
@@ -372,7 +374,7 @@ def duplicate(world, envelope):
     return world.inbox().gate(envelope, delivery, lease_seconds=30)
 
 
-def test_a_later_duplicate_extends_the_time_to_live_and_names_its_own_payload(world):
+def test_a_later_duplicate_extends_the_ttl_and_updates_the_payload_version(world):
     first = world.envelope(identity="event")
     row = completed_row(world, first)
     world.clock.advance(DAY_SECONDS)
@@ -406,7 +408,7 @@ def dead_letter_unclaimed(world, receive_count=2):
     return world.inbox().start_dead_lettering_unclaimed(delivery, code="Bad", message="why", lease_seconds=30)
 
 
-def test_a_message_without_an_identity_gets_a_row_of_its_own_with_one_write(world):
+def test_dead_lettering_an_unidentified_message_creates_its_row_in_one_write(world):
     row = dead_letter_unclaimed(world, receive_count=1)
     assert (row.key, row.lease_until, row.last_code, row.last_message) == (
         tables.dead_letter_key("sqs-2"),
@@ -418,7 +420,7 @@ def test_a_message_without_an_identity_gets_a_row_of_its_own_with_one_write(worl
 
 
 @pytest.mark.parametrize("key", [tables.dead_letter_key("sqs-2"), tables.former_dead_letter_key("sqs-2")])
-def test_its_next_delivery_takes_over_or_finds_it_done(world, key):
+def test_a_redelivered_unidentified_message_resumes_dead_lettering_unless_it_finished(world, key):
     store(world, row_of("DEAD_LETTERING", key=key))
     row = dead_letter_unclaimed(world)
     assert world.table.rows == {key: row}
@@ -430,7 +432,7 @@ def test_its_next_delivery_takes_over_or_finds_it_done(world, key):
 
 
 @pytest.mark.parametrize("limits_attempts", [True, False])
-def test_the_gate_counts_attempts_unless_the_caller_decides_when_to_give_up(world, limits_attempts):
+def test_the_gate_enforces_max_attempts_only_if_limits_attempts_is_set(world, limits_attempts):
     inbox, envelope = world.inbox(), world.envelope()
     spent = {"key": world.key(envelope), "fingerprint": envelope.fingerprint, "attempts": inbox.max_attempts}
     store(world, row_of("FAILED", **spent))
@@ -438,7 +440,7 @@ def test_the_gate_counts_attempts_unless_the_caller_decides_when_to_give_up(worl
     assert isinstance(answer, Lease) is not limits_attempts
 
 
-def test_a_write_whose_response_was_lost_can_be_repeated(world):
+def test_finish_dead_lettering_is_idempotent(world):
     row = store(world, row_of("DEAD_LETTERING"))
     for _ in range(2):
         world.inbox().finish_dead_lettering(row)

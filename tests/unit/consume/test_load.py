@@ -55,11 +55,11 @@ def test_batches_grow_until_transactions_are_full_and_no_item_is_applied_twice()
     assert set(sizes[4:-1]) <= {97, 98}
 
 
-def test_a_given_size_is_used_from_the_start():
+def test_an_explicit_batch_size_is_used_from_the_first_batch():
     assert sizes_of(25, size=10) == [10, 10, 5]
 
 
-def test_a_size_that_does_not_fit_is_split_once():
+def test_a_batch_size_too_large_for_a_transaction_is_reduced_for_later_batches():
     sizes = sizes_of(2000, size=500)
     assert sizes[:4] == [500, 250, 125, 62]
     assert max(sizes[4:]) in {97, 98}
@@ -70,7 +70,7 @@ def test_slow_items_are_committed_about_once_a_second():
     assert max(sizes_of(100, slow(world, 0.2), world=world)) in {4, 5}
 
 
-def test_batches_grow_if_a_call_is_slow_at_any_size():
+def test_batches_still_grow_if_apply_is_equally_slow_at_every_size():
     world = Fakes()
 
     def apply(numbers, tx):
@@ -95,7 +95,7 @@ def test_a_batch_that_writes_one_key_twice_is_split():
     assert_loaded(run(loader(50, apply)).writes, 50)
 
 
-def test_a_function_that_catches_every_error_loses_no_write_to_a_full_transaction():
+def test_no_write_is_lost_if_apply_swallows_the_transaction_full_error():
     def apply(numbers, tx):
         tx.update(TOTALS, {"id": "all"}, "ADD n :n", values={":n": sum(numbers)})
         for number in numbers:
@@ -105,7 +105,7 @@ def test_a_function_that_catches_every_error_loses_no_write_to_a_full_transactio
     assert_loaded(run(loader(300, apply, size=300), interruptions=0).writes, 300)
 
 
-def test_an_item_that_does_not_fit_is_named():
+def test_the_error_identifies_an_item_with_too_many_writes_for_one_transaction():
     world = Fakes()
     sent = world.send()
     world.deliver(world.consumer(loader(3, lambda _, tx: save(range(100), tx))))
@@ -113,7 +113,7 @@ def test_an_item_that_does_not_fit_is_named():
 
 
 @pytest.mark.parametrize("is_local_class", [False, True])
-def test_items_that_the_function_has_changed_are_restored_for_a_split(is_local_class):
+def test_items_mutated_by_apply_are_restored_when_a_batch_is_split(is_local_class):
     @dataclass
     class Price:
         fields: dict
@@ -143,7 +143,7 @@ def test_an_async_function_is_awaited(is_async_handler):
     assert_loaded(run(handle if is_async_handler else loader(20, apply)).writes, 20)
 
 
-def test_loads_follow_each_other_and_each_returns_its_count():
+def test_consecutive_loads_each_return_their_item_count():
     def handle(_, tx):
         counts = [tx.load(part, save) for part in ([1, 2, 3], [], range(4, 30))]
         tx.put(TOTALS, {"id": "counts", "counts": counts})
@@ -156,7 +156,7 @@ def test_loads_follow_each_other_and_each_returns_its_count():
 # --- Interruptions ----------------------------------------------------------------------------------------------------
 
 
-def test_a_load_that_outlasts_many_invocations_needs_one_attempt_and_keeps_the_order():
+def test_a_load_spanning_many_invocations_uses_one_attempt_and_keeps_fifo_order():
     world = Fakes(fifo=True)
     sent = world.send()
     later = world.send()
@@ -177,7 +177,7 @@ def test_a_load_that_outlasts_many_invocations_needs_one_attempt_and_keeps_the_o
     assert (world.dead_lettered(), world.row(sent).fingerprint) == ([], sent.envelope.fingerprint)
 
 
-def test_a_stop_pauses_after_the_current_batch():
+def test_a_shutdown_pauses_the_load_after_the_current_batch():
     world = Fakes()
     sent = world.send()
 
@@ -191,7 +191,7 @@ def test_a_stop_pauses_after_the_current_batch():
 
 
 @pytest.mark.parametrize("size", [None, 100])
-def test_by_default_a_test_shows_that_a_total_in_a_variable_is_wrong(size):
+def test_the_test_helper_exposes_a_total_kept_in_a_local_variable(size):
     def handle(_, tx):
         seen = []
         tx.load([1, 2, 3], lambda numbers, _: seen.extend(numbers), size)
@@ -200,7 +200,7 @@ def test_by_default_a_test_shows_that_a_total_in_a_variable_is_wrong(size):
     assert run(handle).rows("totals") == [{"id": "all", "n": 0}]
 
 
-def test_by_default_a_test_shows_that_a_set_of_written_keys_is_wrong_after_a_split():
+def test_the_test_helper_exposes_a_local_set_of_seen_keys_by_splitting_batches():
     def handle(_, tx):
         seen = set()
 
@@ -216,7 +216,7 @@ def test_by_default_a_test_shows_that_a_set_of_written_keys_is_wrong_after_a_spl
 
 
 @pytest.mark.parametrize("replacement", [None, PermanentError("the load has failed")])
-def test_a_handler_cannot_turn_a_pause_into_a_result(replacement):
+def test_a_paused_load_resumes_even_if_the_handler_catches_the_pause(replacement):
     def handle(_, tx):
         try:
             tx.load(range(1, 6), save)
@@ -229,7 +229,7 @@ def test_a_handler_cannot_turn_a_pause_into_a_result(replacement):
     assert (result.attempts, result.dead_lettered) == (1, None)
 
 
-def test_an_outage_after_a_commit_without_an_answer_keeps_the_position():
+def test_the_position_is_kept_when_a_commits_response_is_lost_in_an_outage():
     world = Fakes()
     sent = world.send()
     world.faults.fail("complete", Unavailable("no answer"), when="after", times=10**6)
@@ -238,7 +238,7 @@ def test_an_outage_after_a_commit_without_an_answer_keeps_the_position():
     assert (world.row(sent).state, world.row(sent).position.items) == ("FAILED", 50)
 
 
-def test_a_batch_that_takes_longer_than_an_invocation_is_explained_and_then_smaller():
+def test_a_batch_that_outlasts_the_invocation_is_reported_and_retried_smaller():
     world = Fakes()
     sent = world.send()
     handler = loader(90, slow(world, 1), size=90)
@@ -264,7 +264,7 @@ def test_a_load_stops_exactly_before_a_bad_item_and_a_redrive_resumes_it(bad, si
     assert_loaded(world.table.applied, 300)
 
 
-def test_an_error_of_the_iterator_comes_after_the_items_before_it():
+def test_items_yielded_before_an_iterator_error_are_committed():
     def numbers():
         yield from range(1, 70)
         raise InvalidPayload("line 71: too short")
@@ -276,7 +276,7 @@ def test_an_error_of_the_iterator_comes_after_the_items_before_it():
     assert_loaded(world.table.applied, 69)
 
 
-def test_a_refused_condition_names_its_item_and_its_load():
+def test_a_failed_write_condition_reports_the_load_and_item_number():
     world = Fakes()
     sent = world.send()
 
@@ -290,7 +290,7 @@ def test_a_refused_condition_names_its_item_and_its_load():
     assert len(world.table.applied) == 40
 
 
-def test_a_handler_that_catches_the_error_of_an_item_does_not_complete_the_event():
+def test_swallowing_an_item_error_does_not_complete_the_event():
     def handle(_, tx):
         with suppress(KeyError):
             tx.load(range(1, 9), failing_at(5, KeyError()))
@@ -303,7 +303,7 @@ def test_a_handler_that_catches_the_error_of_an_item_does_not_complete_the_event
     assert_loaded(result.writes, 4)
 
 
-def test_a_handler_can_turn_the_error_of_an_item_into_its_own():
+def test_a_handler_can_replace_an_item_error_with_a_custom_error():
     class BadOrder(PermanentError):
         code = "BadOrder"
 
@@ -317,7 +317,7 @@ def test_a_handler_can_turn_the_error_of_an_item_into_its_own():
 
 
 @pytest.mark.parametrize("size", [None, 60])
-def test_a_service_that_allows_twenty_calls_in_each_attempt_does_not_stop_a_load(size):
+def test_a_load_finishes_despite_being_rate_limited_in_every_attempt(size):
     def handle(_, tx):
         calls = []
 
@@ -332,7 +332,7 @@ def test_a_service_that_allows_twenty_calls_in_each_attempt_does_not_stop_a_load
     assert_loaded(run(handle, interruptions=0).writes, 60)
 
 
-def test_nothing_is_committed_from_a_payload_whose_end_is_wrong():
+def test_nothing_is_committed_from_a_payload_corrupted_near_its_end():
     world = Fakes()
     content = b"id\n" + b"".join(b"%d\n" % number for number in range(300_000))
     sent = world.send(world.envelope(content))
@@ -383,7 +383,7 @@ def test_nothing_is_committed_after_a_read_of_the_payload_has_failed_even_if_the
     ],
     ids=str,
 )
-def test_a_later_attempt_with_other_items_writes_nothing(loads):
+def test_a_retry_that_yields_different_items_is_dead_lettered_without_writing(loads):
     world = Fakes()
     sent = world.send()
     interrupt(world, lambda _, tx: [tx.load(part, save, 2) for part in ([1, 2], [3, 4, 5, 6])], commits=2)
@@ -400,7 +400,7 @@ def test_a_later_attempt_with_other_items_writes_nothing(loads):
     assert_loaded(world.table.applied, 4)
 
 
-def test_items_after_the_position_may_differ():
+def test_a_retry_may_change_items_that_are_not_yet_committed():
     world = Fakes()
     world.send()
     interrupt(world, lambda _, tx: tx.load([1, 2, 99], save, 2), commits=1)
@@ -408,7 +408,7 @@ def test_items_after_the_position_may_differ():
     assert_loaded(world.table.applied, 5)
 
 
-def test_by_default_a_test_shows_that_the_items_are_not_the_same_each_time():
+def test_the_test_helper_exposes_items_that_differ_between_attempts():
     result = run(lambda _, tx: tx.load([uuid4(), uuid4()], lambda *_: None))
     assert "create IDs and timestamps in apply" in str(result.error)
 
@@ -474,7 +474,7 @@ def returns_early(tx):
         (returns_early, "wait for threads"),
     ],
 )
-def test_a_load_that_could_go_wrong_fails_and_writes_nothing(misuse, text):
+def test_misusing_load_fails_with_an_explanation_and_writes_nothing(misuse, text):
     world = Fakes()
     sent = world.send()
     world.deliver(world.consumer(lambda _, tx: misuse(tx)))
@@ -482,14 +482,14 @@ def test_a_load_that_could_go_wrong_fails_and_writes_nothing(misuse, text):
     assert (world.table.applied, world.row(sent).position) == ([], Position())
 
 
-def test_a_write_of_a_thread_after_its_batch_raises():
+def test_writing_to_a_batchs_transaction_after_the_batch_ends_raises():
     transactions = []
     run(loader(1, lambda _, tx: transactions.append(tx)))
     with pytest.raises(ValueError, match="would be lost"):
         save([1], transactions[0])
 
 
-def test_a_transaction_without_an_inbox_row_names_the_alternative():
+def test_load_outside_a_consumer_raises_and_suggests_load_from():
     with pytest.raises(InvalidSetting, match=r"pipeline\.load_from"):
         Transaction(Deadline(Runtime(), math.inf)).load([1], save)
 
@@ -498,7 +498,7 @@ def test_a_transaction_without_an_inbox_row_names_the_alternative():
 
 
 @pytest.mark.parametrize("commits", [1, 2])
-def test_a_resumed_load_stops_before_an_item_whose_event_was_staged_before(commits):
+def test_a_resumed_load_stops_at_an_item_whose_event_is_already_staged(commits):
     outbox = InMemoryOutbox()
     world = Fakes()
     world.table.applied = outbox.writes
@@ -519,7 +519,7 @@ def test_a_resumed_load_stops_before_an_item_whose_event_was_staged_before(commi
     assert len(outbox.staged) == 2
 
 
-def test_a_function_that_catches_already_staged_around_its_batch_leaves_out_only_that_item():
+def test_catching_already_staged_around_a_batch_skips_only_the_affected_item():
     outbox = InMemoryOutbox()
     world = Fakes()
     world.table.applied = outbox.writes
@@ -542,7 +542,7 @@ def rerun(world, sent, handler):
     world.settle(lambda: world.consumer(handler))
 
 
-def test_a_rerun_resumes_a_load_that_was_skipped_and_repeats_one_that_was_completed():
+def test_a_rerun_resumes_a_skipped_load_but_restarts_a_completed_one():
     world = Fakes()
     sent = world.send()
     world.deliver(world.consumer(loader(30, failing_at(20, KeyError()))))
@@ -557,7 +557,7 @@ def test_a_rerun_resumes_a_load_that_was_skipped_and_repeats_one_that_was_comple
 
 @pytest.mark.parametrize("values", [[1, 2, 1], [1] * 50 + [2] * 50, [1] * 50 + [2]], ids=len)
 @pytest.mark.parametrize("wrap", [lambda row: row, lambda row: [row]], ids=["item", "part of an item"])
-def test_a_reused_object_is_noticed_wherever_it_changes_in_a_batch(values, wrap):
+def test_an_iterator_that_mutates_and_yields_the_same_object_is_detected(values, wrap):
     def items():
         yield from range(11)  # the first two batches, after which one holds 100 items
         row = {}

@@ -26,7 +26,7 @@ def after_continuations(count, **settings):
     return world, sent, consumer
 
 
-def test_one_failed_call_of_the_gate_does_not_hide_a_load():
+def test_a_load_continues_without_delay_after_one_lost_lease_response():
     world, sent, consumer = after_continuations(11)
     before = world.row(sent).position.items
     world.faults.fail("take", Unavailable("no answer"), when="after")
@@ -47,7 +47,7 @@ def test_the_backoff_of_a_load_counts_only_the_failures_since_its_last_commit():
     assert delays == [2, 3, 6, 12]
 
 
-def test_a_load_is_dead_lettered_with_its_reason_at_its_last_receive_and_a_redrive_resumes_it():
+def test_a_load_is_dead_lettered_on_its_last_receive_and_resumes_after_a_redrive():
     world, sent, consumer = after_continuations(10, max_receive_count=10)
     state = state_of(world.row(sent), world.clock.now())
     assert (state.status, state.code) == ("dead-lettered", "DeadlineExceeded")
@@ -57,7 +57,7 @@ def test_a_load_is_dead_lettered_with_its_reason_at_its_last_receive_and_a_redri
     assert_loaded(world.table.applied, ITEMS)
 
 
-def test_a_paused_load_that_nothing_resumes_does_not_stay_processing():
+def test_a_load_paused_for_over_an_hour_is_reported_as_retrying():
     world, sent, _ = after_continuations(1)
     state = state_of(world.row(sent), world.clock.now() + 3601)
     assert (state.status, state.code) == ("retrying", "Paused")

@@ -63,7 +63,7 @@ ENCODINGS = [
 
 
 @pytest.mark.parametrize("item, text", ENCODINGS)
-def test_the_encoding_of_an_item(item, text):
+def test_each_kind_of_item_has_a_fixed_encoding(item, text):
     assert encode([item]).text.decode() == f"{text},"
 
 
@@ -73,7 +73,7 @@ def test_the_encoding_does_not_depend_on_where_batches_begin():
         assert encode(items[:cut]).text + encode(items[cut:]).text == encode(items).text
 
 
-def test_every_row_of_a_chunk_of_pandas_counts():
+def test_changing_one_row_of_a_dataframe_changes_its_encoding():
     chunk = pd.DataFrame({"id": range(1000)})
     assert encode([chunk]).text == encode([chunk.copy()]).text != encode([chunk.replace(500, 0)]).text
 
@@ -89,7 +89,7 @@ def test_sets_have_the_same_encoding_in_each_process():
     assert len(printed) == 1
 
 
-def test_an_item_that_contains_itself_ends_the_encoding():
+def test_encoding_stops_with_an_error_at_a_self_referencing_item():
     item = []
     item.append(item)
     text, count, error = encode([1, item, 3])
@@ -97,7 +97,7 @@ def test_an_item_that_contains_itself_ends_the_encoding():
     assert "contains itself" in str(error)
 
 
-def test_the_stored_form_of_a_position():
+def test_the_stored_position_format_is_stable():
     world = Fakes()
     sent = world.send()
     world.faults.fail("complete", Crash(), skip=2)

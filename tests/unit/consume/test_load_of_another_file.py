@@ -18,7 +18,7 @@ REFERENCES = [0, "ann", b"key", range(3), (0, 100), ("ann", "2026"), [0, 1], ("a
 
 
 @pytest.mark.parametrize("item", RECORDS + REFERENCES, ids=repr)
-def test_which_items_carry_their_data(item):
+def test_only_records_count_as_items_that_carry_their_own_data(item):
     assert carries_data(item) == any(item is record for record in RECORDS)
 
 
@@ -38,7 +38,7 @@ def forgiving(rows, tx):
 
 @pytest.mark.parametrize("is_dropped", [False, True], ids=["published", "dropped"])
 @pytest.mark.parametrize("handler", [by_offset, by_key])
-def test_offsets_and_keys_continue_only_with_the_same_file(tmp_path, handler, is_dropped):
+def test_a_load_of_offsets_or_keys_resumes_only_with_the_same_file(tmp_path, handler, is_dropped):
     world = ReplacementWorld(tmp_path, handler, load_from=LOCATIONS)
     if is_dropped:
         world.send_body(notification(world.drop("acme/orders.csv", BROKEN)))
@@ -55,7 +55,7 @@ def test_offsets_and_keys_continue_only_with_the_same_file(tmp_path, handler, is
     assert world.written() == dict.fromkeys(range(1, 10), 1)
 
 
-def test_a_finished_load_of_keys_counts_too(tmp_path):
+def test_an_earlier_finished_load_of_keys_prevents_resuming_with_another_file(tmp_path):
     def two_loads(message, tx):
         by_key(message, tx, forgiving)
         tx.load(message.rows(Row), save)
@@ -70,7 +70,7 @@ def test_a_finished_load_of_keys_counts_too(tmp_path):
     [lambda message: message.open(), lambda message: message.open_text(), lambda m: csv.reader(m.open_text())],
     ids=["binary lines", "lines", "cells"],
 )
-def test_lines_and_cells_continue_with_another_file(tmp_path, items):
+def test_a_load_of_lines_or_cells_resumes_with_a_corrected_file(tmp_path, items):
     def reject_negative(batch, _tx):
         if "-" in str(batch):
             raise Negative
@@ -110,7 +110,7 @@ def sales(*lines):
     ],
     ids=["dates", "numbers"],
 )
-def test_a_correction_may_not_change_what_committed_cells_mean(tmp_path, first, bad, other, same):
+def test_a_corrected_file_is_rejected_if_committed_cells_would_parse_differently(tmp_path, first, bad, other, same):
     world = ReplacementWorld(tmp_path, load_sales)
     world.fail(sales(first, bad))
     committed = world.written()
@@ -119,14 +119,14 @@ def test_a_correction_may_not_change_what_committed_cells_mean(tmp_path, first, 
     assert world.replace(sales(first, *same)).outcome == "completed"
 
 
-def test_a_convention_may_change_if_no_committed_cell_depends_on_it(tmp_path):
+def test_the_date_format_may_change_if_committed_cells_parse_the_same(tmp_path):
     world = ReplacementWorld(tmp_path, load_sales)
     world.fail(sales("02/02/2026;1", "13/01/2026;-1", "01/03/2026;1"))
     assert world.replace(sales("02/02/2026;1", "01/13/2026;1", "01/03/2026;1")).outcome == "completed"
     assert world.written() == Counter(["2026-02-02 1", "2026-01-13 1", "2026-01-03 1"])
 
 
-def test_the_model_may_change_while_the_file_stays(tmp_path):
+def test_the_row_model_may_change_if_the_file_is_unchanged(tmp_path):
     @dataclass
     class Text:
         day: str

@@ -45,7 +45,7 @@ def resumed(tmp_path, before, after):
 
 
 @pytest.mark.parametrize("before, after", [(None, US), (US, None), (US, US | {"nulls": ["NULL"], "separator": ";"})])
-def test_a_format_with_the_same_readings_continues(tmp_path, before, after):
+def test_a_load_resumes_if_the_new_format_parses_committed_rows_the_same(tmp_path, before, after):
     world, result = resumed(tmp_path, before, after)
     assert result.outcome == "completed"
     assert world.written() == {"2026-03-04 1250 NA": 1, "2026-03-14 2.5 last": 1}
@@ -62,20 +62,20 @@ def test_a_format_with_the_same_readings_continues(tmp_path, before, after):
     ],
     ids=["date_format", "decimal", "nulls", "columns"],
 )
-def test_a_format_with_other_readings_writes_nothing(tmp_path, before, change, cause):
+def test_a_load_writes_nothing_if_the_new_format_parses_committed_rows_differently(tmp_path, before, change, cause):
     world, result = resumed(tmp_path, before, US | change)
     assert cause in result.error
     assert list(world.written()) == ["2026-03-04 1250 NA"]
 
 
-def test_without_a_format_the_position_is_the_one_that_release_0_4_stores(tmp_path):
+def test_the_position_digest_without_a_format_matches_release_0_4(tmp_path):
     world = ReplacementWorld(tmp_path, loading(None, fails=True))
     stored = "872579ec196c8326fb4cb40cf564bc61.021775dcfc6a2c9d.338e5fba5f4c8cc5"
     assert world.row(world.fail(SALES)).position.digest == stored
 
 
 @pytest.mark.parametrize("content", [b"id,n\na,1\n,2\nb,3\n", b'{"id": "a", "n": "1"}\n\n{"id": null}\n'])
-def test_an_empty_key_is_dead_lettered_at_once_with_its_line(content):
+def test_a_row_with_an_empty_key_is_dead_lettered_immediately_with_its_line_number(content):
     def save(rows, tx):
         for row in rows:
             tx.put(ROWS, row)
@@ -93,7 +93,7 @@ def test_a_deeply_nested_row_is_loaded(wrap):
 
 
 @pytest.mark.parametrize("size", [None, 50])
-def test_a_repeated_batch_gets_its_rows_unchanged(size):
+def test_a_retried_batch_receives_unmodified_rows(size):
     def save(sales, tx):
         for sale in sales:
             sale.amount *= 2
@@ -106,7 +106,7 @@ def test_a_repeated_batch_gets_its_rows_unchanged(size):
     assert [row["amount"] for row in result.rows(ROWS)] == [2] * 50
 
 
-def test_a_second_load_is_never_read_under_the_rules_of_0_4():
+def test_a_second_load_never_falls_back_to_the_parsing_rules_of_release_0_4():
     @dataclass
     class Named:
         id: str

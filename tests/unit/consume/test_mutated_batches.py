@@ -83,7 +83,11 @@ def starts(*, fifo: bool) -> list[Start]:
 
 @pytest.mark.parametrize("part", range(PARTS))
 @pytest.mark.parametrize("fifo", [False, True], ids=["standard", "fifo"])
-def test_no_mutated_batch_is_answered_wrongly(fifo: bool, part: int, monkeypatch: pytest.MonkeyPatch) -> None:  # noqa: FBT001 - a parameter
+def test_no_mutated_batch_produces_an_incorrect_batch_response(
+    fifo: bool,  # noqa: FBT001 - a parameter
+    part: int,
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     monkeypatch.setattr(consumer_module, "ThreadPoolExecutor", HereAndNow)
     begin = starts(fifo=fifo)
     answered = refused = stopped = 0

@@ -125,7 +125,7 @@ def failures(world: Fakes, event: Any, decoder: Decoder | None) -> list[str]:
     return [item["itemIdentifier"] for item in answer["batchItemFailures"]]
 
 
-def test_an_unforeseen_error_of_the_decoding_costs_one_message(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_an_unexpected_decoding_error_dead_letters_only_that_message(monkeypatch: pytest.MonkeyPatch) -> None:
     world = Fakes()
     sent, bad = world.send(), world.send_body("bad")
     monkeypatch.setattr(
@@ -137,7 +137,9 @@ def test_an_unforeseen_error_of_the_decoding_costs_one_message(monkeypatch: pyte
     assert "unexpected failure" in world.telemetry.events()
 
 
-def test_the_same_of_notifications_of_s3(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_an_unexpected_error_parsing_an_s3_notification_dead_letters_only_that_message(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     world = IngestWorld()
     monkeypatch.setattr("claim_check.ingest.ingester.parse", lambda body: [] if body != "bad" else {}[body])
     answer = world.ingester().handle([world.delivery(body="good"), world.delivery(body="bad")], remaining_seconds=60.0)

@@ -43,7 +43,7 @@ def make_world(rng: random.Random) -> Fakes:
 
 
 @pytest.mark.parametrize("part", range(PARTS))
-def test_no_mutation_is_acknowledged_wrongly_or_escapes(part: int) -> None:
+def test_no_mutated_record_is_wrongly_acknowledged_or_raises_an_unexpected_error(part: int) -> None:
     """Any bytes as body, a record that is no record, attributes of unknown types."""
     for seed in range(part, MUTATIONS, PARTS):
         rng = random.Random(seed)  # noqa: S311 - no secret

@@ -43,14 +43,14 @@ def test_a_payload_that_looks_like_a_message_travels_through_s3(shape):
 
 
 @pytest.mark.parametrize("shape", PAYLOADS)
-def test_it_is_also_data_if_an_earlier_release_has_sent_it_inline(shape):
+def test_a_message_like_payload_sent_inline_by_an_older_release_is_treated_as_data(shape):
     world = ForeignWorld()
     body, attributes = extended_client.encode(world.envelope(PAYLOADS[shape].encode(), inline=True, identity="m-1"))
     world.send_body(body, attributes=attributes)
     assert handled(world) == [("m-1", PAYLOADS[shape])]
 
 
-def test_a_consumer_of_envelopes_does_not_take_a_payload_for_one():
+def test_an_inline_payload_that_looks_like_an_envelope_is_not_accepted_as_one():
     world = ForeignWorld(foreign=None)
     publish(world, json.dumps(json.loads(ENVELOPE) | {"tenantId": "another", "idempotencyKey": "k"}))
     assert handled(world) == []

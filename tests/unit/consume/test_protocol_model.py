@@ -45,12 +45,12 @@ def test_no_interleaving_applies_a_part_of_a_load_twice_or_skips_it(name: str) -
 
 
 @pytest.mark.parametrize("bug", ["part-not-fenced", *(bug for bug in BUGS if bug.endswith("-position"))])
-def test_a_broken_rule_of_loads_applies_a_part_twice(bug: str) -> None:
+def test_each_injected_load_bug_applies_a_part_twice(bug: str) -> None:
     assert explore(BUGS[bug], bug).problem == "part 1 was applied after part 1"
 
 
 @pytest.mark.parametrize("bug", BUGS)
-def test_a_broken_rule_is_noticed(bug: str) -> None:
+def test_the_model_detects_each_injected_bug(bug: str) -> None:
     found = explore(BUGS[bug], bug)
     assert found.problem
     assert found.trace[0] == "start"
@@ -59,11 +59,11 @@ def test_a_broken_rule_is_noticed(bug: str) -> None:
 @pytest.mark.parametrize(
     "scenario", [one for one in dict.fromkeys(BUGS.values()) if one not in LOADS.values()], ids=str
 )
-def test_the_scenario_of_a_broken_rule_is_sound_without_it(scenario: Scenario) -> None:
+def test_each_bug_scenario_passes_without_the_injected_bug(scenario: Scenario) -> None:
     assert not explore(scenario).problem
 
 
-def test_the_command_prints_the_shortest_way_to_a_problem(capsys: pytest.CaptureFixture[str]) -> None:
+def test_the_model_checker_cli_prints_a_counterexample_trace(capsys: pytest.CaptureFixture[str]) -> None:
     assert main(["--bug", "commit-not-fenced"]) == 1
     lines = capsys.readouterr().out.splitlines()
     assert lines[0].startswith("commit-not-fenced: ")
@@ -71,5 +71,5 @@ def test_the_command_prints_the_shortest_way_to_a_problem(capsys: pytest.Capture
     assert lines[1].strip() == "start"
 
 
-def test_without_mishaps_a_message_is_quickly_done_with() -> None:
+def test_a_single_worker_without_faults_has_a_small_state_space() -> None:
     assert explore(Scenario(workers=1)).states < 100

@@ -40,7 +40,7 @@ def times_of(error: Exception, **settings: Any) -> list[float]:
 
 
 @pytest.mark.parametrize("fraction", [SHORTEST, 0.5, LONGEST])
-def test_the_last_attempt_follows_the_end_of_the_time_at_once(fraction: float) -> None:
+def test_the_last_attempt_runs_right_after_retry_for_elapses(fraction: float) -> None:
     times = times_of(ValueError(), fraction=fraction)
     assert times[-2] <= RETRY_FOR < times[-1] <= RETRY_FOR + 1
 
@@ -49,27 +49,27 @@ def test_a_permanent_error_fails_at_once() -> None:
     assert times_of(PermanentError()) == [0]
 
 
-def test_the_attempt_limit_of_a_handlers_error_holds() -> None:
+def test_an_errors_own_attempt_limit_overrides_retry_for() -> None:
     class TwiceError(ConsumeError):
         attempt_limit = 2
 
     assert len(times_of(TwiceError())) == 2
 
 
-def test_max_attempts_are_made_even_if_the_time_is_over() -> None:
+def test_max_attempts_are_made_even_after_retry_for_elapses() -> None:
     assert len(times_of(ValueError(), retry_for_seconds=1, max_attempts=7)) == 7
 
 
-def test_a_long_retry_after_is_obeyed_and_does_not_multiply_the_time() -> None:
+def test_a_retry_after_longer_than_retry_for_is_honored_without_extra_attempts() -> None:
     assert times_of(RetryLater("429", seconds=3600), max_attempts=2) == [0, 3600]
 
 
-def test_a_short_retry_after_is_obeyed_until_max_attempts() -> None:
+def test_a_short_retry_after_is_honored_until_max_attempts_and_then_backoff_applies() -> None:
     times = times_of(RetryLater("429", seconds=1))
     assert [b - a for a, b in itertools.pairwise(times)][:7] == [1, 1, 1, 1, 16, 32, 64]
 
 
-def test_an_attempt_that_began_in_the_outage_is_not_the_last() -> None:
+def test_an_attempt_that_starts_before_retry_for_elapses_is_never_the_last() -> None:
     world = Fakes()
     sent = world.send()
     outage = Outage(world, "dependency", 20)
@@ -84,7 +84,7 @@ def test_an_attempt_that_began_in_the_outage_is_not_the_last() -> None:
     assert world.effects(sent) == 1
 
 
-def test_nor_is_a_crash_in_the_outage_that_is_noticed_after_it() -> None:
+def test_a_crash_detected_only_after_retry_for_elapses_is_still_retried() -> None:
     world = Fakes()
     sent = world.send()
     outage = Outage(world, "dependency", RETRY_FOR)
@@ -97,7 +97,7 @@ def test_nor_is_a_crash_in_the_outage_that_is_noticed_after_it() -> None:
     assert world.effects(sent) == 1
 
 
-def test_the_time_begins_when_a_long_attempt_fails() -> None:
+def test_the_retry_window_starts_when_the_first_attempt_fails() -> None:
     world = Fakes()
     sent = world.send()
     outage = Outage(world, "dependency", 40 + RETRY_FOR)
@@ -110,7 +110,7 @@ def test_the_time_begins_when_a_long_attempt_fails() -> None:
     assert world.effects(sent) == 1
 
 
-def test_duplicates_do_not_use_up_the_time() -> None:
+def test_duplicates_do_not_shorten_the_retry_window() -> None:
     world = Fakes()
     sent = world.send()
     for _ in range(9):
@@ -130,7 +130,7 @@ def test_a_message_that_always_crashes_backs_off_and_is_dead_lettered_with_its_r
 
 
 @pytest.mark.parametrize("kind", ["dependency", "crash"])
-def test_a_redrive_starts_the_time_again(kind: str) -> None:
+def test_a_redrive_restarts_the_retry_window(kind: str) -> None:
     world = Fakes()
     sent = world.send()
     run(world, Outage(world, kind, FOREVER).handle, visibility_seconds=360)
@@ -141,7 +141,7 @@ def test_a_redrive_starts_the_time_again(kind: str) -> None:
     assert world.effects(sent) == 1
 
 
-def test_so_does_the_redrive_of_a_message_that_sqs_has_moved() -> None:
+def test_redriving_a_message_that_sqs_dead_lettered_restarts_the_retry_window() -> None:
     world = Fakes()
     sent = world.send()
     world.seed_row(sent, "FAILED", attempts=9, last_code="HandlerFailed", first_seen_at=START - 86_400)
@@ -149,7 +149,7 @@ def test_so_does_the_redrive_of_a_message_that_sqs_has_moved() -> None:
     assert world.effects(sent) == 1
 
 
-def test_the_progress_of_a_load_starts_the_time_again() -> None:
+def test_load_progress_restarts_the_retry_window() -> None:
     world = Fakes()
     world.send()
     outages: dict[int, Outage] = {}
@@ -163,7 +163,7 @@ def test_the_progress_of_a_load_starts_the_time_again() -> None:
     assert world.clock.now() > START + 3 * RETRY_FOR
 
 
-def test_a_group_counts_as_blocked_only_after_the_time() -> None:
+def test_a_fifo_group_counts_as_blocked_only_after_retry_for_elapses() -> None:
     world = Fakes(fifo=True)
     sent = world.send()
     run(world, Outage(world, "dependency", RETRY_FOR).handle, dead_letter=False)
@@ -174,7 +174,7 @@ def test_a_group_counts_as_blocked_only_after_the_time() -> None:
     assert world.effects(sent) == 1
 
 
-def test_each_failure_reports_the_time_since_the_first() -> None:
+def test_each_failure_reports_the_time_since_the_first_failure() -> None:
     world = Fakes()
     world.send()
     outage = Outage(world, "dependency", FOREVER)
@@ -183,7 +183,7 @@ def test_each_failure_reports_the_time_since_the_first() -> None:
     assert reported == [moment - START for moment in outage.attempts]
 
 
-def test_an_ingest_dead_letters_after_the_time() -> None:
+def test_an_ingester_dead_letters_a_message_after_retry_for_elapses() -> None:
     world: Any = ingest_world.IngestWorld()
     world.notify(world.bucket.put("key", b"content"))
     outage = Outage(world, "dependency", FOREVER)

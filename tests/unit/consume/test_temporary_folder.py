@@ -9,7 +9,7 @@ from tests.support.harness import Fakes
 
 
 @pytest.mark.parametrize("was_found_once", [False, True])
-def test_the_error_names_the_folder_and_costs_no_attempt(monkeypatch, tmp_path, was_found_once):
+def test_a_missing_temporary_folder_is_named_in_the_error_and_uses_no_attempt(monkeypatch, tmp_path, was_found_once):
     def handle(message, _tx):
         message.rows()
 
