@@ -71,7 +71,7 @@ def test_stalled_consumer_commits_nothing_after_its_load_is_taken_over(successor
             freeze_at_call(index, when, successor)
 
 
-def test_a_delayed_heartbeat_does_not_undo_a_part_of_a_load() -> None:
+def test_a_delayed_heartbeat_does_not_roll_back_load_progress() -> None:
     beat_late()
 
 

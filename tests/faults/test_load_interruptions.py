@@ -117,7 +117,7 @@ def load(store, shape, deposits, sizes, *, at=None, how=None):
     "store, shape",
     [*(("dynamodb", shape) for shape in SHAPES), *(("postgres", shape) for shape in SHAPES + SQL_SHAPES)],
 )
-def test_an_interruption_at_any_commit_changes_nothing(request, store, shape, seed):
+def test_a_load_interrupted_at_any_commit_gives_the_same_result(request, store, shape, seed):
     random = Random(f"{seed} {store} {shape.__name__}")  # noqa: S311 - no secret
     store = request.getfixturevalue(store)
     deposits = [(random.choice("abcd"), random.randint(1, 999)) for _ in range(random.randint(8, 12))]

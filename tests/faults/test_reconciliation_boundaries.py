@@ -46,13 +46,13 @@ def check(report: Report) -> None:
     assert counted == {"open": 2, "completed": 1, "unknown": 1, "pointers": 3, "dead_pointers": 1}
 
 
-def test_the_run_makes_every_kind_of_call() -> None:
+def test_the_crash_scenario_covers_every_kind_of_reconciliation_call() -> None:
     assert set(CALLS) == WANTED
 
 
 @pytest.mark.parametrize("when", ["before", "after"])
 @PLACES
-def test_a_run_that_died_is_resumed_when_its_lease_has_ended(place: int, when: When) -> None:
+def test_a_crashed_run_is_resumed_after_its_lease_expires(place: int, when: When) -> None:
     world = furnished()
     world.faults.crash_at(place, when)
     with pytest.raises(Crash):
@@ -77,7 +77,7 @@ def test_reconciliation_recovers_from_a_lost_response(place: int, when: When) ->
 
 
 @PLACES
-def test_two_runs_at_once_do_no_harm(place: int) -> None:
+def test_two_concurrent_runs_do_not_corrupt_the_result(place: int) -> None:
     """The other has taken over, since the lease of this one had ended."""
     world = furnished()
 

@@ -251,7 +251,7 @@ def check_outcomes(pipelines, *, redriven):
     return {message["MessageId"]: identity for identity, message in messages}
 
 
-def test_nothing_is_lost_or_doubled(embedded_aws, store_url, tmp_path):
+def test_pipelines_sharing_stores_neither_lose_nor_duplicate_events(embedded_aws, store_url, tmp_path):
     first, second = PIPELINES
     rounds = ROUNDS["postgres" if store_url else "dynamodb"]
     with closing(RunningPipelines(embedded_aws, store_url, tmp_path)) as pipelines:

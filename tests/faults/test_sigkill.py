@@ -128,7 +128,7 @@ def kill_at(index: int, *, after: bool, aws: EmbeddedAws, place: Place) -> None:
     assert len(calls) == index + 1, "it stopped at the call that was chosen"
 
 
-def test_a_worker_killed_at_every_call(aws: EmbeddedAws, clients: Clients) -> None:
+def test_processing_recovers_from_a_sigkill_at_any_call(aws: EmbeddedAws, clients: Clients) -> None:
     recorded: list[str] = []
     place = make_place(clients)
     work(place, clients, Calls(recorded.append))

@@ -34,7 +34,7 @@ STATEMENTS = 24
 WORKERS = 2
 
 
-def test_every_effect_exists_once(
+def test_every_write_is_committed_once_despite_killed_workers_and_database_failures(
     embedded_aws: EmbeddedAws, postgres_server: EmbeddedPostgres, database: Database
 ) -> None:
     database.execute(b"CREATE TABLE effect (id int)")

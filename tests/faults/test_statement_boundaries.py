@@ -145,7 +145,7 @@ def test_consumer_recovers_from_a_lost_connection_at_any_sql_statement(path: str
 
 
 @pytest.mark.parametrize("story", rejections.STORIES)
-def test_a_rejected_message_that_blocks_its_group(story: str, store: Store) -> None:
+def test_blocking_a_group_on_a_rejected_message_survives_a_fault_at_any_statement(story: str, store: Store) -> None:
     rejections.interrupt_everywhere(story, Crash(), "after", store)
 
 
@@ -157,7 +157,7 @@ def test_stalled_consumer_commits_nothing_after_its_load_is_taken_over(
         freeze_at_item(item, successor, store, lambda _: PostgresInbox(database))
 
 
-def test_a_delayed_heartbeat_does_not_undo_a_part_of_a_load(store: Store, database: Database) -> None:
+def test_a_delayed_heartbeat_does_not_roll_back_load_progress(store: Store, database: Database) -> None:
     beat_late(store, lambda _: PostgresInbox(database))
 
 
@@ -177,7 +177,7 @@ def publish(world: SqlWorld, watch: Watch) -> None:
 
 @pytest.mark.parametrize("error", [Crash(), Unavailable("no answer")], ids=["crash", "no answer"])
 @pytest.mark.parametrize("fifo", [False, True], ids=["standard", "fifo"])
-def test_orders_and_their_messages_survive_an_end_at_any_statement(
+def test_orders_and_their_outbox_messages_stay_consistent_after_a_fault_at_any_statement(
     database: Database,
     watch: Watch,
     fifo: bool,  # noqa: FBT001 - a parameter of the test

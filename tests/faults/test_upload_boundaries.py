@@ -131,6 +131,6 @@ def test_crash_scenarios_cover_every_external_call() -> None:
     assert {name for path in PATHS for name in boundaries(path)} == calls | {"head", "send_batch"}
 
 
-def test_the_order_of_a_confirm() -> None:
+def test_confirming_an_upload_makes_its_calls_in_the_expected_order() -> None:
     """Verify, release, publish: the pointer comes last."""
     assert boundaries("uploaded_before")[-4:] == ("head", "tags", "replace_tags", "send_batch")

@@ -95,7 +95,7 @@ def test_job_without_an_archive_leaves_messages_in_the_dlq() -> None:
 
 
 @pytest.mark.slow
-def test_thousands_are_archived_in_one_run() -> None:
+def test_thousands_of_messages_are_archived_in_one_run() -> None:
     world, count = ArchiveWorld(), effort(10_000, sample=2_000)
     for number in range(count):
         world.bury(f"{number}")
@@ -122,7 +122,7 @@ def test_run_that_times_out_releases_its_messages_and_the_next_run_continues() -
     assert (first.archived + second.archived, second.finished) == (100, True)
 
 
-def test_a_run_without_time_does_nothing() -> None:
+def test_a_run_with_no_time_remaining_does_nothing() -> None:
     world = ArchiveWorld()
     identity = world.bury()
     world.clock.advance(AFTER)
@@ -206,7 +206,7 @@ def test_invalid_unicode_in_an_attribute_does_not_stop_the_archiving(noted: str)
     assert world.job().run(remaining_seconds=REMAINING).archived == 4
 
 
-def test_whatever_is_wrong_with_one_message_the_others_are_archived() -> None:
+def test_an_error_in_one_message_does_not_stop_the_others_from_being_archived() -> None:
     world = ArchiveWorld()
     for number in range(3):
         world.bury(f"{number}")
@@ -256,7 +256,7 @@ def test_denied_dlq_access_fails_the_run() -> None:
         world.job().run(remaining_seconds=REMAINING)
 
 
-def test_a_receive_that_fails_is_repeated_with_the_same_attempt_on_fifo() -> None:
+def test_a_failed_fifo_receive_is_retried_with_the_same_attempt_id() -> None:
     world = ArchiveWorld(fifo=True)
     world.bury()
     world.clock.advance(AFTER)
@@ -266,7 +266,7 @@ def test_a_receive_that_fails_is_repeated_with_the_same_attempt_on_fifo() -> Non
     assert attempts[0] == attempts[1] != attempts[2]
 
 
-def test_a_delete_that_is_refused_leaves_the_message_and_counts_as_failed() -> None:
+def test_a_rejected_delete_leaves_the_message_in_the_dlq_and_counts_as_a_failure() -> None:
     world = ArchiveWorld()
     world.bury("kept")
     world.clock.advance(AFTER)
@@ -319,7 +319,7 @@ def test_fifo_messages_after_a_failed_one_are_not_archived_ahead_of_it() -> None
     assert (world.archived(), world.dead()) == ([*first, *other], [])
 
 
-def test_a_group_that_is_released_comes_again_in_order() -> None:
+def test_a_released_fifo_group_is_redelivered_in_order() -> None:
     world = ArchiveWorld(fifo=True)
     for number in range(5):
         world.bury(f"{number}", group="a")
@@ -333,7 +333,7 @@ def test_a_group_that_is_released_comes_again_in_order() -> None:
 # --- What is measured -----------------------------------------------------------------------------------------------
 
 
-def test_an_empty_dlq_emits_zeros() -> None:
+def test_an_empty_dlq_emits_zero_valued_metrics() -> None:
     world = ArchiveWorld()
     world.job(archive=False).run(remaining_seconds=REMAINING)
     assert world.telemetry.flushed == [
@@ -378,7 +378,7 @@ def test_archived_messages_do_not_count_as_dead_letters() -> None:
     )
 
 
-def test_rows_whose_lease_ended_or_that_failed_long_ago_are_stuck() -> None:
+def test_rows_with_a_long_expired_lease_or_an_old_failure_count_as_stuck() -> None:
     world = ArchiveWorld()
     world.clock.advance(10_000)
     now = world.clock.now()
@@ -474,12 +474,12 @@ def test_unknown_fields_of_a_message_are_ignored() -> None:
 # --- Settings -------------------------------------------------------------------------------------------------------
 
 
-def test_settings_are_read_with_their_defaults() -> None:
+def test_unset_archive_settings_use_their_defaults() -> None:
     settings = DeadLetterSettings.from_environment({"CLAIM_CHECK_CONSUMER": "documents"})
     assert settings == DeadLetterSettings(consumer="documents")
 
 
-def test_an_archive_needs_a_dlq_and_an_age() -> None:
+def test_archive_settings_require_a_dlq_and_an_archive_age() -> None:
     variables = {"CLAIM_CHECK_CONSUMER": "documents", "CLAIM_CHECK_ARCHIVE_BUCKET": "archive"}
     with pytest.raises(InvalidSetting, match="CLAIM_CHECK_ARCHIVE_AFTER_SECONDS"):
         DeadLetterSettings.from_environment(variables)

@@ -34,6 +34,6 @@ def test_a_small_archive_is_counted_exactly() -> None:
     assert views.summary(sample) == "Read 100 messages. About 800 more were not read; use --all."
 
 
-def test_an_archive_that_was_read_to_its_end_has_its_exact_total() -> None:
+def test_a_fully_read_archive_reports_its_exact_total() -> None:
     sample, _ = sampled(1100, None, visit=lambda *_: False)
     assert (sample.totals["archive"], sample.counted_all, sample.unseen) == (1100, True, 0)

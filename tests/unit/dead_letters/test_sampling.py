@@ -51,7 +51,7 @@ def printed(table: object) -> str:
 
 
 @pytest.mark.parametrize("parallel", [1, 4], ids=["in turn", "side by side"])
-def test_a_sample_leaves_everything_receivable_at_once(world: DlqWorld, parallel: int) -> None:
+def test_sampled_messages_are_immediately_receivable_again(world: DlqWorld, parallel: int) -> None:
     """A reader that holds messages hides them from the alarm on visible ones (cdklabs/construct-hub#1779)."""
     world.dead(137)
     found = sample(world, parallel=parallel)
@@ -105,7 +105,7 @@ def test_receive_is_retried_after_a_lost_response(world: DlqWorld) -> None:
     assert len(sample(world).messages) == 3
 
 
-def test_a_lost_answer_of_a_fifo_queue_brings_the_same_messages_again() -> None:
+def test_a_fifo_receive_retried_after_a_lost_response_returns_the_same_messages() -> None:
     """Else their groups would be blocked until their time is up."""
     world = DlqWorld(fifo=True)
     world.dead(3)
@@ -196,7 +196,7 @@ def one(world: DlqWorld) -> DeadLetteredMessage:
     return message
 
 
-def test_a_dead_lettered_message_tells_its_reason(world: DlqWorld) -> None:
+def test_a_sampled_dead_letter_includes_its_failure_reason(world: DlqWorld) -> None:
     world.dead()
     message = one(world)
     assert (message.reason, message.attempts, message.tenant_id) == (ErrorCode.HANDLER_FAILED, 1, "t-1")
@@ -210,7 +210,7 @@ def test_a_dead_lettered_message_tells_its_reason(world: DlqWorld) -> None:
         ("COMPLETED", {}, COMPLETED),
     ],
 )
-def test_a_message_that_sqs_moved_has_the_reason_of_its_row(
+def test_a_message_moved_by_sqs_takes_its_reason_from_its_inbox_row(
     world: DlqWorld, state: InboxState, fields: dict[str, Any], reason: str
 ) -> None:
     sent = world.send()
@@ -263,7 +263,7 @@ def test_groups_report_counts_bytes_times_and_the_earliest_expiry(world: DlqWorl
     assert "HandlerFailed" in printed(views.messages_table(rows))
 
 
-def test_two_errors_of_many_tenants_are_two_groups_and_each_can_be_selected(world: DlqWorld) -> None:
+def test_dead_letters_are_grouped_by_error_across_tenants_and_selectable_by_group(world: DlqWorld) -> None:
     def without_key(message: Message, _tx: object) -> None:
         raise KeyError(message.tenant_id)
 

@@ -162,7 +162,7 @@ def test_a_permanent_error_is_dead_lettered_and_deleted(world: Fakes) -> None:
     assert world.dead_lettered() == [(sent.sqs_message_id, ErrorCode.HANDLER_FAILED)]
 
 
-def test_a_message_leased_elsewhere_is_left_until_that_lease_ends(world: Fakes) -> None:
+def test_a_message_leased_by_another_worker_is_deferred_until_the_lease_ends(world: Fakes) -> None:
     sent = world.send()
     world.seed_row(sent, "IN_PROGRESS", lease_until=world.clock.now() + 100)
     make_worker(world).run()
@@ -173,7 +173,7 @@ def test_a_message_leased_elsewhere_is_left_until_that_lease_ends(world: Fakes) 
 # --- Deletes ----------------------------------------------------------------------------------------------------------
 
 
-def test_deletes_go_in_batches(world: Fakes) -> None:
+def test_completed_messages_are_deleted_in_batches(world: Fakes) -> None:
     for _ in range(40):
         world.send()
     make_worker(world, concurrency=20, linger_seconds=5).run()
@@ -210,7 +210,7 @@ def test_partly_failed_delete_is_retried_for_the_failed_messages(world: Fakes) -
     assert (world.effects(first), world.effects(second)) == (1, 1)
 
 
-def test_a_message_that_cannot_be_deleted_comes_again_as_a_duplicate(world: Fakes) -> None:
+def test_a_message_that_cannot_be_deleted_is_redelivered_as_a_duplicate(world: Fakes) -> None:
     sent = world.send()
     (stored,) = world.queued()
     world.queue.refuse_deletes[stored.message.body] = 6
@@ -236,7 +236,7 @@ def beating(world: Fakes, times: int, *, step: float) -> tuple[Handler, list[Any
     return handle, workers
 
 
-def test_a_long_handler_is_received_once(world: Fakes) -> None:
+def test_heartbeats_prevent_redelivery_during_a_long_running_handler(world: Fakes) -> None:
     sent = world.send()
     handle, workers = beating(world, 40, step=15)  # ten minutes, ten times the visibility
     workers.append(make_worker(world, handle))
@@ -249,7 +249,7 @@ def test_a_long_handler_is_received_once(world: Fakes) -> None:
     assert world.row(sent).attempts == 1
 
 
-def test_without_a_heartbeat_it_is_received_again_and_takes_effect_once(world: Fakes) -> None:
+def test_without_heartbeats_a_slow_message_is_redelivered_but_committed_once(world: Fakes) -> None:
     """The counter-example: what the heartbeat is for."""
     sent = world.send()
 
@@ -324,7 +324,7 @@ def test_visibility_is_never_extended_past_twelve_hours_in_total(world: Fakes) -
     assert "visibility was not extended" not in world.telemetry.events()
 
 
-def test_a_handler_past_its_time_limit_is_extended_no_more(world: Fakes) -> None:
+def test_heartbeats_stop_once_a_handler_exceeds_its_time_limit(world: Fakes) -> None:
     sent = world.send()
 
     def handle(message: Message, tx: Transaction) -> None:
@@ -339,7 +339,7 @@ def test_a_handler_past_its_time_limit_is_extended_no_more(world: Fakes) -> None
     assert world.dead_lettered() == [(sent.sqs_message_id, ErrorCode.DEADLINE_EXCEEDED)]
 
 
-def test_a_lost_lease_ends_the_heartbeat_and_closes_the_deadline(world: Fakes) -> None:
+def test_a_lost_lease_stops_the_heartbeat_and_expires_the_handlers_deadline(world: Fakes) -> None:
     sent = world.send()
     left: list[float] = []
 
@@ -365,7 +365,7 @@ def test_a_lost_lease_ends_the_heartbeat_and_closes_the_deadline(world: Fakes) -
     assert not world.dead_lettered()
 
 
-def test_a_heartbeat_that_fails_until_the_lease_has_ended_closes_the_deadline(world: Fakes) -> None:
+def test_the_handlers_deadline_expires_if_heartbeats_fail_until_the_lease_ends(world: Fakes) -> None:
     sent = world.send()
     left: list[float] = []
 
@@ -411,7 +411,7 @@ def test_heartbeat_racing_the_commit_does_not_lose_the_lease(world: Fakes) -> No
     assert "LostLease" not in world.telemetry.counts
 
 
-def test_an_extension_that_sqs_refuses_is_logged_and_the_lease_is_kept(world: Fakes) -> None:
+def test_a_rejected_visibility_extension_is_logged_and_the_lease_is_kept(world: Fakes) -> None:
     sent = world.send()
 
     def handle(message: Message, tx: Transaction) -> None:
@@ -523,7 +523,7 @@ def test_receive_attempt_id_is_replaced_before_sqs_forgets_it(fifo: Fakes) -> No
 # --- When the services fail -------------------------------------------------------------------------------------------
 
 
-def test_receives_that_fail_are_repeated_with_growing_pauses(world: Fakes) -> None:
+def test_failed_receives_are_retried_with_increasing_backoff(world: Fakes) -> None:
     sent = world.send()
     world.faults.fail("receive_batch", OUTAGE, times=8)
     started = make_worker(world).run()
@@ -542,13 +542,13 @@ def test_failed_receive_does_not_call_the_alive_callback(world: Fakes) -> None:
     assert started.alive == []
 
 
-def test_a_first_receive_that_is_refused_ends_the_worker(world: Fakes) -> None:
+def test_the_worker_exits_if_its_first_receive_is_denied(world: Fakes) -> None:
     world.faults.fail("receive_batch", ReceiveRefused("SQS refused the receive: NonExistentQueue"))
     with pytest.raises(ReceiveRefused, match="NonExistentQueue"):
         make_worker(world).run()
 
 
-def test_a_later_receive_that_is_refused_is_repeated(world: Fakes) -> None:
+def test_a_denied_receive_is_retried_if_an_earlier_one_succeeded(world: Fakes) -> None:
     sent = world.send()
     world.faults.fail("receive_batch", ReceiveRefused("SQS refused the receive: AccessDenied"), skip=1)
     started = make_worker(world).run()
@@ -601,7 +601,7 @@ def test_unexpected_error_while_reading_leaves_the_whole_batch_for_redelivery(
 # --- Possibly crashing messages ---------------------------------------------------------------------------------------
 
 
-def test_a_possibly_crashing_message_runs_alone(world: Fakes) -> None:
+def test_a_message_suspected_of_a_crash_runs_alone(world: Fakes) -> None:
     """A message that killed its process takes no neighbour down with it."""
     crashing = [world.send() for _ in range(2)]
     for one in crashing:
@@ -744,7 +744,7 @@ def test_handler_interrupted_by_a_stop_does_not_use_up_an_attempt(
     assert world.effects(sent) == 1
 
 
-def test_a_handler_that_never_ends_is_released_and_cannot_commit(world: Fakes) -> None:
+def test_stop_releases_a_hung_handlers_message_and_prevents_its_commit(world: Fakes) -> None:
     sent = world.send()
     gate, refused = Gate(), list[BaseException]()
 
@@ -785,7 +785,7 @@ def test_message_is_deleted_if_its_hung_handler_commits_before_the_release(world
     assert not world.queued()
 
 
-def test_a_poll_that_brings_messages_after_the_stop_hands_them_back(world: Fakes) -> None:
+def test_messages_received_after_a_stop_are_released(world: Fakes) -> None:
     gate = Gate()
     world.faults.on("receive_batch", gate.wait)
     started = make_worker(world, ends=False).start()
@@ -934,7 +934,7 @@ def test_busy_worker_reports_alive_and_polls_again_after_the_time_limit(world: F
 
 
 @pytest.mark.parametrize("fifo", [False, True])
-def test_a_handler_that_never_returns_holds_up_no_other_message(*, fifo: bool) -> None:
+def test_a_hung_handler_does_not_block_other_messages(*, fifo: bool) -> None:
     """Neither its own next delivery, nor what was received behind it, nor a message that must run alone."""
     world = Fakes(fifo=fifo)
     hanging, behind, crashing = world.send(group="a"), world.send(group="a"), world.send(group="b")

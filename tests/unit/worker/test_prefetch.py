@@ -92,7 +92,7 @@ def test_worker_does_not_prefetch_when_it_would_not_help(kind):
     assert {count for count, *_ in world.queue.receives} == {1}
 
 
-def test_an_idle_worker_has_one_long_poll(world):
+def test_an_idle_worker_keeps_only_one_long_poll_open(world):
     started = make_worker(world, concurrency=100, ends=False).start()
     wait_for(lambda: len(world.queue.receives) > 50, "many polls")
     started.worker.stop()

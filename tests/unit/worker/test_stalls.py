@@ -71,7 +71,7 @@ def logged(world, text):
 # --- Possibly crashing messages ---------------------------------------------------------------------------------------
 
 
-def test_a_possibly_crashing_message_does_not_wait_for_a_long_job(world):
+def test_a_message_suspected_of_a_crash_does_not_wait_for_a_long_job(world):
     long = world.send()
     handler = _Handler(long)
     with running(world, handler, concurrency=10, time_limit_seconds=100) as worker:
@@ -86,7 +86,7 @@ def test_a_possibly_crashing_message_does_not_wait_for_a_long_job(world):
     assert handler.remaining[crashing.envelope.message_id] == 100  # its wait did not count
 
 
-def test_a_long_possibly_crashing_message_holds_up_the_others_for_ten_seconds(world):
+def test_a_slow_message_suspected_of_a_crash_blocks_others_for_only_ten_seconds(world):
     handler = _Handler(interrupted(world))
     with running(world, handler, concurrency=4) as worker:
         handler.gate.reached()
@@ -98,7 +98,7 @@ def test_a_long_possibly_crashing_message_holds_up_the_others_for_ten_seconds(wo
 
 
 @pytest.mark.parametrize("fifo", [False, True])
-def test_possibly_crashing_messages_never_run_together_and_wait_in_the_queue(fifo):
+def test_messages_suspected_of_a_crash_wait_in_the_queue_and_run_one_at_a_time(fifo):
     """Together, one of them would use up the attempts of all. In the worker, they would occupy its threads."""
     world = Fakes(fifo=fifo)
     crashing = [interrupted(world, group=name) for name in "abc"]
@@ -117,7 +117,7 @@ def test_possibly_crashing_messages_never_run_together_and_wait_in_the_queue(fif
     assert [world.row(sent).attempts for sent in crashing] == [2, 2, 2]
 
 
-def test_the_messages_behind_a_possibly_crashing_one_do_not_run_alone():
+def test_messages_behind_one_suspected_of_a_crash_need_not_run_alone():
     world = Fakes(fifo=True)
     interrupted(world, group="a")
     handler = _Handler(world.send(group="a"))
@@ -166,7 +166,7 @@ def test_a_thread_that_was_replaced_ends_when_its_handler_returns(world):
         assert not worker._schedule._overdue
 
 
-def test_a_worker_with_too_many_hanging_handlers_ends_with_an_error(world, monkeypatch):
+def test_a_worker_with_too_many_hung_handlers_exits_with_an_error(world, monkeypatch):
     monkeypatch.setattr("claim_check.worker.loop.MAX_OVERDUE_HANDLERS", 2)
     handler = _Handler(world.send(), world.send())
     started = make_worker(world, handler, ends=False, concurrency=2, time_limit_seconds=5).start()
@@ -190,7 +190,7 @@ def test_a_long_job_is_reported_every_five_minutes(world):
 # --- Other limits -----------------------------------------------------------------------------------------------------
 
 
-def test_a_lease_that_cannot_be_extended_holds_up_no_other_heartbeat(world, monkeypatch):
+def test_a_failing_lease_extension_does_not_delay_other_heartbeats(world, monkeypatch):
     """Its inbox row may be locked."""
     monkeypatch.setattr("claim_check.worker.heartbeat.EXTENSION_SECONDS", 0.01)
     blocked, other = world.send(), world.send()
@@ -219,7 +219,7 @@ def test_a_lease_that_cannot_be_extended_holds_up_no_other_heartbeat(world, monk
         locked.open()
 
 
-def test_a_message_that_waits_behind_others_has_its_whole_time_limit():
+def test_time_spent_waiting_behind_other_messages_does_not_count_toward_the_time_limit():
     world = Fakes(fifo=True)
     head, tail = world.send(), world.send()
     handler = _Handler(head)
