@@ -93,7 +93,7 @@ def _check_age(envelope: Envelope, delivery: Delivery, ttl_seconds: int, runtime
         published = envelope.published_at.timestamp()
     age = runtime.now() - published
     if published and age > ttl_seconds:
-        raise Stale(f"publishedAt: {age:.0f} s ago; the inbox remembers {ttl_seconds} s")
+        raise Stale(f"publishedAt: {age:.0f} s ago; the inbox remembers events for only {ttl_seconds} s")
 
 
 def _check_reference(envelope: Envelope, settings: ConsumerSettings) -> None:

@@ -119,7 +119,7 @@ def _check_expected(handler: object, envelope: Envelope) -> None:
         names.append("version_id")
     different = [name for name in names if getattr(claim, name) != getattr(expected, name)]
     if different:
-        raise ClaimMismatch(f"payloadRef: {', '.join(different)} not as in the application's record")
+        raise ClaimMismatch(f"payloadRef: {', '.join(different)} must match the application's record")
 
 
 class HandlerCanceled(HandlerFailed):

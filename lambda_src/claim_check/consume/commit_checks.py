@@ -19,7 +19,8 @@ _WITH_OTHER_WRITES: Final = (
     "block, and those that must be committed in any case outside of it"
 )
 _CAUGHT_OUTAGE: Final = (
-    "{} met an outage, and the error was caught, so nothing was committed. Fix: catch only the errors that you expect"
+    "{} failed during an outage, and the error was caught, so nothing was committed. "
+    "Fix: catch only the errors that you expect"
 )
 _CAUGHT_DENIAL: Final = "an error was caught, so nothing was committed: {}"
 _OTHER_PROCESS: Final = (

@@ -20,7 +20,7 @@ from claim_check.errors import AlreadyStaged
 if TYPE_CHECKING:
     from claim_check.telemetry import Telemetry
 
-_WARNING: Final = "an event of type {} is in the outbox already, so it is not sent again"
+_WARNING: Final = "an event of type {} is already in the outbox, so it is not sent again"
 
 
 class StagedAgain(AlreadyStaged):

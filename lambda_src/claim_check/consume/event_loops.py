@@ -36,7 +36,7 @@ _STILL_WAITING: Final = (
     f"{_FIX}"
 )
 _PENDING_TASK: Final = (
-    "an async handler returned while its task {} was pending. The task is canceled, and what it had yet to write is "
+    "an async handler returned while its task {} was pending. The task is canceled, and its remaining writes are "
     "lost. Fix: await it, for example with asyncio.TaskGroup, or cancel it yourself"
 )
 

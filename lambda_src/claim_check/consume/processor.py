@@ -270,7 +270,7 @@ class Processor:
         retry_time = self._retry_time(lease, task)
         exhausted = lease.row.attempts > self._settings.max_attempts and (retry_time is None or retry_time.is_over)
         if lease.possibly_crashing and exhausted and self._dead_lettering is None:
-            task.log.failure(Reason(ErrorCode.HANDLER_CRASHED, "no attempt so far was closed; its group waits"))
+            task.log.failure(Reason(ErrorCode.HANDLER_CRASHED, "no attempt has finished so far; its group is waiting"))
             self._telemetry.count(Metric.GROUP_BLOCKED)
             self._telemetry.flush()  # this attempt may also crash the process, which would lose the metrics
         attempt = Attempt(

@@ -90,7 +90,7 @@ class Repeats:
                 raise NoTimeAfterRace(text) from None
             raise race.error from None
         self._runtime.telemetry.log(
-            "debug", "a condition failed; the handler is called again", attempts=self._races, **self._log_fields
+            "debug", "a condition failed; calling the handler again", attempts=self._races, **self._log_fields
         )
         self._runtime.sleep(delay)
 

@@ -50,7 +50,7 @@ def dropped_file(delivery: Delivery, envelope: Envelope, locations: Sequence[Dro
         has_id = event.idempotency_key == envelope.idempotency_key or isinstance(event.payload, ComparedClaim)
         if has_id and event.tenant_id == envelope.tenant_id:
             return cast("PinnedClaim", event.payload)
-    raise UntrustedReference(f"{REPLACEMENT}: names a file that is not the one of this event")
+    raise UntrustedReference(f"{REPLACEMENT}: names a file that doesn't belong to this event")
 
 
 def is_compared_file(delivery: Delivery, envelope: Envelope, locations: Sequence[DropLocation]) -> bool:

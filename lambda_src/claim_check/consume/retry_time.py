@@ -70,7 +70,7 @@ class ScheduledRetry(RetryLater):
         """Return this error, or `ScheduleOver` if the delivery first failed before the cutoff."""
         if self.cutoff is None or first_failure >= self.cutoff:
             return self
-        return ScheduleOver(f"{self}, and the time for retries is over")
+        return ScheduleOver(f"{self}, and the retry period has ended")
 
 
 class ScheduledFailure(ScheduledRetry, EndpointFailed):

@@ -210,7 +210,7 @@ def decode_archived(content: bytes) -> ArchivedMessage:
 def _field(raw: Mapping[str, Any], name: str, kind: type, path: str = "") -> Any:
     value = raw.get(name)
     if type(value) is not kind or (isinstance(value, int) and value < 0):
-        raise InvalidArchivedMessage(f"{path}{name}"[:100], f"is a {type(value).__name__}, or out of range")
+        raise InvalidArchivedMessage(f"{path}{name}"[:100], f"is of type {type(value).__name__}, or is out of range")
     return value
 
 

@@ -159,7 +159,7 @@ class DeadLetterJob:
         self._measure(state, staying)
         self._telemetry.log(
             "info" if report.finished and not report.failed else "warning",
-            "read the dead-letter queue" if report.finished else "read a part of the dead-letter queue",
+            "read the dead-letter queue" if report.finished else "read part of the dead-letter queue",
             queue=queue_name(url),
             batchSize=report.seen,
             failed=report.failed,
@@ -233,7 +233,7 @@ class DeadLetterJob:
             problem = InvalidArchivedMessage("body", "is of another message")
         self._telemetry.log(
             "error",
-            f"a dead-lettered message is not archived: {_text(problem)}",
+            f"a dead-lettered message was not archived: {_text(problem)}",
             errorType=type(problem).__qualname__,
             queue=delivery.queue,
             sqsMessageId=delivery.sqs_message_id,

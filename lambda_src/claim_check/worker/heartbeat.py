@@ -110,7 +110,7 @@ class Heartbeat:
     def _extend(self, record: Record, lease: HeldLease) -> None:
         """Extend a lease and keep its transaction alive, in a separate thread so that a slow call can be abandoned."""
         if record.extending:
-            raise Unavailable("the database has not answered the previous request")
+            raise Unavailable("the database has not responded to the previous request")
         result = Future[None]()
 
         def extend() -> None:
@@ -127,5 +127,5 @@ class Heartbeat:
         record.extending = True
         threading.Thread(target=extend, name="lease", daemon=True).start()
         if not wait([result], timeout=EXTENSION_SECONDS).done:
-            raise Unavailable("the database has not answered in time")
+            raise Unavailable("the database has not responded in time")
         result.result()

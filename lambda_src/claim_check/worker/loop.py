@@ -250,7 +250,7 @@ class Worker:
             self._settle(followers, _RELEASED)
             self._start_handler_thread()
         if given_up and (overdue := self._schedule.overdue) >= MAX_OVERDUE_HANDLERS:
-            fix = "Fix: restart the worker, and set timeouts for the calls of the handler"
+            fix = "Fix: restart the worker, and set timeouts on the calls that the handler makes"
             self.stop()
             self._stop_requests.put(DeadlineExceeded(f"{overdue} handlers have not returned in time. {fix}"))
 

@@ -254,7 +254,7 @@ def replaced_key(row_key: str, fingerprint: str) -> str:
 def last_reason(row: InboxRow) -> tuple[str, str]:
     """Return the error code and text to dead-letter a row with."""
     if row.state == "IN_PROGRESS" or row.last_code is None:
-        return ErrorCode.HANDLER_CRASHED, "an attempt was never closed: the process died or ran out of time"
+        return ErrorCode.HANDLER_CRASHED, "an attempt never finished: the process died or ran out of time"
     return row.last_code, row.last_message or ""
 
 

@@ -212,7 +212,7 @@ class Inbox:
             lease = Lease(reply.row, possibly_crashing=crashed, interrupted=reply.interrupted)
             return self._with_copy(lease, envelope, delivery)
         if reply.row is None:
-            raise Unavailable("the inbox row vanished while the gate looked at it")
+            raise Unavailable("the inbox row was deleted while the gate was checking it")
         if error := unknown_state_of(reply.row):
             raise error
         if _is(reply.row, wanted.owner, "IN_PROGRESS"):  # our write succeeded, but its response was lost
@@ -612,7 +612,7 @@ class Inbox:
             changed = self._with_first_message(row, envelope, delivery)
         changed = dataclasses.replace(changed, ttl=newest.ttl)
         if self._table.replace(changed, guard=_guard(row, "COMPLETED")) is not None:
-            raise Unavailable("the inbox row changed while the gate looked at it")
+            raise Unavailable("the inbox row changed while the gate was checking it")
 
     def _with_first_message(self, row: InboxRow, envelope: Envelope, delivery: Delivery) -> InboxRow:
         """Store a duplicate's message in a completed row that doesn't have one."""
