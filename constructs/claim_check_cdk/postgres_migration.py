@@ -55,8 +55,8 @@ class PostgresMigration(Construct):
             scope: The parent construct, either in the pipelines' stack or in one that is deployed before it.
             construct_id: An ID that is unique within ``scope``.
             store: The database to migrate. Pass the same store that your pipelines and outboxes use.
-            owner: The same database with a different user, who should own the tables. By default, the user in ``store``
-                owns them.
+            owner: A store for the same database, but with the database user that should own the tables. By default, the
+                user in ``store`` owns the tables.
             log_retention: How long CloudWatch Logs keeps the logs. Defaults to one month.
             function_options: Additional arguments for ``aws_lambda.Function``, such as ``vpc_subnets``.
 

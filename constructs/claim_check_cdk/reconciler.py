@@ -63,9 +63,9 @@ class Consumer(Protocol):
 class Reconciler(Construct):
     """Regularly reports payloads that no inbox or outbox row refers to, and rows whose payload is missing.
 
-    Each payload older than the grace period is classified as open, completed, unknown, or foreign. An open row whose
-    payload is gone is reported as a dead pointer. By default, the reconciler deletes nothing, and the bucket's
-    lifecycle rule expires payloads.
+    Each payload older than the grace period is classified as open, completed, unknown, or foreign. An unfinished (open)
+    row whose payload is gone is reported as a dead pointer. By default, the reconciler deletes nothing, and the
+    bucket's lifecycle rule expires payloads.
 
     The function is invoked every 30 minutes to continue an unfinished run or start one that is due, so a run can span
     several invocations.
@@ -117,8 +117,8 @@ class Reconciler(Construct):
             keep_completed: Delete a payload this long after every consumer has completed its event, unless it's under
                 Object Lock. After that, ``claim-check inbox rerun`` can't process the event again. By default, nothing
                 is deleted.
-            unknown_growth: The increase in the share of unknown payloads between two runs, in percentage points, that
-                triggers the ``UnknownPayloads`` alarm.
+            unknown_growth: The ``UnknownPayloads`` alarm triggers when the share of unknown payloads grows by this many
+                percentage points between two runs.
             alarm_topic: An SNS topic to notify when an alarm goes into ALARM and when it returns to OK. By default,
                 alarms notify no one.
             handler_package: Pass your pipelines' ``handler_package`` to have all functions share one asset. By default,

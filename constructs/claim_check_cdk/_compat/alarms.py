@@ -11,7 +11,11 @@ from claim_check_cdk._compat.former_names import ALARM_IDS
 
 
 class AlarmsById(dict[str, cloudwatch.Alarm]):
-    """Alarms keyed by ID. A 0.1 ID works for lookups, but isn't among the keys, so that no alarm appears twice."""
+    """Alarms keyed by ID.
+
+    You can also look up an alarm by the ID that it had in version 0.1. Those old IDs aren't listed among the keys, so
+    no alarm appears twice.
+    """
 
     def __missing__(self, alarm_id: str) -> cloudwatch.Alarm:
         if not self._is_former(alarm_id):

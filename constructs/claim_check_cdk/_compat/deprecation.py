@@ -6,5 +6,5 @@ from claim_check.caller_warning import warn_caller
 
 
 def warn(former: str, advice: str) -> None:
-    """Warn that ``former`` is deprecated. ``advice`` says what to do instead."""
+    """Warn that a name or argument is deprecated. ``former`` is what the app used, and ``advice`` is what to do."""
     warn_caller(f"{former} is deprecated. Fix: {advice}.", DeprecationWarning, through=("claim_check_cdk", "jsii"))

@@ -1,4 +1,7 @@
-"""Arguments and values that earlier releases accepted. Paths are relative to ``claim_check_cdk``."""
+"""Lists the deprecated arguments and values that earlier releases accepted.
+
+The dotted paths in this module are relative to ``claim_check_cdk``.
+"""
 
 from __future__ import annotations
 
@@ -15,8 +18,8 @@ class Argument:
         advice: What to use instead, for the warning.
         shim: The name of the function in ``shims.arguments`` that implements the argument.
         target: The current name of the argument, or of the retention term that it sets.
-        applies_to: For an argument that still exists, a function that returns whether a value is of the deprecated
-            kind.
+        applies_to: A function that returns whether a given value is deprecated. It's for arguments that still exist,
+            but whose accepted values have changed.
     """
 
     advice: str

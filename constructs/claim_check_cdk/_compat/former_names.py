@@ -1,4 +1,7 @@
-"""The modules, names, members, and alarm IDs of earlier releases. Paths are relative to ``claim_check_cdk``."""
+"""Lists the modules, names, members, and alarm IDs that earlier releases had.
+
+The dotted paths in this module are relative to ``claim_check_cdk``.
+"""
 
 from __future__ import annotations
 
@@ -126,7 +129,7 @@ class Member:
     Attributes:
         advice: What to use instead, for the warning.
         attribute: The current attribute that has the same value.
-        shim: The name of the function in ``shims.members`` that takes the instance and returns the member.
+        shim: The name of a function in ``shims.members``. That function takes the instance and returns the member.
     """
 
     advice: str

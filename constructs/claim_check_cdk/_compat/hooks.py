@@ -102,7 +102,7 @@ def _read_member(name: str, member: former_names.Member, instance: object) -> ob
 
 
 def _translating(path: str) -> Callable[..., Any]:
-    """Return a wrapper for a method that translates deprecated arguments and values, and then calls the method."""
+    """Wrap the method at ``path`` so that deprecated arguments and values are translated before it's called."""
     method = _resolve(path)
     arguments = former_arguments.ARGUMENTS.get(path, {})
     values = former_arguments.VALUES.get(path, {})

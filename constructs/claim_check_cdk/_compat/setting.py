@@ -1,4 +1,4 @@
-"""The ``claim-check:compatibility`` context key, which selects the 0.1 behavior where later versions differ."""
+"""Reads the ``claim-check:compatibility`` context key, which makes the constructs behave as they did in version 0.1."""
 
 from __future__ import annotations
 
@@ -35,7 +35,10 @@ def variables(scope: IConstruct) -> dict[str, str]:
 
 
 def warn_of_new_groups(fifo_queue: IConstruct) -> None:
-    """Warn an app that is upgrading from 0.1 that the compatibility setting doesn't preserve its message groups."""
+    """Warn that FIFO message group IDs differ from those of version 0.1, even with the compatibility setting.
+
+    Only apps that have the compatibility setting get the warning.
+    """
     if keeps_0_1(fifo_queue):
         Annotations.of(fifo_queue).add_warning_v2(
             "claim-check:tenant-groups",

@@ -78,7 +78,7 @@ class ArchiveOptions:
 
     Attributes:
         keep: How long to keep an archived message, in whole days. Defaults to 30 days.
-        margin: How long before a message would expire from the DLQ to archive it. The margin must be long enough for
+        margin: A message is archived this long before it would expire from the DLQ. The margin must be long enough for
             four runs of the monitor. Defaults to one-seventh of the DLQ's retention, which is 2 days out of 14.
         bucket: An existing bucket for the archive. Several archives can share it, but it must not hold payloads.
             Encrypt it and restrict it as tightly as the payload bucket. By default, a new bucket is created.
@@ -98,13 +98,14 @@ class DlqMonitor(Construct):
     """Reports on dead-lettered messages and stuck events, and can archive messages before SQS deletes them.
 
     A scheduled function receives the messages in the DLQ and makes them visible again. It emits metrics that AWS
-    doesn't provide: the age of the oldest message, the number of messages for each reason, and the time that is left
-    for a redrive. It also counts inbox rows that no consumer is finishing, each of which can block a FIFO message
-    group. Sampling hides messages for a few seconds and raises their receive counts, which is harmless in a DLQ.
+    doesn't provide: the age of the oldest message, the number of messages for each failure reason, and the time that is
+    left for a redrive. The function also counts stuck events, which are unfinished inbox rows that no consumer is
+    working on. A stuck event can block a FIFO message group. Sampling hides messages for a few seconds and raises their
+    receive counts, which is harmless in a DLQ.
 
-    With ``archive``, it also stores each message in S3 with its body, attributes, group, trace header, and reason, so
-    that you can redrive it weeks later. ``claim-check dlq`` reads both the DLQ and the archive. The queue's retention
-    plan includes the archive, so payloads and inbox rows are kept long enough.
+    With ``archive``, the monitor also stores each message in S3 with its body, attributes, group, trace header, and
+    reason, so that you can redrive the message weeks later. ``claim-check dlq`` reads both the DLQ and the archive. The
+    queue's retention plan includes the archive, so payloads and inbox rows are kept long enough.
 
     Attributes:
         service: The name used in logs, metrics, and traces: ``<stack name>/<consumer_name>``.
@@ -139,15 +140,15 @@ class DlqMonitor(Construct):
         Args:
             scope: The parent construct, usually your stack.
             construct_id: An ID that is unique within ``scope``.
-            queue: The queue whose DLQ to sample, such as ``pipeline.queue``. A FIFO queue that blocks has no DLQ, so
-                only the inbox is sampled.
+            queue: The queue whose DLQ to sample, such as ``pipeline.queue``. A FIFO queue with ``on_poison="block"``
+                has no DLQ, so only the inbox is sampled.
             consumer_name: The name of the queue's consumer, such as ``pipeline.consumer_name``.
             inbox: The consumer's inbox, such as ``pipeline.inbox``. Without it, stuck events and payload retention
                 aren't measured.
             archive: Archives messages in S3 before SQS deletes them. By default, there is no archive.
             every: How often the monitor runs, in whole minutes, from 15 minutes to 12 hours. Defaults to every hour.
-            stuck_after: How long after an expired lease or a failed attempt an event counts as stuck. Defaults to one
-                hour.
+            stuck_after: An event counts as stuck this long after its lease expired or its last attempt failed. Defaults
+                to one hour.
             handler_package: Pass the pipeline's ``handler_package`` to have the functions share one asset. By default,
                 the asset contains only the library.
             encryption_key: A customer managed KMS key for a new archive bucket and the ``undelivered`` queue. By
@@ -278,7 +279,10 @@ class DlqMonitor(Construct):
         )
 
     def _sampler_scope(self) -> Construct:
-        """Create the parent construct of the function, schedule, and queue. Its ID is part of their logical IDs."""
+        """Create the construct that contains the function, the schedule, and the queue.
+
+        This construct's ID is part of the logical IDs of those resources.
+        """
         return Construct(self, "Sampler")
 
     # --- Archive ----------------------------------------------------------------------------------------------------
@@ -317,7 +321,10 @@ def _keep(archive: ArchiveOptions) -> Duration:
 
 
 def _grant(grantee: iam.IGrantable, dlq: sqs.IQueue | None, inbox: PipelineInbox | None, *, delete: bool) -> None:
-    """Grant permission to sample the DLQ, delete archived messages from it, and query unfinished inbox rows."""
+    """Grant permission to sample the DLQ and to query unfinished inbox rows.
+
+    With ``delete``, the grantee can also delete messages from the DLQ, which it does after archiving them.
+    """
     if dlq is not None:
         deletion = ["sqs:DeleteMessage"] if delete else []
         dlq.grant(grantee, "sqs:ChangeMessageVisibility", *deletion, "sqs:ReceiveMessage")
@@ -383,10 +390,10 @@ def _archive_alarms(period: int, retention: int, margin: int) -> dict[str, Rule]
 
 
 def _running_alarm(period: int, retention: int) -> dict[str, Rule]:
-    """Return the alarm that fires if the function stops reading the DLQ to its end.
+    """Return the rule for an alarm that fires if the function no longer reads all the way through the DLQ.
 
-    It uses an SQS metric. SQS emits that metric, including zeros, while a queue has messages, and for six hours after
-    the queue was created or last used.
+    The alarm uses the SQS metric ``NumberOfEmptyReceives``. SQS emits that metric, including zeros, while a queue has
+    messages, and for six hours after the queue was created or last used.
     """
     return {
         "ArchiveNotRunning": Rule(

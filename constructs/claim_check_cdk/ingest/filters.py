@@ -92,9 +92,9 @@ def key_patterns(filters: Sequence[KeyFilter]) -> list[dict[str, str]]:
 def spread_over_rules(filters: Sequence[KeyFilter]) -> list[list[KeyFilter]]:
     """Split filters into groups that are each simple enough for one EventBridge rule.
 
-    Filters that need no wildcard go in the first group. The others go in the last group, or start a new one if it's
-    full.
-    So appending a filter never moves another, and inserting one can only move others to a later group.
+    Filters that need no wildcard go in the first group. A filter that needs a wildcard goes in the last group, or
+    starts a new group if the last one is full. As a result, appending a filter never moves the existing filters, and
+    inserting a filter can only move them to a later group.
     """
     groups: list[list[KeyFilter]] = [[]]
     for key_filter in filters:
@@ -114,9 +114,10 @@ def _needs_wildcard(key_filter: KeyFilter) -> bool:
 def _complexity(filters: Sequence[KeyFilter]) -> int:
     """Return an upper bound on the filters' wildcard complexity (see `_MAX_COMPLEXITY`).
 
-    At its start, a key can still match every wildcard pattern. Once it has matched a prefix, only the patterns under
-    that prefix remain. Each counts once for its ``*``, and once for each place where its suffix could have begun: two
-    in all for ``.csv``, and three for ``.csv.gz``.
+    The complexity is the number of wildcard matches that EventBridge must track at once while it reads a key. At the
+    start of the key, every wildcard pattern can still match. After a prefix has matched, only the patterns under that
+    prefix remain. Each remaining pattern counts once for its ``*``, and once for each occurrence of its suffix's first
+    character in the suffix. So ``.csv`` counts as two, and ``.csv.gz`` as three.
     """
     wildcards = list(filter(_needs_wildcard, filters))
     after_prefixes = [

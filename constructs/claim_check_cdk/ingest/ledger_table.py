@@ -19,8 +19,8 @@ class LedgerTable(RetainedTable):
     """The DynamoDB table in which an ingest records the last event that it applied to each object.
 
     There is one row for each bucket and key, kept for as long as the object exists. When the object is deleted, its row
-    becomes a tombstone, which is kept until none of the object's events can be delivered or redriven. That time is
-    computed from the queues that you pass to `retain_for`.
+    becomes a tombstone, which is kept until none of the object's events can be delivered or redriven. The tombstone's
+    retention is computed from the queues that you pass to `retain_for`.
 
     The table uses on-demand billing and point-in-time recovery, and is retained when you remove it from the stack.
 
@@ -38,7 +38,7 @@ class LedgerTable(RetainedTable):
         tombstone_retention: Duration | None = None,
         encryption_key: kms.IKey | None = None,
     ) -> None:
-        """Create the table. Pass each queue that delivers its events to `retain_for`.
+        """Create the table. Afterward, call `retain_for` with each queue whose events the ledger records.
 
         Args:
             scope: The parent construct, usually your stack.

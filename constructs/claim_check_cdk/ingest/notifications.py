@@ -58,8 +58,8 @@ class SourceBucket:
     """An ingest's bucket, and the ways in which the ingest's stack can refer to it.
 
     Attributes:
-        seen: The bucket to use in this stack's references. A named bucket in another stack is imported by its name, so
-            that this stack doesn't depend on that one.
+        seen: The bucket object that the ingest's stack should refer to. A named bucket in another stack is imported by
+            its name, so that the ingest's stack doesn't depend on the bucket's stack.
         arn_pattern: The bucket's ARN, or a pattern that matches it. It contains no reference to the bucket.
         unnamed_elsewhere: Whether the bucket is in another stack of this app and has a generated name.
     """
@@ -199,7 +199,8 @@ def check_source(
 ) -> None:
     """Record a mistake if the ingest is asked to manage a bucket's notifications but can't.
 
-    The bucket may be imported, already configured, unnamed in another stack, or watched with overlapping filters.
+    That happens if the bucket is imported, already has a notification configuration, is in another stack and has no
+    explicit name, or already has notifications whose filters overlap the ingest's.
     """
     if not managed:
         return
@@ -252,7 +253,7 @@ def check_queue(
     notified_by_s3: bool,
     fifo: bool,
 ) -> None:
-    """Record a mistake for each queue setting that would stop S3 or EventBridge from sending to it."""
+    """Record a mistake for each queue setting that would stop S3 or EventBridge from sending to the queue."""
     mistakes.require(
         not (notified_by_s3 and fifo),
         "fifo",
@@ -282,7 +283,11 @@ def check_queue(
 
 
 def check_synthesized(source: SourceBucket, filters: Sequence[KeyFilter]) -> list[str]:
-    """Return the errors that only show at synthesis: conflicting notifications, and an access log loop."""
+    """Return the errors that can be detected only at synthesis.
+
+    These are notifications that conflict with each other, and a bucket whose own access logs would be ingested in a
+    loop.
+    """
     if source.cfn is None:
         return []
     where = f"bucket = '{source.bucket.node.path}'"

@@ -30,9 +30,9 @@ class ObjectRules(Construct):
     """A set of EventBridge rules with one target. Filters that are too complex for one rule are spread over several.
 
     A deployment can move a filter to a later rule, for example when you insert another filter before it. No event is
-    lost meanwhile, because CloudFormation updates the permissions first, and then the rules from last to first. That
-    order means the permissions can't reference the rules, so if there are several rules, they match them by a name
-    pattern.
+    lost during the move, because CloudFormation updates the target's permissions first, and then the rules from last to
+    first. Because of that order, the permissions can't reference the rules. If there are several rules, the permissions
+    identify them by a name pattern instead.
     """
 
     def __init__(
@@ -67,7 +67,10 @@ class ObjectRules(Construct):
         validate_at_synth(self, self._warn_of_imported_queues)
 
     def select(self, filters: Sequence[KeyFilter]) -> None:
-        """Route the events for keys that match the filters. A later call may only append to the filters."""
+        """Route the events for keys that match the filters.
+
+        If you call this again, pass the same filters as before, with any new filters at the end.
+        """
         groups = spread_over_rules(filters)
         while len(self._rules) < len(groups):
             self._add_rule()

@@ -180,8 +180,9 @@ class S3Ingest(Construct):
             handler_environment: Environment variables for your handlers. Names that begin with ``CLAIM_CHECK_`` are
                 reserved.
             requirements_lock: The file that lists your code's dependencies: a requirements file, ``pyproject.toml``, or
-                ``uv.lock``. By default, the construct looks in ``handler_package``, and next to it if that folder is
-                named ``src``. It doesn't look for one if ``handler_package`` is a Python package.
+                ``uv.lock``. By default, the construct looks for such a file in ``handler_package``, and also in the
+                parent folder if ``handler_package`` is named ``src``. There is no search if ``handler_package`` is a
+                Python package.
             ingest_name: The name that identifies this ingest in metrics and checkpoints. Don't change it after you
                 deploy. Defaults to the construct ID.
             bucket: An existing bucket to watch, from your app or imported. By default, the ingest creates one.
@@ -207,15 +208,15 @@ class S3Ingest(Construct):
             retention_terms: Adjusts the retention plan, which determines how long the ledger remembers deleted objects.
                 Defaults to `RetentionTerms()`. With EventBridge, ``delivery`` defaults to 15 days, the time for which
                 undelivered events are retried and kept.
-            sequencer_pad: Which side of the shorter S3 sequencer to pad when two are compared. You can't change it once
-                the ledger exists.
-            payload_access: How ``apply_put`` reads objects, which determines the function's size. With ``stream``, it
-                can read them in any way, and large objects wait until there is enough space. ``memory`` and ``file``
-                reserve enough memory or temporary storage for every concurrent record to have the largest object. With
-                ``none``, object contents aren't read.
+            sequencer_pad: Which side to pad the shorter S3 sequencer on when two sequencers are compared. You can't
+                change this argument once the ledger exists.
+            payload_access: How ``apply_put`` reads objects, which determines the function's size. With ``stream``, the
+                handler can read objects in any way, and large objects wait until there is enough space. ``memory`` and
+                ``file`` reserve enough memory or temporary storage for every concurrent record to have the largest
+                object. With ``none``, object contents aren't read.
             max_object: The largest object that the ingest accepts. Defaults to 512 MiB.
-            expansion_factor: How many times its own size an object takes up in your handler. Used to size the function
-                when ``payload_access`` is ``memory`` or ``file``.
+            expansion_factor: The space that an object takes up in your handler, as a multiple of the object's size.
+                Used to size the function when ``payload_access`` is ``memory`` or ``file``.
             concurrent_records: How many notifications one invocation processes at the same time. Defaults to the batch
                 size, up to 10.
             memory_size_mib: The function's memory, in MiB. If it's too small, synthesis fails and shows the
@@ -350,13 +351,20 @@ class S3Ingest(Construct):
     # --- Creating ---------------------------------------------------------------------------------------------------
 
     def _with_delivery(self, terms: RetentionTerms) -> RetentionTerms:
-        """With EventBridge, default ``delivery`` to its retry period plus the undelivered queue's retention."""
+        """Return the retention terms, with a default for ``delivery`` if events arrive through EventBridge.
+
+        The default is EventBridge's retry period plus the retention of the ``undelivered`` queue.
+        """
         if not self._eventbridge or terms.delivery.to_seconds() > 0:
             return terms
         return replace(terms, delivery=Duration.seconds(EVENTBRIDGE_DELIVERY_SECONDS + _UNDELIVERED_DAYS * DAY))
 
     def _make_bucket(self, name: str | None, access_logs: s3.IBucket | None) -> s3.Bucket:
-        """Create the bucket. If versioned, it keeps noncurrent versions while their notifications can still arrive."""
+        """Create the bucket.
+
+        A versioned bucket keeps each noncurrent version for as long as a notification about that version can still
+        arrive.
+        """
         scope = Construct(self, "Bucket")
         rules = []
         if self._versioned:
@@ -470,7 +478,7 @@ class S3Ingest(Construct):
     # --- Connecting -------------------------------------------------------------------------------------------------
 
     def _reserve_objects(self) -> None:
-        """Reject this ingest if another one records any of the same objects in the same ledger."""
+        """Reject this ingest if another ingest records any of the same objects in the same ledger."""
         use_alone(
             self,
             "objects",
@@ -493,7 +501,8 @@ class S3Ingest(Construct):
     def _route_events(self) -> None:
         """Route the bucket's events from EventBridge to the queue.
 
-        A rule can only assign one message group to all its events, so for a FIFO queue, a forwarder function sends them
+        An EventBridge rule gives all its events the same message group. For a FIFO queue, the events therefore go
+        through a forwarder function, which sets a group for each event
         (`docs/internals/decisions.md#a-function-sets-the-message-group-of-s3-events`).
         """
         scope = Construct(self, "Route")
@@ -544,8 +553,8 @@ class S3Ingest(Construct):
     def _grant_objects(self, grantee: iam.IGrantable, actions: list[str]) -> iam.Grant:
         """Grant actions on the objects that the filters match, and permission to list them.
 
-        Without ``ListBucket``, S3 responds to a missing key with 403, which looks like denied access. For that check,
-        S3 compares the key with the ``s3:prefix`` condition.
+        Without ``ListBucket``, S3 responds to a missing key with 403, which looks like denied access. When S3 chooses
+        between 403 and 404, it compares the missing key with the grant's ``s3:prefix`` condition.
         """
         objects = grant_objects(
             grantee,

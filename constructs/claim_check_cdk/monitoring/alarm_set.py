@@ -74,10 +74,10 @@ def service_name(scope: Construct, name: str) -> str:
 
 
 def unique_service_name(construct: Construct, name: str, *, kind: str) -> str:
-    """Return a `service_name` that is unique among the stack's constructs of this kind, so alarms don't mix them up.
+    """Return a `service_name` that no other construct of this kind in the stack has, to keep their metrics apart.
 
-    The first construct to use a name keeps it. Later ones, such as ``Invoices/Pipeline`` after ``Orders/Pipeline``, use
-    their construct path instead.
+    The first construct to ask for a name gets that name. A later construct that asks for the same name, such as
+    ``Invoices/Pipeline`` after ``Orders/Pipeline``, uses its construct path instead.
     """
     if setting.keeps_0_1(construct):
         return name
@@ -96,7 +96,10 @@ def unique_service_name(construct: Construct, name: str, *, kind: str) -> str:
 
 
 def monitored_service(monitor: Construct, queue: sqs.IQueue, consumer_name: str) -> str:
-    """Return a DLQ monitor's service name. It shares the name of its queue's pipeline if both are in one stack."""
+    """Return the service name for a DLQ monitor.
+
+    If the pipeline that reads the queue is in the monitor's stack, the monitor uses that pipeline's service name.
+    """
     of_pipeline = Registry.of(monitor).queue_services.get(queue.node.path, "")
     if of_pipeline.startswith(f"{Stack.of(monitor).stack_name}/"):
         return of_pipeline
@@ -130,7 +133,8 @@ class Window:
     Attributes:
         datapoints: How many minutes must breach the threshold.
         gap_minutes: The longest expected time between two breaching minutes.
-        what_to_do: A replacement for the alarm's description, if the original mentions the shorter window.
+        what_to_do: The alarm description to use with this window. Set it if the rule's own description mentions the
+            length of the rule's shorter window.
     """
 
     datapoints: int
@@ -156,7 +160,7 @@ class Operand:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Rule:
-    """The definition of an alarm, which triggers when ``datapoints`` of the last ``periods`` reach the threshold.
+    """The definition of an alarm. The alarm triggers when ``datapoints`` out of the last ``periods`` periods breach.
 
     Attributes:
         metric: The metric's name, or a metric math expression if there are ``operands``.
@@ -172,7 +176,7 @@ class Rule:
         missing_is_breaching: Whether missing data counts as breaching. By default it doesn't, because idle queues and
             functions emit no data.
         extended_window: Replaces ``datapoints`` and ``periods`` if the ``extended-alarms`` feature flag is on.
-        extended_only: Whether the alarm is created only if that flag is on.
+        extended_only: Whether the alarm is created only if the ``extended-alarms`` feature flag is on.
     """
 
     metric: str
@@ -191,7 +195,7 @@ class Rule:
 
 
 def extended_only(rules: Mapping[str, Rule]) -> dict[str, Rule]:
-    """Return copies of the rules that apply only if the ``extended-alarms`` feature flag is on."""
+    """Return copies of the rules, marked to create alarms only if the ``extended-alarms`` feature flag is on."""
     return {name: replace(rule, extended_only=True) for name, rule in rules.items()}
 
 
@@ -199,7 +203,7 @@ MESSAGES_VISIBLE: Final = "ApproximateNumberOfMessagesVisible"
 
 
 def not_empty(what_to_do: str) -> Rule:
-    """Return a rule that triggers when a queue that should be empty has messages. Use it with `queue_metrics`."""
+    """Return an alarm rule that triggers when a queue has any messages. Use the rule with `queue_metrics`."""
     return Rule(metric=MESSAGES_VISIBLE, statistic="Maximum", datapoints=2, periods=3, what_to_do=what_to_do)
 
 
@@ -272,8 +276,8 @@ class AlarmSet:
     def add(self, rules: Mapping[str, Rule], metrics: Metrics | None = None, *, prefix: str = "") -> None:
         """Create an alarm for each rule.
 
-        A rule's key names its section in the runbook, and ``prefix`` plus the key is the alarm's ID. ``metrics``
-        defaults to the metrics that the library emits for this service.
+        Each key in ``rules`` is the name of that rule's section in the runbook. The alarm's ID is ``prefix`` followed
+        by the key. ``metrics`` defaults to the metrics that the library emits for this service.
         """
         watched = metrics or service_metrics(self._service)
         for name, rule in self._in_effect(rules).items():

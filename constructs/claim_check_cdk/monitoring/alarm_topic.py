@@ -26,7 +26,8 @@ from claim_check_cdk.shared.validation import is_imported
 class AlarmTopic(Construct):
     """An SNS topic for alarm notifications, which requires TLS and lets this account's CloudWatch alarms publish.
 
-    You can't use the AWS managed key for SNS, because its policy doesn't allow CloudWatch.
+    You can't encrypt the topic with the AWS managed key for SNS, because that key's policy doesn't let CloudWatch use
+    it.
 
     Attributes:
         topic: The underlying SNS topic. Pass it as ``alarm_topic`` to other constructs.

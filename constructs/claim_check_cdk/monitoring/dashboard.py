@@ -333,7 +333,10 @@ class PipelineDashboard(ServiceDashboard):
         return [self._numbers, self._head(self._guide, details=self.details.ref), self._flow]
 
     def _overview(self, pipeline: ClaimCheckPipeline, publishers: Sequence[str]) -> _Rows:
-        """Return a row of numbers and a row of graphs. Alarm thresholds are omitted, as they'd flatten the curves."""
+        """Return the overview's widgets: a row of numbers and a row of graphs.
+
+        The graphs don't show alarm thresholds, which would stretch the axis and flatten the curves.
+        """
         published = [
             line
             for metric, verb in ((Metric.PUBLISHED, "published"), (Metric.PUBLISH_FAILED, "not published"))
@@ -379,7 +382,7 @@ class PipelineDashboard(ServiceDashboard):
         ]
 
     def _errors_by_code(self) -> list[cloudwatch.IMetric]:
-        """Return a line for each built-in error code, and one for all other failures.
+        """Return a graph line for each built-in error code, and one more line for all other failures.
 
         A handler's own error codes aren't known at synthesis, so they can't have lines of their own.
         """

@@ -100,7 +100,7 @@ def work_alarms(max_age: int) -> dict[str, Rule]:
 
 
 def add_pipeline_rules(alarms: AlarmSet, queue: PipelineQueue, *, max_age: int, retention: int) -> None:
-    """Give an ingest the same alarms as a pipeline for a consumer that has stopped, is blocked, or keeps failing."""
+    """Give an ingest the alarms that a pipeline has for detecting a stopped, blocked, or failing consumer."""
     blocking_retention = None
     if queue.dead_letter_queue is not None:
         watch_dead_letters(alarms, queue.dead_letter_queue, queue.retention_plan().dlq)
@@ -116,8 +116,9 @@ def heartbeat(queue: sqs.IQueue) -> dict[str, Rule]:
     """Return the alarm rule that detects when the reconciler is no longer invoked.
 
     Every invocation emits a metric, even if no run is due. Treating missing data as breaching would page someone right
-    after the first deployment. Instead, the expression adds the queue's polls times zero, which yields a data point for
-    every minute since the deployment.
+    after the first deployment. Instead, the alarm uses the expression ``invocations + 0 * polls``, where ``polls`` is
+    the queue's count of empty receives. The ``polls`` term doesn't change the value, but gives the expression a data
+    point for every minute since the deployment.
     """
     return {
         "ReconciliationStopped": Rule(

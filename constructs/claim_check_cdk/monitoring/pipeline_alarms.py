@@ -178,7 +178,7 @@ class PipelineAlarms(Construct):
             queue: The queue that the consumer reads. Pass it to get alarms on the queue's age and its in-flight
                 messages.
             blocking_retention: The retention of a FIFO queue with ``on_poison="block"``. Pass it to get alarms when a
-                group is blocked, and when a message is halfway to being deleted.
+                group is blocked, and when a message has been in the queue for half of this time.
             inbox_table: The consumer's inbox table. Pass it to get an alarm on throttled writes.
             max_age: The age at which a received message triggers the ``WorkAge`` alarm. Defaults to one hour.
             retry_for: The consumer's ``retry_for``. Pass it to get an alarm on messages that keep failing.
@@ -255,7 +255,10 @@ def add_route_alarms(
 
 
 def add_publisher_alarms(alarms: PipelineAlarms, service: str) -> None:
-    """Add the publishing alarm, once. All functions from ``add_producer`` emit under one name, so they share it."""
+    """Add the alarm on publishing, unless it has already been added.
+
+    All functions that are passed to ``add_producer`` emit metrics under one service name, so they share the alarm.
+    """
     alarm_set = _set_of(alarms)
     if alarm_set and alarm_set.alarms.keys().isdisjoint(PUBLISH_ALARMS):
         alarm_set.add(extended_only(PUBLISH_ALARMS), service_metrics(service))
@@ -293,9 +296,9 @@ def _late_work(age: int) -> dict[str, Rule]:
 def long_retries(retry_seconds: int | None) -> dict[str, Rule]:
     """Return the alarm rule for a message that keeps failing, or no rule if ``retry_for`` isn't set.
 
-    With ``retry_for``, the DLQ alarm reports a failing handler only much later. A single backoff can triple the time
-    since the first failure, so the threshold is a quarter of ``retry_for`` (at most an hour), which triggers before the
-    retries end.
+    With ``retry_for``, a failing message reaches the DLQ, and triggers the DLQ alarm, only after a long delay. This
+    alarm triggers before the retries end. Its threshold is only a quarter of ``retry_for`` (at most an hour), because a
+    single backoff delay can triple the time since the first failure.
     """
     if not retry_seconds:
         return {}

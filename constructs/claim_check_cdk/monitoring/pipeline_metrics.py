@@ -79,5 +79,8 @@ class PipelineMetrics(Construct):
 
 
 def _with_options(metric: cloudwatch.Metric, source: Construct, options: MetricOptions) -> cloudwatch.Metric:
-    """Apply the options, and tie the metric to ``source``'s stack so that it works across accounts and Regions."""
+    """Apply the options to a metric, and attach the metric to the stack of ``source``.
+
+    Attaching the metric lets a stack in another account or Region use it.
+    """
     return metric.with_(period=Duration.minutes(_PERIOD_MINUTES)).attach_to(source).with_(**options)

@@ -67,7 +67,10 @@ def queue_rules(age: int, blocking_retention: int | None, *, age_alarm: str) -> 
 
 
 def watch_dead_letters(alarms: AlarmSet, dead_letter_queue: sqs.IQueue, retention: int) -> None:
-    """Add alarms for new and expiring dead letters, which go unnoticed if the DLQ alarm is already in ALARM."""
+    """Add alarms for newly dead-lettered messages, and for messages that will soon expire from the DLQ.
+
+    Without these alarms, both cases would go unnoticed while the main DLQ alarm is already in ALARM.
+    """
     alarms.add(_NEW_DEAD_LETTERS)
     alarms.add(_expiring(retention), queue_metrics(dead_letter_queue))
 
@@ -75,9 +78,10 @@ def watch_dead_letters(alarms: AlarmSet, dead_letter_queue: sqs.IQueue, retentio
 def _expiring(retention: int) -> dict[str, Rule]:
     """Return the alarm rule for a DLQ that has held messages for half of its retention period.
 
-    SQS's age metric is no use here, because it skips messages that have been listed three times. Half of the retention
-    is at most seven days, CloudWatch's longest window. With the defaults, that leaves three days to act, even for a
-    message that SQS moved after four days in the source queue.
+    SQS's age metric can't be used, because it skips messages that have been received three times, and listing a DLQ
+    receives its messages. Half of the retention is at most seven days, which is CloudWatch's longest evaluation window.
+    With the defaults, an operator has three days to act, even on a message that spent four days in the source queue
+    before SQS moved it.
     """
     hours = max(1, retention // 2 // HOUR)
     return {
@@ -119,8 +123,8 @@ def blocked_groups(retention: int) -> dict[str, Rule]:
 def _unread_queue(age: int, blocking_retention: int | None, age_alarm: str) -> dict[str, Rule]:
     """Return the alarm rule for SQS's own age metric, which catches a queue that no consumer reads.
 
-    It's a fallback for when the consumer emits no metrics, so its threshold is higher than ``age``. For a queue that
-    blocks, the threshold is half of the retention.
+    This alarm is a fallback for when the consumer emits no metrics, so its threshold is higher than ``age``. For a FIFO
+    queue with ``on_poison="block"``, the threshold is half of the retention.
     """
     if blocking_retention is None:
         threshold = int(1.5 * age)

@@ -1,6 +1,7 @@
-"""Alarms for events that an SNS topic or EventBridge rule could deliver neither to a queue nor to its fallback queue.
+"""Alarms for events that an SNS topic or an EventBridge rule loses on the way to a queue.
 
-Both queues use the same KMS key. If that key is unusable, only the sender's metrics show the loss.
+An event is lost if delivery fails both to the queue and to the fallback queue for undelivered events. The two queues
+use the same KMS key, so an unusable key blocks both. Only the metrics of the topic or rule then show the loss.
 """
 
 from __future__ import annotations
@@ -31,10 +32,11 @@ _LOST_BY_TOPIC: Final = replace(_LOST_BY_RULE, metric="NumberOfNotificationsFail
 def watch_route(
     alarms: AlarmSet, route: IConstruct, source: sns.ITopic | events.IEventBus | None = None, *, prefix: str = ""
 ) -> None:
-    """Add a lost-events alarm for the route's topic, or for each of its EventBridge rules that doesn't have one.
+    """Add an alarm on lost events for an SNS topic, or for each EventBridge rule under the construct ``route``.
 
-    ``source`` defaults to the default event bus. A source in another account gets no alarm, because its metrics are in
-    that account.
+    Rules that already have the alarm are skipped. ``source`` is the topic or event bus that sends the events, and
+    defaults to the default event bus. A source in another account gets no alarm, because its metrics are in that
+    account.
     """
     if source is not None and differ(source.env.account, Stack.of(route).account):
         return

@@ -81,9 +81,10 @@ class Outbox(Construct):
         service: The name used in logs, metrics, and traces: ``<stack name>/<name>``.
         outbox_table: The `OutboxTable` construct.
         table: The underlying DynamoDB table, or the `PostgresStore`.
-        relay: The `ClaimCheckFunction` that reads the table's stream. It doesn't exist with ``store``.
+        relay: The `ClaimCheckFunction` that reads the table's stream. It doesn't exist if you pass ``store``.
         sweep: The `ClaimCheckFunction` that runs on a schedule.
-        event_source: The event source mapping that connects the stream to the relay. It doesn't exist with ``store``.
+        event_source: The event source mapping that connects the stream to the relay. It doesn't exist if you pass
+            ``store``.
         schedule: The EventBridge rule that invokes the sweep.
         undelivered: The queue for failed sweep invocations, and for the stream positions of batches that the relay
             couldn't process.
@@ -114,8 +115,8 @@ class Outbox(Construct):
         Args:
             scope: The parent construct, usually your stack.
             construct_id: An ID that is unique within ``scope``.
-            destinations: The pipelines to publish to, keyed by name. Rows are stored under that name, so don't change
-                it after you deploy. You can also add them with `add_destination`.
+            destinations: The pipelines to publish to, keyed by name. Rows are stored under these names, so don't change
+                a name after you deploy. You can also add pipelines with `add_destination`.
             store: A PostgreSQL database to keep the rows in. By default, the outbox creates a DynamoDB table.
             name: The name that identifies this outbox in metrics. Defaults to the construct ID.
             before_send: How long a row can wait to be sent before it fails. The pipelines' retention plans include this
@@ -295,7 +296,10 @@ class Outbox(Construct):
         )
 
     def grant_stage(self, grantee: iam.IGrantable) -> iam.Grant:
-        """Grant permission to stage events for every destination: to write payloads and rows, but not to send."""
+        """Grant permission to stage events for every destination.
+
+        The grantee can write payloads and outbox rows, but can't send messages.
+        """
         self._stagers.append(grantee)
         grant = self.outbox_table.grant_stage(grantee)
         for pipeline in self._destinations.values():
@@ -305,9 +309,10 @@ class Outbox(Construct):
     # --- Making -----------------------------------------------------------------------------------------------------
 
     def _late_seconds(self) -> int:
-        """Return the spare time in the receiving pipelines' retention plans, within which an operator can retry a row.
+        """Return how late an operator can retry a row, in seconds, without exceeding any receiver's retention plan.
 
-        This is the least time that any plan has left if a message passes through its queues only once.
+        For each receiving pipeline, this takes the time that is left in its plan after ``before_send`` and one pass
+        through the queue and the DLQ. The result is the shortest of those times.
         """
         receivers: list[Any] = list(self._destinations.values())
         receivers += [
@@ -338,7 +343,10 @@ class Outbox(Construct):
         return alarms.alarms
 
     def _grant_undelivered(self, encryption_key: kms.IKey | None) -> None:
-        """Let the functions send to ``undelivered``. Lambda uses a function's own role to send its failures there."""
+        """Let the functions send to the ``undelivered`` queue.
+
+        Lambda uses a function's own role to send that function's failed invocations to the queue.
+        """
         for sender in self._senders.values():
             self.undelivered.grant(sender, "sqs:SendMessage")
             if encryption_key is not None:

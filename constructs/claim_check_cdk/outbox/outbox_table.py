@@ -20,9 +20,10 @@ from claim_check_cdk.shared.tables import add_open_index, grant_actions, make_ta
 class OutboxTable(RetainedTable):
     """The DynamoDB table that holds an outbox's rows, with a stream that triggers the relay.
 
-    The stream contains only keys, so no message content passes through it. Sent rows are kept for the longest
-    retention plan passed to `retain_for`, and an event that is staged again is recognized until then. A consumer that
-    subscribes to a topic keeps its inbox rows longer. Unsent rows never expire, and a sparse, sharded index lists them.
+    The stream contains only keys, so no message content passes through it. A sent row is kept for the longest retention
+    plan among the queues that you pass to `retain_for`. While the row exists, staging the same event again is
+    recognized as a duplicate. A consumer that subscribes to a topic keeps its inbox rows longer than this table keeps
+    sent rows. Unsent rows never expire, and a sparse, sharded index lists them.
 
     The table uses on-demand billing and point-in-time recovery, and is retained when you remove it from the stack.
 

@@ -35,7 +35,8 @@ class BucketEvents(Construct):
 
     Attributes:
         bucket: The bucket to watch.
-        seen: The same bucket, imported by name if that avoids a reference to another stack. See `refer_by_name`.
+        seen: The same bucket, for use in references. It's imported by name if that avoids a reference to another stack.
+            See `refer_by_name`.
         filters: The key filters that have been passed to `select`.
         undelivered: The queue that keeps undelivered events for 14 days.
     """
@@ -104,7 +105,7 @@ class BucketEvents(Construct):
 
 
 def _acknowledge_handler(stack: Stack) -> None:
-    """Acknowledge the cdk-nag findings for the function that the CDK adds to a stack to set bucket notifications."""
+    """Acknowledge the cdk-nag findings for the CDK's own Lambda function that configures bucket notifications."""
     reason = "The CDK's own function, which runs only during a deployment and changes the notifications of the bucket."
     for child in stack.node.children:
         if child.node.id.startswith(_CDK_HANDLER):

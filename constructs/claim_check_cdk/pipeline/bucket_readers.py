@@ -1,7 +1,8 @@
 """Checks that a reconciler's list of consumers includes everything in the app that reads its bucket.
 
-With ``keep_completed``, the reconciler deletes a payload once its consumers are done. If one is missing from the list,
-payloads are deleted too early. If one never receives an event, its payload is never deleted.
+With ``keep_completed``, the reconciler deletes a payload once all listed consumers have completed its event. If a
+consumer is missing from the list, payloads are deleted too early. If a listed consumer never receives an event, that
+event's payload is never deleted.
 """
 
 from __future__ import annotations
@@ -32,7 +33,10 @@ class Reader:
 
 @dataclass(frozen=True, slots=True)
 class BucketReaders:
-    """A bucket and its listed consumers. Use it at synthesis, when all queues and subscriptions are known."""
+    """A bucket, and the consumers that were passed to its reconciler.
+
+    Use this class at synthesis, when all queues and subscriptions are known.
+    """
 
     bucket: PipelineBucket
     listed: Sequence[Reader]
@@ -40,9 +44,9 @@ class BucketReaders:
     def received_keys(self, *, deletes: bool) -> str | None:
         """Return the key patterns of the payloads that each subscriber receives, as JSON.
 
-        A consumer that isn't in the result may receive any payload. Without ``deletes``, the patterns are optional, so
-        the
-        result is None if no subscriber has a filter, or if the JSON is too long.
+        A consumer that isn't in the result may receive any payload. ``deletes`` says whether the reconciler deletes
+        payloads. If it doesn't, the patterns are optional, and the result is None when no subscriber has a filter or
+        when the JSON is too long.
         """
         patterns: dict[str, list[str]] = {}
         for reader in self.listed:
@@ -77,8 +81,9 @@ class BucketReaders:
     def _must_be_listed(self, queue: PlannedQueue) -> bool:
         """Return whether it's an error, rather than a warning, to leave this queue's consumer off the list.
 
-        It's only a warning for a pipeline that has events of its own, and was passed an imported bucket or another
-        construct's ``bucket``. Earlier releases accepted that, and it's safe unless both get the same event.
+        The omission is only a warning if the pipeline doesn't share a topic with a listed consumer, and was passed an
+        imported bucket or another construct's ``bucket`` attribute. Earlier releases accepted that setup, and it's safe
+        unless that pipeline and a listed consumer receive the same event.
         """
         if queue in queues_retained_by(self.bucket, all_wrappers=False):
             return True
@@ -91,8 +96,9 @@ class BucketReaders:
     def _forgotten_queues(self) -> list[PlannedQueue]:
         """Return the queues that the bucket keeps payloads for, and that no listed consumer reads.
 
-        A consumer without a queue accounts for the queue of the pipeline that has its name, or else for one queue that
-        no pipeline of this app reads.
+        A consumer can be listed without a queue. Such a consumer is assumed to read the queue of the pipeline that has
+        the same consumer name. If there is no such pipeline, the consumer is assumed to read one of the queues that
+        have no pipeline in this app.
         """
         without_queue = {reader.name for reader in self.listed if reader.queue is None}
         seen = [reader.queue for reader in self.listed]

@@ -1,4 +1,7 @@
-"""Warns if a publisher sends directly to one pipeline's queue, so that its topic's other subscribers miss events."""
+"""Warns if a publisher bypasses a topic by sending directly to one subscribed pipeline's queue.
+
+The topic's other subscribers would miss those events.
+"""
 
 from __future__ import annotations
 
@@ -14,7 +17,10 @@ from claim_check_cdk.shared.validation import warn_at_synth
 def warn_if_topic_is_bypassed(
     pipeline: IConstruct, publisher: object, *, unless: Callable[[], bool] = lambda: False
 ) -> None:
-    """Add the warning at synthesis, when all subscriptions are known, unless ``unless()`` returns True."""
+    """Warn if the publisher sends directly to the queue of a pipeline that shares a topic with other subscribers.
+
+    The check runs at synthesis, when all subscriptions are known. It's skipped if the callback ``unless`` returns True.
+    """
 
     def problems() -> Iterator[str]:
         subscriptions = [child for child in pipeline.node.children if isinstance(child, Subscription)]

@@ -184,8 +184,9 @@ class ClaimCheckPipeline(PipelineMetrics):
             handler_environment: Environment variables for your handler. Names that begin with ``CLAIM_CHECK_`` are
                 reserved.
             requirements_lock: The file that lists your code's dependencies: a requirements file, ``pyproject.toml``, or
-                ``uv.lock``. By default, the construct looks in ``handler_package``, and next to it if that folder is
-                named ``src``. It doesn't look for one if ``handler_package`` is a Python package.
+                ``uv.lock``. By default, the construct looks for such a file in ``handler_package``, and also in the
+                parent folder if ``handler_package`` is named ``src``. There is no search if ``handler_package`` is a
+                Python package.
             consumer_name: The name that identifies this consumer in inbox rows and metrics. Don't change it after you
                 deploy, or the consumer won't recognize the events that it has completed. Defaults to the construct ID.
             bucket: Where payloads are stored: a `PayloadBucket` shared with other pipelines, or any existing bucket. By
@@ -214,13 +215,14 @@ class ClaimCheckPipeline(PipelineMetrics):
                 all of the pipeline's payloads.
             content_types: The content types to accept, in lowercase, such as ``application/pdf`` or ``image/*``. By
                 default, all are accepted.
-            payload_access: How your handler reads payloads, which determines the function's size. With ``stream``, it
-                can read them in any way, and large payloads wait until there is enough space. ``memory`` and ``file``
-                reserve enough memory or temporary storage for every concurrent record to have the largest payload. With
-                ``none``, the function can't read payloads.
+            payload_access: How your handler reads payloads, which determines the function's size. With ``stream``, the
+                handler can read payloads in any way, and large payloads wait until there is enough space. ``memory``
+                and ``file`` reserve enough memory or temporary storage for every concurrent record to have the largest
+                payload. With ``none``, the function can't read payloads.
             max_payload: The largest payload that producers can publish and the consumer accepts. Defaults to 512 MiB.
-            expansion_factor: How many times its own size a payload takes up in your handler, such as about 10 for
-                parsed JSON. Used to size the function when ``payload_access`` is ``memory`` or ``file``.
+            expansion_factor: The space that a payload takes up in your handler, as a multiple of the payload's size.
+                For parsed JSON, it's about 10. Used to size the function when ``payload_access`` is ``memory`` or
+                ``file``.
             concurrent_records: How many messages one invocation processes at the same time. Defaults to the batch size,
                 up to 10.
             memory_size_mib: The function's memory, in MiB. If it's too small, synthesis fails and shows the
@@ -252,7 +254,7 @@ class ClaimCheckPipeline(PipelineMetrics):
             compression: Pass ``gzip`` to have producers, outboxes, and ``message.derive`` compress payloads in S3.
                 Handlers still see the original bytes. Everything that reads or writes these payloads needs version 0.3
                 or later. By default, payloads aren't compressed.
-            fair_queues: Whether producers use the tenant as the message group for events that have none, so that a
+            fair_queues: Whether producers use the tenant as the message group for events that have no group, so that a
                 standard queue shares consumers fairly among tenants. This doesn't order events.
             foreign: Which messages to accept from producers that don't use this library, such as hand-written claims,
                 CloudEvents, and Amazon's Extended Client messages. By default, they're dead-lettered.
@@ -534,9 +536,11 @@ class ClaimCheckPipeline(PipelineMetrics):
         CfnOutput(self, WORKER_OUTPUT, value=Stack.of(self).to_json_string({**self._own_environment(), **more}))
 
     def _own_environment(self) -> dict[str, str]:
-        """Return `consumer_environment`, which a subclass can override, without marking the variables as copied.
+        """Return the result of `consumer_environment`, without recording that the app has read the variables.
 
-        Use this only where `load_from` can still update the variables later.
+        Once the app has called `consumer_environment`, `load_from` fails, because it can't update the app's copy of the
+        variables. Use this method only for a consumer whose variables `load_from` can still update. It calls the public
+        method because a subclass can override that method.
         """
         was_copied = self._environment_was_copied
         variables = self.consumer_environment()
@@ -716,7 +720,7 @@ class ClaimCheckPipeline(PipelineMetrics):
         event_type: str | None = None,
         once_per: OncePer | None = None,
     ) -> None:
-        """Turn each file that is dropped into a bucket into one event for your handler, without copying the file.
+        """Turn each file that is uploaded to a bucket into one event for your handler, without copying the file.
 
         This turns on EventBridge notifications for the bucket and routes them to the queue. Call it once for each
         prefix. Your handler finds the object key in ``message.payload_key``.
@@ -729,10 +733,11 @@ class ClaimCheckPipeline(PipelineMetrics):
             suffix: Load only keys that end with this suffix, such as ``.csv``. The match is case-sensitive.
             event_type: The type to give the events, always with version 1. Defaults to ``FileDropped``, which you don't
                 need to list in ``event_types``.
-            once_per: What another upload under the same key means. With ``name``, it's the same file: equal content is
-                a duplicate, other content continues an unfinished load, and is dead-lettered after a finished one. With
-                ``content``, other content is a new event, and equal content is a duplicate. With ``upload``, every
-                version is a new event. If you leave it out, synthesis warns, and it works like ``upload``.
+            once_per: How to treat another upload under the same key. With ``name``, the key identifies the file, so
+                identical content is a duplicate. Different content continues the load if the load is unfinished, and is
+                dead-lettered if the load has finished. With ``content``, different content is a new event, and
+                identical content is a duplicate. With ``upload``, every version is a new event. If you omit this
+                argument, synthesis warns, and ``upload`` applies.
 
         Raises:
             InvalidSettingsError: The files couldn't reach the handler, or an earlier call already selects some of them.
@@ -761,8 +766,8 @@ class ClaimCheckPipeline(PipelineMetrics):
         """Subscribe to an SNS topic or an event bus, so that several pipelines can receive the same event.
 
         To publish to the topic, pass it to `add_producer`, or to `producer_environment` and `grant_publish`. All
-        subscribed pipelines must share one bucket, which keeps each payload for as long as any of them could need it. A
-        pipeline receives only the event types and tenants that it accepts.
+        subscribed pipelines must share one bucket, which keeps each payload for as long as any subscriber could need
+        it. A pipeline receives only the event types and tenants that it accepts.
 
         Args:
             topic: An SNS topic or an EventBridge event bus. A pipeline with ``fifo`` needs a FIFO topic.
@@ -907,8 +912,9 @@ class ClaimCheckPipeline(PipelineMetrics):
         """Grant permission to publish to this pipeline: to write payloads and to send messages.
 
         If the grantee is the pipeline's own function and you don't pass ``topic``, Lambda's recursive loop detection is
-        turned off for it, unless you've set its ``recursive_loop``. For other grantees, synthesis warns if you
-        leave out ``topic`` although this pipeline shares one with others, because they wouldn't get the events.
+        turned off for that function, unless you've set its ``recursive_loop``. For any other grantee, synthesis warns
+        if you omit ``topic`` while this pipeline shares a topic with other subscribers, because those subscribers
+        wouldn't get the events.
 
         Args:
             grantee: The role, function, or other principal that gets the permissions.
@@ -928,8 +934,8 @@ class ClaimCheckPipeline(PipelineMetrics):
     def _is_consumer_or_topic_producer(self, grantee: iam.IGrantable) -> bool:
         """Return whether a grantee is exempt from the warning about bypassing the topic.
 
-        A consumer sends to the queue to give itself more work. A producer for a topic never uses its permission to
-        send to the queue.
+        Two kinds of grantee are exempt. The pipeline's own consumer sends to the queue on purpose, to give itself more
+        work. A producer that is configured for a topic never uses its permission to send to the queue.
         """
         exempt = [*self._handler_grants.consumers, *self._topic_producers]
         # Comparing principals isn't enough: for a role that the CDK generated, jsii returns a new proxy each time.
@@ -957,9 +963,10 @@ class ClaimCheckPipeline(PipelineMetrics):
         return grant_read_state(where, grantee, self.inbox.table, consumer=self.consumer_name, tenants=tenants)
 
     def grant_consume(self, grantee: iam.IGrantable) -> iam.Grant:
-        """Grant access to the queue, DLQ, and payloads to a consumer with its own inbox, even in another account.
+        """Grant a consumer that has its own inbox access to the queue, DLQ, and payloads.
 
-        Each message goes to only one consumer, so don't let anything else read this queue.
+        The consumer can be in another account. Each message goes to only one consumer, so don't let anything else read
+        this queue.
 
         Args:
             grantee: The consumer's principal, such as ``iam.AccountPrincipal("111122223333")``.

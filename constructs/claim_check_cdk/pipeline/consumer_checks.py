@@ -48,7 +48,10 @@ def check_function(
     timeout: Duration,
     store: PostgresStore | None,
 ) -> None:
-    """Report a function that doesn't meet the pipeline's requirements. For an imported one, check only the role."""
+    """Report a function that doesn't meet the pipeline's requirements.
+
+    For an imported function, only the role is checked.
+    """
     mistakes.require(
         function.role is not None,
         "function",
@@ -110,7 +113,10 @@ def check_handler(
 
 
 def check_handler_name(mistakes: Mistakes, handler: str, argument: str = "handler") -> bool:
-    """Report a handler that doesn't name a module and a function. Return True if it's valid and isn't a token."""
+    """Report a handler that isn't in the form ``module:function``.
+
+    Return True if the handler is valid and isn't a CDK token.
+    """
     if known(handler) is None:
         return False
     is_valid = names_a_function(handler)
@@ -190,7 +196,10 @@ def check_given_queue(
     window: Duration | None,
     settings: Mapping[str, object],
 ) -> None:
-    """Report a queue whose visibility timeout is too short, and any ``settings`` that apply only to a new queue."""
+    """Report an existing queue whose visibility timeout is too short.
+
+    Also report any arguments in ``settings`` that were passed, because they apply only to a new queue.
+    """
     mistakes.refuse_unused("queue", settings)
     visibility = known_seconds(queue.visibility_timeout)
     seconds = known_seconds(timeout)

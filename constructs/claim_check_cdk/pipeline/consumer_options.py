@@ -94,9 +94,8 @@ class ConsumerOptions:
     def queue(self, scope: Construct, given: PipelineQueue | sqs.IQueue | None, mistakes: Mistakes) -> PipelineQueue:
         """Return the queue construct to consume, and check that it can support ``retry_for``.
 
-        If ``given`` is already a queue construct, it's returned. Otherwise a `MessageQueue` is created in ``scope``,
-        which
-        wraps ``given`` or creates a new queue.
+        If ``given`` is already a queue construct, it's returned. Otherwise, a `MessageQueue` is created in ``scope``.
+        The `MessageQueue` wraps ``given``, or creates a new queue if ``given`` is None.
         """
         queue = self._given_or_new_queue(scope, given, mistakes)
         if needs := self._retry_needs(fifo=queue.queue.fifo):

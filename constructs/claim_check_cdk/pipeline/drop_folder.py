@@ -1,4 +1,4 @@
-"""A location that ``load_from`` watches, and the checks that its bucket supports the chosen ``once_per``."""
+"""Defines a drop location for ``load_from``, and checks that the location's bucket supports its ``once_per`` mode."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ _UNVERSIONED_WARNING: Final = (
 
 
 class DropFolder(SenderBucket):
-    """A prefix and suffix in a bucket. Each file that matches them becomes an event.
+    """A drop location: a prefix and suffix in a bucket. Each file whose key matches both becomes an event.
 
     Attributes:
         once_per: How to treat another upload under the same key, or None if the app didn't specify it.
@@ -51,7 +51,8 @@ class DropFolder(SenderBucket):
     ) -> None:
         """Create the location, and warn if ``once_per`` is missing.
 
-        ``seen`` is the same bucket, imported by name if that avoids a reference to another stack.
+        ``seen`` is the same bucket as ``bucket``, for use in references. It's imported by name if that avoids a
+        reference to another stack.
         """
         super().__init__(
             scope, construct_id, bucket=bucket, prefix=prefix, suffix=suffix, named_by="bucket", fails_by_default=False

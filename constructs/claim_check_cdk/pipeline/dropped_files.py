@@ -135,7 +135,7 @@ class DroppedFiles:
     def _grant_unfinished_rows(self) -> None:
         """Let consumers query the index of unfinished inbox rows, if any location has ``once_per="name"``.
 
-        After a file is overwritten, that index is the only way to find the unfinished load of its earlier content.
+        After a file is overwritten, the index is the only way to find an unfinished load of the file's earlier content.
         """
         table = self._pipeline.inbox.table
         if isinstance(table, PostgresStore) or all(location.once_per != "name" for location in self._locations):

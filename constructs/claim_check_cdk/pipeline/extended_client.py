@@ -35,12 +35,12 @@ class ForeignMessages:
         tenant_id: The tenant for messages that don't specify one. By default, those messages are dead-lettered.
         event_type: The event type for messages that don't specify one. By default, those messages are dead-lettered.
         event_version: The payload's schema version, for messages that don't specify one.
-        buckets: The buckets that these messages can point to. The consumer reads no others, apart from the pipeline's
+        buckets: The buckets that these messages can point to. The consumer reads only these buckets and the pipeline's
             own bucket. Lifecycle rules are checked for buckets that your app creates. For an imported bucket, a warning
-            tells you what it needs.
-        prefix: The key prefix to allow in each of ``buckets``, except an `ExtendedClientBucket`, which has its own.
-            ``{tenant}/`` stands for the message's tenant. A prefix without it is only for claims from ``tenant_id``. By
-            default, the whole bucket is allowed.
+            tells you what the bucket needs.
+        prefix: The key prefix to allow in each of ``buckets``. It doesn't apply to an `ExtendedClientBucket`, which has
+            its own prefix. ``{tenant}/`` stands for the message's tenant. If the prefix has no ``{tenant}``, only
+            claims from ``tenant_id`` can point under it. By default, the whole bucket is allowed.
         any_tenant: Whether claims from any tenant can point under a prefix that has no ``{tenant}``. You're then
             trusting the producer to name the right tenant for each key.
         content_type: The content type for messages that don't specify one. Defaults to ``text/plain; charset=utf-8``.
@@ -86,7 +86,10 @@ class ForeignMessages:
         return {name: value for name, value in settings.items() if value is not None}
 
     def sources(self, scope: Construct) -> list[ExtendedClientBucket | SenderBucket]:
-        """Return a construct for each bucket. A plain bucket gets a wrapper in ``scope``, which adds no resources."""
+        """Return a construct for each entry in ``buckets``.
+
+        A plain ``s3.IBucket`` is wrapped in a new construct under ``scope``. The wrapper adds no resources.
+        """
         sources: list[ExtendedClientBucket | SenderBucket] = []
         for index, source in enumerate(self.buckets):
             if _is_plain(source):
@@ -110,7 +113,10 @@ class ForeignMessages:
 
 
 def _is_plain(source: s3.IBucket | ExtendedClientBucket) -> TypeGuard[s3.IBucket]:
-    """Return whether ``source`` is a plain bucket. ``isinstance`` can't detect CDK interfaces or copied constructs."""
+    """Return whether ``source`` is a plain ``s3.IBucket``, rather than a construct that wraps a bucket.
+
+    ``isinstance`` can't be used, because it doesn't work with CDK interfaces or with an app's own copy of a construct.
+    """
     return hasattr(source, "bucket_arn")
 
 
@@ -254,9 +260,11 @@ class ExtendedClientBucket(RetainedForQueues):
         return with_key(grant, grantee, self._key_of_given_bucket, *keys)
 
     def _plans(self) -> Iterator[tuple[PlannedQueue, RetentionPlan]]:
-        """Yield each queue's plan, including for pipelines that were passed the underlying ``bucket`` directly.
+        """Yield each queue with its retention plan.
 
-        Those pipelines are left out if ``expiration`` was passed, because they check it themselves.
+        The result includes the queues of pipelines that were passed the underlying ``bucket`` instead of this
+        construct. Those queues are left out if ``expiration`` was passed, because their pipelines check the expiration
+        themselves.
         """
         yield from super()._plans()
         if self._given is not None:

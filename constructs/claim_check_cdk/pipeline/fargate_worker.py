@@ -171,7 +171,7 @@ class FargateWorker:
     def create(self, image: ecs.ContainerImage, variables: Mapping[str, str]) -> ecs.ContainerDefinition:
         """Add the container, its `log_group`, its database access, and auto scaling.
 
-        The emulator runs no containers and has no auto scaling, so a deployment to it builds no image.
+        The emulator runs no containers and has no auto scaling, so no image is built when you deploy to the emulator.
         """
         scope = Construct(self._service, _ID)
         is_local = str(scope.node.try_get_context(LOCAL_CONTEXT)).lower() == "true"

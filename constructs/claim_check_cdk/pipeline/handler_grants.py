@@ -1,4 +1,4 @@
-"""Grants the handler's tables to each of a pipeline's consumers, because any of them can receive any message."""
+"""Grants each of a pipeline's consumers access to the handler's tables, since any consumer can receive any message."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ class _TableGrant:
 class HandlerGrants:
     """Tracks a pipeline's consumers and its handler's tables, and grants every consumer access to every table.
 
-    After the first consumer, they can be added in any order.
+    A consumer must be added first. After that, consumers and tables can be added in any order.
     """
 
     pipeline: IConstruct

@@ -45,7 +45,7 @@ class InboxTable(RetainedTable):
         time_to_live: Duration | None = None,
         encryption_key: kms.IKey | None = None,
     ) -> None:
-        """Create the table. Pass each queue whose events it records to `retain_for`.
+        """Create the table. Afterward, call `retain_for` with each queue whose events the inbox records.
 
         Args:
             scope: The parent construct, usually your stack.
@@ -75,13 +75,11 @@ class InboxTable(RetainedTable):
             self._registry.wrappers.add(table, self)
 
     def _peers(self) -> Sequence[RetainedForQueues]:
-        """Return the `InboxTable` constructs that share a retention with this one.
+        """Return the `InboxTable` constructs that share a retention period, including this one.
 
-        A pipeline that is passed a plain table wraps it in an implicit `InboxTable`. Those wrappers share their
-        retention
-        with an `InboxTable` that the app created for the same table. Other wrappers of one table are independent,
-        because
-        each consumer sets the expiry of its own rows.
+        When a pipeline is passed a plain DynamoDB table, it wraps the table in an implicit `InboxTable`. If the app
+        also created an `InboxTable` for the same table, the implicit wrappers share their retention with it. Otherwise,
+        wrappers of the same table are independent, because each consumer sets the expiry of its own rows.
         """
         wrappers = [] if isinstance(self.table, PostgresStore) else self._registry.wrappers.of(self.table)
         implicit = [wrapper for wrapper in wrappers if wrapper._is_implicit]  # noqa: SLF001 - same class
@@ -90,9 +88,11 @@ class InboxTable(RetainedTable):
         return [self] if implicit == wrappers else wrappers
 
     def _conflicts(self) -> Iterator[str]:
-        """Yield retention warnings, including for a pipeline that uses this inbox's database with a shorter TTL.
+        """Yield warnings about retention settings that conflict.
 
-        Unrelated pipelines can share a database, so a pipeline that is passed only the store doesn't adopt this TTL.
+        This adds a warning for each pipeline that keeps its rows in the same PostgreSQL database with a shorter TTL. A
+        pipeline that is passed only the ``store`` doesn't adopt this inbox's TTL, because unrelated pipelines can share
+        a database.
         """
         yield from super()._conflicts()
         if self._given is None:
@@ -122,7 +122,7 @@ class InboxTable(RetainedTable):
 
 
 def inbox_for(pipeline: Construct, table: dynamodb.ITable | PostgresStore | None, key: kms.IKey | None) -> InboxTable:
-    """Create the `InboxTable` for a pipeline that wasn't passed one."""
+    """Create an `InboxTable` for a pipeline whose ``inbox`` argument isn't already an inbox construct."""
     inbox = InboxTable(pipeline, "Inbox", table=table, encryption_key=key)
     inbox._is_implicit = True  # noqa: SLF001 - an argument would become public API
     return inbox

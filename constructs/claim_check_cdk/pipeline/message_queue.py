@@ -62,7 +62,7 @@ class FifoOptions:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class _Terms:
-    """A queue's properties. They come from the arguments, or from the queue itself if it already exists."""
+    """A queue's properties, taken from the constructor's arguments or, for an existing queue, from the queue itself."""
 
     fifo: FifoOptions | None
     retention: Duration
@@ -127,9 +127,9 @@ class MessageQueue(Construct):
         Args:
             scope: The parent construct, usually your stack.
             construct_id: An ID that is unique within ``scope``.
-            queue: An existing queue to use. If your app creates it, its properties are checked, and it must have a DLQ
-                unless it's a FIFO queue that blocks. If it's imported, describe it with the other arguments; a warning
-                lists what it needs. By default, a new queue is created.
+            queue: An existing queue to use. If your app creates the queue, its properties are checked, and it must have
+                a DLQ unless it's a FIFO queue with ``on_poison="block"``. If the queue is imported, describe it with
+                the other arguments; a warning lists what it needs. By default, a new queue is created.
             function_timeout: The timeout of the function that reads the queue, or the longest that a worker takes for
                 one message. Defaults to one minute.
             max_batching_window: How long Lambda waits to fill a batch, which adds to the visibility timeout. For
@@ -151,8 +151,9 @@ class MessageQueue(Construct):
                 is set explicitly in the template.
             encryption_key: A customer managed KMS key for both queues. By default, they use SQS managed keys (SSE-SQS).
             fifo: Creates a FIFO queue with these options. By default, the queue is a standard queue.
-            queue_name: The name of the source queue, up to 80 characters. It must end in ``.fifo`` for a FIFO queue,
-                and only then. By default, it's derived from the stack name and construct path.
+            queue_name: The name of the source queue, up to 80 characters. A FIFO queue's name must end in ``.fifo``,
+                and a standard queue's name must not. By default, the name is derived from the stack name and construct
+                path.
 
         Raises:
             InvalidSettingsError: One or more arguments are invalid. The message lists each one with its fix.
@@ -278,7 +279,10 @@ class MessageQueue(Construct):
     # --- Checking ---------------------------------------------------------------------------------------------------
 
     def _check_final(self, templates: Templates) -> Iterator[Finding]:
-        """Check the final template, which overrides, aspects, or edits to a copy of this file may have broken."""
+        """Check the queues in the final template.
+
+        Overrides, aspects, or edits to an app's own copy of this file may have made their settings invalid.
+        """
         for created in filter(None, map(templates.resource_of, self._created)):
             yield from rules.check_type(created, fifo=self.fifo is not None)
             yield from rules.check_protection(templates, created)
@@ -425,9 +429,10 @@ class MessageQueue(Construct):
 
 
 def group_settings(queue: object) -> dict[str, bool]:
-    """Return the producer settings that control message groups, for a `MessageQueue` or a copy of that construct.
+    """Return the producer settings that control message groups.
 
-    The default is omitted, because version 0.2 rejects an outbox destination that has this setting.
+    ``queue`` is a `MessageQueue`, or an instance of an app's own copy of that class. ``tenant_groups`` is omitted when
+    it has its default value, because version 0.2 rejects an outbox destination that includes ``tenant_groups``.
     """
     options = getattr(queue, "fifo", None)
     return {} if getattr(options, "tenant_groups", True) else {"tenant_groups": False}
@@ -456,7 +461,10 @@ def _blocks(fifo: FifoOptions | None) -> bool:
 
 
 def _blocking_options_of(queue: sqs.IQueue | None) -> FifoOptions | None:
-    """Return the FIFO options of another `MessageQueue` that wraps this queue and has no DLQ because it blocks."""
+    """Return the FIFO options if another `MessageQueue` has set up this queue with ``on_poison="block"``, or None.
+
+    Those options explain why the queue has no DLQ.
+    """
     if queue is None or is_imported(queue) or getattr(queue, "dead_letter_queue", None) is not None:
         return None
     return next(iter(Registry.of(queue).blocking_options.of(queue)), None)

@@ -1,6 +1,7 @@
 """Warns if a construct's settings don't match those of the pipeline that it's used with.
 
-These are warnings, because each combination has a rare legitimate use, and earlier releases accepted it.
+These mismatches are warnings rather than errors, because each has a rare legitimate use, and earlier releases accepted
+them.
 """
 
 from __future__ import annotations
@@ -24,7 +25,11 @@ from claim_check_cdk.shared.validation import warn_at_synth
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Receiver:
-    """The facts about a pipeline that other constructs check when they use its queue, or a topic it subscribes to."""
+    """Facts about a pipeline that receives events.
+
+    Other constructs compare their settings with these facts when they use the pipeline's queue, or a topic that the
+    pipeline subscribes to.
+    """
 
     path: str
     consumer_name: str
@@ -41,7 +46,11 @@ def warn_of_filters(
     tenants: Collection[str] | None,
     accepts_foreign: bool,
 ) -> None:
-    """Warn if a subscription delivers events that the pipeline rejects, or drops messages that it accepts."""
+    """Warn if a subscription's filters don't match what the pipeline accepts.
+
+    The filters may let through events that the pipeline rejects, or drop foreign messages that the pipeline would
+    accept.
+    """
     own_filters = {ATTRIBUTE_EVENT_TYPE: ("event_types", event_types), ATTRIBUTE_TENANT_ID: ("tenants", tenants)}
     for attribute, (argument, accepted) in own_filters.items():
         if not accepted:
@@ -68,7 +77,7 @@ def _is_subset(conditions: object, allowed: Sequence[object]) -> bool:
 
 
 def warn_of_other_bucket(pipeline: IConstruct, topic: Topic, bucket: s3.IBucket) -> None:
-    """Warn if a topic's subscribers can't read the bucket in which this pipeline's producers store payloads."""
+    """Warn if this pipeline's producers store payloads in a bucket that the topic's subscribers can't read."""
 
     def problems() -> Iterator[str]:
         for receiver in Registry.of(pipeline).receivers.of(topic):
@@ -85,7 +94,7 @@ def warn_of_other_bucket(pipeline: IConstruct, topic: Topic, bucket: s3.IBucket)
 def warn_of_rejected_types(
     publisher: IConstruct, destination: sqs.IQueue | Topic, event_types: Collection[str]
 ) -> None:
-    """Warn about event types that none of the pipelines reading from a queue or topic accept."""
+    """Warn about published event types that no pipeline on the destination queue or topic accepts."""
 
     def problems() -> Iterator[str]:
         receivers = Registry.of(publisher).receivers.of(destination)
@@ -103,7 +112,7 @@ def warn_of_rejected_types(
 
 
 def warn_of_other_consumer(monitor: IConstruct, queue: PipelineQueue, consumer_name: str) -> None:
-    """Warn if a monitor's consumer name or DLQ differs from that of the pipeline that reads its queue."""
+    """Warn if a monitor has a different consumer name or DLQ than the pipeline that reads the monitored queue."""
 
     def problems() -> Iterator[str]:
         for receiver in Registry.of(monitor).receivers.of(queue.queue):

@@ -1,4 +1,7 @@
-"""Protocols for a pipeline's bucket, queue, and inbox. Your own construct can replace one if it has these members."""
+"""Protocols for a pipeline's bucket, queue, and inbox.
+
+You can replace any of these parts with your own construct, if the construct implements the matching protocol.
+"""
 
 from __future__ import annotations
 

@@ -77,7 +77,7 @@ class PayloadBucket(RetainedForQueues):
         object_lock: bool = False,
         object_lock_retention: s3.ObjectLockRetention | None = None,
     ) -> None:
-        """Create the bucket or use an existing one. Pass each queue that refers to its payloads to `retain_for`.
+        """Create the bucket or use an existing one. Then call `retain_for` with each queue that uses the bucket.
 
         Args:
             scope: The parent construct, usually your stack.
@@ -165,7 +165,10 @@ class PayloadBucket(RetainedForQueues):
         object_lock: bool,
         object_lock_retention: s3.ObjectLockRetention | None,
     ) -> s3.Bucket:
-        """Create the bucket here instead of with `make_bucket`, so that a copy of this file can change any property."""
+        """Create the bucket.
+
+        This doesn't use the shared `make_bucket`, so that an app that copies this file can change any bucket property.
+        """
         metrics_id = self.request_metrics_id
         bucket = s3.Bucket(
             self,

@@ -1,4 +1,4 @@
-"""A Lambda function that publishes the event that an application invokes it with."""
+"""A Lambda function that an application invokes with an event, and that publishes the event to a pipeline."""
 
 from __future__ import annotations
 

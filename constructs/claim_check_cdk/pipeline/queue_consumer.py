@@ -86,9 +86,9 @@ def size_function(
 ) -> FunctionSize:
     """Return the function's size, computing any value that wasn't passed, and report a size that is too small.
 
-    ``argument`` is the name to use for ``largest`` in error messages. With ``in_lambda=False``, the consumer may turn
-    out
-    to be a worker, so Lambda's limits aren't checked. Call `check_lambda_limits` later if it's a function.
+    ``argument`` is the name to use for ``largest`` in error messages. Pass ``in_lambda=False`` if the consumer may turn
+    out to be a worker. Lambda's limits then aren't checked, so call `check_lambda_limits` later if the consumer is a
+    function after all.
     """
     most_records = known(batch_size) or SQS_MAX_BATCH_ENTRIES
     records = min(most_records, SQS_MAX_BATCH_ENTRIES) if concurrent_records is None else concurrent_records
@@ -164,9 +164,8 @@ def connect_queue(
 ) -> lambda_.EventSourceMapping:
     """Create the event source mapping from the queue to the function, with partial batch responses.
 
-    ``records`` is the number of messages that one invocation processes at the same time. Each of them needs a
-    connection
-    to ``store``. ``options`` are additional arguments for the mapping.
+    ``records`` is the number of messages that one invocation processes at the same time. Each of those messages needs a
+    connection to ``store``. ``options`` are additional arguments for the mapping.
     """
     consume_alone(
         scope, queue, fix="create a pipeline for each consumer, publish to a topic, and subscribe() both to it"
@@ -229,7 +228,7 @@ def connect_queue(
 
 
 def _invocations_of(pollers: lambda_.ProvisionedPollerConfig) -> float | None:
-    """Return the most concurrent invocations that the pollers can cause, or None if their number is a token."""
+    """Return the most concurrent invocations that the pollers can cause, or None if the poller count is a token."""
     count = known(pollers.maximum_pollers or mappings.MAX_POLLERS)
     return None if count is None else count * mappings.INVOCATIONS_PER_POLLER
 
@@ -270,8 +269,8 @@ def set_environment(
 def default_receive_count(max_attempts: int, *, fifo: bool, timeout: Duration | None = None) -> int:
     """Return the default maxReceiveCount for a queue.
 
-    On a FIFO queue, a message is also received with every attempt at the messages ahead of it in its group. A load that
-    pauses at the function's timeout uses one receive each time, so a shorter timeout needs a higher count.
+    On a FIFO queue, a message's receive count also rises each time an earlier message in its group is attempted. A load
+    uses up one receive each time it pauses at the function's timeout, so a shorter timeout needs a higher count.
     """
     attempts_ahead = max(max_attempts, DEFAULT_MAX_ATTEMPTS) if fifo else 0
     for_failures = receive_count_for(Backoff(), attempts_ahead=attempts_ahead)

@@ -1,4 +1,7 @@
-"""Lets a handler publish to its own queue, which Lambda's loop detection would stop after about 16 rounds."""
+"""Lets a handler publish to its own queue.
+
+By default, Lambda's recursive loop detection would stop such a handler after about 16 rounds.
+"""
 
 from __future__ import annotations
 
@@ -23,9 +26,10 @@ _PRIORITY: Final = AspectPriority.READONLY - 1
 
 
 def allow_loop_if_granted(function: lambda_.IFunction, queue: sqs.IQueue) -> None:
-    """Set ``RecursiveLoop`` to ``Allow`` at synthesis, if it isn't set and the function may send to the queue it reads.
+    """Turn off Lambda's loop detection if the function has permission to send to the queue that it reads.
 
-    See docs/internals/decisions.md#a-function-that-may-publish-to-its-own-queue-allows-recursive-invocations.
+    This sets ``RecursiveLoop`` to ``Allow`` at synthesis, unless the property is already set. See
+    docs/internals/decisions.md#a-function-that-may-publish-to-its-own-queue-allows-recursive-invocations.
     """
     resource = function.node.default_child
     if isinstance(resource, lambda_.CfnFunction):

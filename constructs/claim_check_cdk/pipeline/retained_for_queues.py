@@ -123,17 +123,17 @@ class _PlainQueue:
 class RetainedForQueues(Construct):
     """The base class for a bucket or table that keeps data for the longest retention plan among its queues.
 
-    The retention is computed at synthesis, from everything that the app knows about the resources. A setting that's too
-    short for a queue passed to `retain_for` is an error. If it's too short only because of another construct, such as
-    an archive on a second wrapper of that queue, it's a warning, because earlier releases accepted such apps.
+    The retention is computed at synthesis, from everything that the app knows about the resources. An explicit
+    retention that is too short for a queue passed to `retain_for` is an error. Another construct can lengthen the plan,
+    for example by adding an archive to a second `MessageQueue` for the same queue. If the retention is too short only
+    for that reason, synthesis just warns, because earlier releases accepted such apps.
     """
 
     def __init__(self, scope: Construct, construct_id: str, *, argument: str, given: Duration | None) -> None:
         """Create the construct with no queues.
 
-        ``argument`` is the name of the subclass's retention argument, for error messages. ``given`` is its value, or
-        None
-        to compute the retention.
+        ``argument`` is the name of the subclass's retention argument, for error messages. ``given`` is that argument's
+        value, or None to compute the retention.
         """
         super().__init__(scope, construct_id)
         self._argument = argument
@@ -163,9 +163,9 @@ class RetainedForQueues(Construct):
         self._register()
 
     def _register(self) -> None:
-        """Register this construct as a wrapper of its bucket, so that all wrappers agree on one retention.
+        """Record that this construct wraps its S3 bucket, so that all constructs that wrap it agree on one retention.
 
-        Each wrapper adds a lifecycle rule, and S3 applies the shortest one.
+        They must agree because each construct adds a lifecycle rule, and S3 applies the shortest rule.
         """
         bucket = self._payload_bucket()
         if bucket is None:
@@ -185,11 +185,18 @@ class RetainedForQueues(Construct):
         return list(dict.fromkeys([self, *self._registry.wrappers.of(bucket)])) if bucket else [self]
 
     def _payload_bucket(self) -> s3.IBucket | None:
-        """Return the bucket if this is a `PayloadBucket`, or a copy of one from any release."""
+        """Return the S3 bucket if this construct is a `PayloadBucket`, or None if it isn't.
+
+        An app's own copy of that class, from any release, also counts as a `PayloadBucket`.
+        """
         return getattr(self, "bucket", None) if hasattr(self, "grant_upload") else None
 
     def _plans(self) -> Iterator[tuple[PlannedQueue, RetentionPlan]]:
-        """Yield each queue's plan, including the archives that any wrapper of that queue has."""
+        """Yield each queue with its retention plan.
+
+        The plan accounts for an archive even if the archive was added to another construct that wraps the same SQS
+        queue.
+        """
         for queue, terms in (*self._queues, *self._indirect_queues):
             plan = queue.retention_plan(terms)
             source = source_queue_of(queue)
@@ -197,19 +204,22 @@ class RetainedForQueues(Construct):
             yield queue, replace(plan, archive=max([plan.archive, *archives]))
 
     def _direct_plan(self) -> RetentionPlan | None:
-        """Return the longest plan, ignoring time that other constructs add. A shorter retention is an error."""
+        """Return the longest plan among the queues passed to `retain_for`, without time that other constructs add.
+
+        An explicit retention that is shorter than this plan is an error rather than a warning.
+        """
         return longest(queue.retention_plan(terms) for queue, terms in self._queues)
 
     def _longest_given(self) -> int:
         return max(peer._given or 0 for peer in self._peers())  # noqa: SLF001 - same class
 
     def _fixed_expirations(self, bucket: s3.IBucket) -> dict[int, str]:
-        """Return the paths of the bucket's wrappers that were passed an ``expiration``, keyed by its number of days."""
+        """Map each explicit ``expiration`` on the bucket, in days, to the path of the construct that was passed it."""
         wrappers = [one for one in (*self._peers(), bucket.node.scope) if isinstance(one, RetainedForQueues)]
         return {one._given // DAY: one.node.path for one in wrappers if one._given}  # noqa: SLF001 - same class
 
     def _kept_seconds(self) -> int:
-        """Return the retention that was passed, or else the longest that any of the `_peers` needs."""
+        """Return the retention in seconds: the explicit value, or else the longest that any of the `_peers` needs."""
         if self._given is not None:
             return self._given
         plan = self.retention_plan()
@@ -272,9 +282,10 @@ def retain_indirectly(keeper: object, queue: PlannedQueue, terms: RetentionTerms
 
 
 def queues_retained_by(keeper: object, *, all_wrappers: bool = True) -> list[PlannedQueue]:
-    """Return the queues for which a construct, or another wrapper of its bucket, keeps data.
+    """Return the queues that ``keeper`` keeps data for.
 
-    With ``all_wrappers=False``, another wrapper counts only if both were passed the same plain ``s3.Bucket``.
+    The result includes the queues of other constructs that wrap the same bucket. With ``all_wrappers=False``, another
+    construct is included only if it and ``keeper`` were passed the same plain ``s3.Bucket``.
     """
     if not isinstance(keeper, RetainedForQueues):
         return list(getattr(keeper, "queues", ()))

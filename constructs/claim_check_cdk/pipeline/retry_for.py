@@ -46,10 +46,9 @@ class RetryNeeds:
     def retention(self, *, receive_count: int, visibility_seconds: int) -> int:
         """Return the default queue retention, in seconds.
 
-        It's long enough for SQS to move a message to the DLQ before it expires, even if the function can't start. A
-        FIFO
-        queue gets the maximum, because a group can have any number of failing messages, and each one holds up the rest
-        for ``retry_for``.
+        The retention is long enough for SQS to move a message to the DLQ before the message expires, even if the
+        function can't start. A FIFO queue gets the maximum retention, because a group can have any number of failing
+        messages, and each failing message holds up the rest of the group for ``retry_for``.
         """
         if self.fifo:
             return SQS_MAX_RETENTION_SECONDS
@@ -81,7 +80,11 @@ class RetryNeeds:
             mistakes.add("retry_for", value, limit, "shorten it, or keep messages longer in the queue and its DLQ")
 
     def warn_of_crashes(self, scope: Construct, queue: PipelineQueue) -> None:
-        """Warn if the SQS limit for maxReceiveCount covers ``retry_for`` for errors, but not for repeated crashes."""
+        """Warn if repeated crashes could dead-letter a message before ``retry_for`` has passed.
+
+        The warning applies when the highest maxReceiveCount that SQS allows is enough for handler errors, but not for
+        crashes.
+        """
         if queue.dead_letter_queue is None or self.crash_seconds is None:
             return
         if self._receives(None) <= SQS_MAX_RECEIVE_COUNT < self._receives(self.crash_seconds):

@@ -40,8 +40,7 @@ class SenderBucket(RetainedForQueues):
         """Wrap the objects whose keys have this prefix and suffix.
 
         ``named_by`` is the argument name to use in error messages. With ``fails_by_default=False``, a lifecycle rule
-        that
-        expires objects too early is an error only if the app sets ``claim-check:strict-template``.
+        that expires objects too early is an error only if the app sets ``claim-check:strict-template``.
         """
         super().__init__(scope, construct_id, argument="lifecycle", given=None)
         self.bucket = bucket

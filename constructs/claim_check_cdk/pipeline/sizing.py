@@ -1,7 +1,7 @@
 """Calculates a consumer function's memory and temporary storage from the way its handler reads payloads.
 
-The formula is payload size x concurrent records x expansion, and `PayloadAccess` determines whether that is memory or
-storage. Sizes are in bytes unless a name says MiB.
+The space needed is payload size x concurrent records x expansion. `PayloadAccess` determines whether that space is
+memory or temporary storage. Sizes are in bytes unless a name says MiB.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ class Sizing:
         access: How the handler reads payloads. See the pipeline's ``payload_access``.
         max_payload: The largest payload, in bytes.
         concurrent_records: How many messages one invocation processes at the same time.
-        expansion: How many times its own size a payload takes up in the handler.
+        expansion: The space that a payload takes up in the handler, as a multiple of the payload's size.
     """
 
     access: PayloadAccess

@@ -148,14 +148,20 @@ class Subscription(Construct):
 
 
 def _kind_of(topic: Topic) -> tuple[sns.ITopic | None, events.IEventBus | None]:
-    """Return ``(topic, None)`` for an SNS topic, or ``(None, bus)``. `isinstance` can't detect CDK interfaces."""
+    """Return ``(topic, None)`` for an SNS topic, or ``(None, bus)`` for an event bus.
+
+    `isinstance` can't tell them apart, because it doesn't work with CDK interfaces.
+    """
     if hasattr(topic, "topic_arn"):
         return cast("sns.ITopic", topic), None
     return None, topic
 
 
 def subscription_name(pipeline: Construct, topic: Topic) -> str:
-    """Return the name for a new subscription's construct IDs: the topic's ID, plus a suffix if that's taken.
+    """Return the name to use in a new subscription's construct IDs.
+
+    The name is the topic's construct ID, plus a suffix if the pipeline already subscribes to another topic with that
+    ID.
 
     Raises:
         InvalidSettingsError: The pipeline has subscribed to this topic already.
@@ -194,7 +200,10 @@ def message_bytes_of(topic: Topic) -> int:
 
 
 def grant_publish(topic: Topic, grantee: iam.IGrantable) -> iam.Grant:
-    """Grant permission to publish to a topic or an event bus. Warn if another account's policy must allow it too."""
+    """Grant permission to publish to a topic or an event bus.
+
+    Synthesis warns if a policy in another account must also allow the grantee to publish.
+    """
     sns_topic, bus = _kind_of(topic)
     if bus is not None:
         return grant_put_events(bus, grantee)

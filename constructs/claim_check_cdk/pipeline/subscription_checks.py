@@ -71,7 +71,7 @@ def check_bus(mistakes: Mistakes, bus: events.IEventBus, queue: sqs.IQueue, stac
 
 
 def check_rule_target(mistakes: Mistakes, queue: sqs.IQueue, stack: Stack, *, other_fix: str) -> None:
-    """Report a queue whose policy can't refer to a rule in this stack without a dependency cycle."""
+    """Report a dependency cycle that would arise if the queue's policy referred to an EventBridge rule in ``stack``."""
     if queue.stack not in stack.node.scopes:
         _refuse_cycle(mistakes, queue, stack, "rule", other_fix)
 

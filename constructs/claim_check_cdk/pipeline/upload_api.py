@@ -127,9 +127,9 @@ class UploadApi(Construct):
                 the events.
             authorizer: A JWT or Lambda authorizer that decides who can call the API. By default, callers need IAM
                 permission; see `grant_invoke`.
-            tenant_claim: The token claim, or Lambda authorizer context key, that holds the one tenant a caller may act
-                for. Pass ``*`` to let any caller act for any tenant. Required with ``authorizer``. Like producers, IAM
-                callers can act for any tenant.
+            tenant_claim: The name of the JWT claim, or Lambda authorizer context key, that holds the caller's tenant.
+                The caller can act only for that tenant. Pass ``*`` to let any caller act for any tenant. Required with
+                ``authorizer``. Like producers, IAM callers can act for any tenant.
             event_types: The event types that callers can publish. Required with ``authorizer``. By default, IAM callers
                 can publish any type.
             allowed_origins: The origins from which browsers can call the API and upload, such as
@@ -142,8 +142,8 @@ class UploadApi(Construct):
             rate_limit: The requests per second that the API accepts across all callers. Requests over the limit get a
                 429 response.
             burst_limit: The number of requests that the API accepts in a burst.
-            tenant_quota: The requests per hour that one tenant can make. Each upload takes two, and requests over the
-                quota get a 429 response. By default, one tenant can use all of ``rate_limit``.
+            tenant_quota: The requests per hour that one tenant can make. Each upload takes two requests, and requests
+                over the quota get a 429 response. By default, one tenant can use all of ``rate_limit``.
             handler_package: Pass the pipeline's ``handler_package`` to have the functions share one asset. By default,
                 the asset contains only the library.
             encryption_key: A customer managed KMS key for the access logs. CloudWatch Logs is granted permission to use
@@ -282,7 +282,7 @@ class UploadApi(Construct):
             grant_key(self.uploads, table.encryption_key, "kms:Decrypt", "kms:DescribeKey")
 
     def _retain_uploads(self, pipeline: ClaimCheckPipeline, seconds: int) -> None:
-        """Include the time for an upload and its confirmation in the retention of payloads and inbox rows."""
+        """Extend the retention of payloads and inbox rows by the time that a client has to upload and confirm."""
         before_send = max(seconds, known_seconds(pipeline.retention_terms.before_send) or 0)
         terms = replace(pipeline.retention_terms, before_send=Duration.seconds(before_send))
         pipeline.bucket.retain_for(pipeline.queue, terms=terms)

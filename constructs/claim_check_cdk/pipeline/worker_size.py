@@ -35,7 +35,7 @@ class WantedSize:
     def file_bytes(self) -> int:
         """The storage needed for the largest payloads, in bytes.
 
-        A streamed payload needs storage too, if it's read twice or during a SQL transaction.
+        Even a streamed payload needs storage if the handler reads it twice, or reads it during a SQL transaction.
         """
         if self.sizing.access == "stream":
             return self.sizing.max_payload

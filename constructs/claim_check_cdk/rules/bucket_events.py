@@ -98,7 +98,10 @@ def _has_wildcard(event_rule: Resource) -> bool:
 
 
 def _bus_of(event_rule: Resource) -> tuple[str, str]:
-    """Return a key that identifies a rule's bus. Environment-agnostic stacks are assumed not to share a bus."""
+    """Return a key that identifies a rule's event bus.
+
+    A stack without an explicit account and Region is assumed not to share a bus with any other stack.
+    """
     stack = event_rule.template.stack
     is_anywhere = Token.is_unresolved(stack.account) or Token.is_unresolved(stack.region)
     return stack.node.path if is_anywhere else stack.environment, str(event_rule.raw("EventBusName") or "default")

@@ -37,8 +37,8 @@ def check_lifecycle(
 ) -> Iterator[Finding]:
     """Check that no lifecycle rule deletes or archives objects under a prefix before the retention plan ends.
 
-    ``current`` and ``noncurrent`` select the object versions to check. ``expirations`` maps a number of days to the
-    path of the construct that was given it as ``expiration``, so that the finding can name that construct.
+    ``current`` and ``noncurrent`` select the object versions to check. ``expirations`` maps each explicit
+    ``expiration``, in days, to the path of the construct that set it, so that the finding can name that construct.
     """
 
     @rule
@@ -70,7 +70,11 @@ def check_lifecycle(
 def check_declared_lifecycle(
     bucket: Resource, plan: RetentionPlan | None, *, prefix: str, noncurrent: bool = True, own_rule: str | None = None
 ) -> Iterator[Finding]:
-    """Run the part of `check_lifecycle` that is an error by default, ignoring overrides and the rule ``own_rule``."""
+    """Run `check_lifecycle` on the lifecycle rules that the bucket's construct declares, without overrides.
+
+    Only the rules' basic properties are checked, and the rule whose ID is ``own_rule`` is skipped. A problem that this
+    check finds is an error by default.
+    """
     if plan is None:
         return
     declared = bucket.without_overrides()
@@ -84,7 +88,7 @@ def check_declared_lifecycle(
 
 
 def _untagged_rules(bucket: Resource) -> Iterator[dict[str, Any]]:
-    """Yield the enabled lifecycle rules that have no tag filter. Only they apply to confirmed payloads."""
+    """Yield the enabled lifecycle rules that have no tag filter. Only these rules apply to confirmed payloads."""
     for lifecycle_rule in bucket.objects(_RULES):
         if lifecycle_rule.get("Status") != "Disabled" and not lifecycle_rule.get("TagFilters"):
             yield lifecycle_rule
@@ -95,7 +99,10 @@ def _prefix_of(bucket: Resource, lifecycle_rule: dict[str, Any]) -> str:
 
 
 def _current_days(bucket: Resource, lifecycle_rule: dict[str, Any]) -> list[int]:
-    """Return the ages in days at which a rule deletes or archives objects. A fixed date hits any age, so it's 0."""
+    """Return the ages, in days, at which a lifecycle rule deletes or archives current object versions.
+
+    A fixed expiration date counts as 0 days, because it deletes objects of any age.
+    """
     days = [0 if lifecycle_rule.get("ExpirationDate") else None, lifecycle_rule.get("ExpirationInDays")]
     days += _archive_days(bucket, lifecycle_rule, "Transition")
     return [bucket.expect(count, int, _RULES) for count in days if count is not None]
@@ -109,7 +116,11 @@ def _noncurrent_days(bucket: Resource, lifecycle_rule: dict[str, Any]) -> list[i
 
 
 def _archive_days(bucket: Resource, lifecycle_rule: dict[str, Any], name: str) -> Iterator[object]:
-    """Yield the days of each transition to an archive class. They can be under ``name`` or under its plural."""
+    """Yield the object age, in days, of each of a rule's transitions to an archive storage class.
+
+    CloudFormation accepts transitions in a singular or a plural property, such as ``Transition`` or ``Transitions``.
+    ``name`` is the singular, and both properties are read.
+    """
     for transition in [lifecycle_rule.get(name), *bucket.expect(lifecycle_rule.get(f"{name}s") or [], list, _RULES)]:
         storage_class = bucket.expect(transition or {}, dict, _RULES).get("StorageClass", "")
         if bucket.expect(storage_class, str, _RULES).upper() in _ARCHIVES:
@@ -128,7 +139,10 @@ def check_expiry(bucket: Resource, *, prefix: str) -> Iterator[Finding]:
 
 @rule
 def check_archive(bucket: Resource, *, prefix: str, days: int) -> Iterator[Finding]:
-    """Check that archived messages expire after exactly ``days``. ``prefix`` has a placeholder for the queue."""
+    """Check that archived messages expire after exactly ``days`` days.
+
+    ``prefix`` is the archive's key prefix, in which a placeholder stands for the queue.
+    """
     ends = [
         end
         for lifecycle_rule in _untagged_rules(bucket)
@@ -145,7 +159,10 @@ def check_archive(bucket: Resource, *, prefix: str, days: int) -> Iterator[Findi
 
 
 def check_protection(templates: Templates, bucket: Resource, *, versioned: bool) -> Iterator[Finding]:
-    """Check that a bucket is private, requires TLS, rejects overwrites, and isn't versioned unless ``versioned``."""
+    """Check that a bucket is private, requires TLS, and rejects overwrites.
+
+    If ``versioned`` is False, also check that versioning is off.
+    """
     yield from check_single_policy(templates, bucket)
     yield from check_tls(templates, bucket, "s3:GetObject")
     yield from _check_write_once(templates, bucket)

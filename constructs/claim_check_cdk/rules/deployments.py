@@ -38,7 +38,7 @@ class Deployment:
 
     @property
     def consumes(self) -> type[ConsumerSettings | IngestSettings] | None:
-        """The settings class of this consumer or ingester, or None if the deployment doesn't read a queue."""
+        """The settings class for a consumer or an ingester, or None if the deployment is neither."""
         if self.setting(IngestSettings, "apply_put") is not None:
             return IngestSettings
         needed = ("consumer", "queue_url", "inbox_table")
@@ -46,7 +46,7 @@ class Deployment:
 
     @property
     def emits_metrics(self) -> bool:
-        """Whether the deployment emits metrics: it's a consumer, or it has a service name."""
+        """Whether the deployment emits metrics, which it does if it's a consumer or has a service name."""
         has_service = any(name.startswith(SETTING_PREFIX) and name.endswith("_SERVICE") for name in self.variables)
         return has_service or self.consumes is not None
 
@@ -68,7 +68,8 @@ class Deployment:
     def number(self, kind: type[Settings], name: str) -> int | None:
         """Return a numeric setting, or None if it isn't set.
 
-        A deploy-time value raises `UnknownValueError` in a function or task, and counts as not set in a stack output.
+        If the value is known only at deployment, this raises `UnknownValueError` for a function or task, and returns
+        None for a stack output.
         """
         value = self.setting(kind, name)
         if value is not None and self.host is not None:

@@ -26,8 +26,8 @@ _UNVERIFIED: Final = "unverified"
 class Severity(Enum):
     """How a finding is reported. An error fails synthesis unless it's acknowledged.
 
-    Existing apps set the ``strict-template`` feature flag, and an upgrade must not break their synthesis. So a new
-    finding must be a `WARNING`, unless AWS would reject the template.
+    A new kind of finding must be a `WARNING`, unless AWS would reject the template. The reason is that existing apps
+    already set the ``strict-template`` feature flag, and an upgrade must not break their synthesis.
     """
 
     INFO = auto()
@@ -70,7 +70,7 @@ Check = Callable[[Templates], Iterable[Finding]]
 
 
 def rule(find: Callable[_P, Iterable[Finding]]) -> Callable[_P, Iterator[Finding]]:
-    """Decorate a check so that it yields an "unverified" warning if it needs a value that is unknown at synthesis."""
+    """Decorate a check so that it yields an "unverified" warning when a value that it needs is unknown at synthesis."""
 
     @functools.wraps(find)
     def find_or_warn(*args: _P.args, **kwargs: _P.kwargs) -> Iterator[Finding]:
@@ -86,10 +86,10 @@ def rule(find: Callable[_P, Iterable[Finding]]) -> Callable[_P, Iterator[Finding
 
 
 def errors_if_declared(findings: Iterable[Finding], declared: Iterable[Finding]) -> Iterator[Finding]:
-    """Raise findings to `Severity.ERROR_BY_DEFAULT` if the same check also fails with overrides ignored.
+    """Promote findings to `Severity.ERROR_BY_DEFAULT` if the same check also fails when overrides are ignored.
 
-    ``declared`` has the findings without overrides, and is iterated only if ``findings`` isn't empty. See
-    docs/internals/decisions.md#some-template-findings-are-errors-without-the-flag.
+    ``declared`` holds the check's findings for the resource without its overrides. It's iterated only if ``findings``
+    isn't empty. See docs/internals/decisions.md#some-template-findings-are-errors-without-the-flag.
     """
     found = list(findings)
     broken_rules = {finding.rule for finding in declared} - {_UNVERIFIED} if found else set()
@@ -118,7 +118,10 @@ def _run(stage: IConstruct, checks: Iterable[Check]) -> list[str]:
 
 
 def _report(finding: Finding) -> str | None:
-    """Add a finding to its construct as an annotation. Return its message if it must also fail synthesis."""
+    """Add a finding to its construct as an annotation.
+
+    Return the finding's message if the finding must also fail synthesis, or None otherwise.
+    """
     construct = finding.resource.construct
     warning_id = f"claim-check:{finding.rule}"
     text = str(finding)

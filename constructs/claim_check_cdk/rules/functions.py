@@ -42,8 +42,8 @@ _FIRST_STAND_IN: Final = 900_000_001
 def check_settings(function: Resource, kinds: Collection[type[Settings]], *, is_configured: bool) -> Iterator[Finding]:
     """Check that a function's environment variables are valid for the settings classes that it loads.
 
-    A function that has none of the library's variables passes, unless ``is_configured`` says that a construct set them.
-    In that case, an override has removed them.
+    A function that has none of the library's variables normally passes. ``is_configured`` means that a construct set
+    the variables. If they're missing anyway, an override has removed them, and the function is still checked.
     """
     stand_ins: dict[str, str] = {}
 
@@ -68,7 +68,10 @@ def check_settings(function: Resource, kinds: Collection[type[Settings]], *, is_
 
 
 def check_variables_size(function: Resource) -> Iterator[Finding]:
-    """Check that the environment variables fit Lambda's limit. Lambda measures them as JSON, so quotes count twice."""
+    """Check that a function's environment variables fit Lambda's size limit.
+
+    Lambda measures the variables as JSON, so each quotation mark in a value is escaped and counts as two bytes.
+    """
     variables = _samples_of_variables(function)
     size = len(json.dumps(variables, separators=(",", ":"), ensure_ascii=False).encode())
     if size > LAMBDA_MAX_ENV_BYTES:
@@ -81,7 +84,10 @@ def check_variables_size(function: Resource) -> Iterator[Finding]:
 
 
 def exceeds_limit_as_text(function: Resource) -> bool:
-    """Return whether the variables are too large even without JSON punctuation, which makes the finding an error."""
+    """Return whether a function's environment variables exceed Lambda's limit even without JSON punctuation.
+
+    If they do, the finding from `check_variables_size` is an error.
+    """
 
     def stand_in(placeholder: re.Match[str]) -> str:
         return sample_of(function.template, placeholder[0]) or str(_FIRST_STAND_IN)

@@ -53,7 +53,8 @@ def check_imports(
 ) -> Iterator[Finding]:
     """Check that the handlers' imports can be resolved.
 
-    A missing module is an error, unless something else could provide it, such as a layer. Then it's an info message.
+    A missing module is an error. If something else, such as a layer, could provide the module, the finding is only an
+    info message.
     """
     variables = function.properties.get("Environment", {})
     variables = variables.get("Variables") if isinstance(variables, dict) else None

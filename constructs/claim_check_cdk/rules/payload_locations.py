@@ -38,7 +38,10 @@ class Location(NamedTuple):
 
 
 def sender_locations(deployment: Deployment) -> Iterator[Location]:
-    """Yield the locations of ``load_from`` and ``foreign``. `functions.check_settings` reports malformed ones."""
+    """Yield the S3 locations in a consumer's ``load_from`` and ``foreign`` settings.
+
+    Malformed settings aren't reported here, because `functions.check_settings` reports them.
+    """
     entries = listed(parse_json(deployment.setting(ConsumerSettings, "load_from")))
     for entry in DropLocation._ungrouped(entries):  # noqa: SLF001 - shared with the runtime, but not public
         if isinstance(entry, dict):

@@ -27,7 +27,7 @@ _SEND: Final = {QUEUE: "sqs:SendMessage", "AWS::SNS::Topic": "sns:Publish", "AWS
 
 @rule
 def check_permissions(deployment: Deployment) -> Iterator[Finding]:
-    """Check that every action that a deployment needs is allowed, and isn't denied unconditionally."""
+    """Check that a deployment's role is allowed every action that it needs, with no unconditional Deny."""
     templates = deployment.templates
     role = _role_of(deployment)
     needs = list(_needs(deployment))
@@ -57,7 +57,7 @@ def check_permissions(deployment: Deployment) -> Iterator[Finding]:
 
 @rule
 def check_isolation(deployment: Deployment) -> Iterator[Finding]:
-    """Check that a consumer with ``isolate_tenants`` can't bypass it by reading payloads with its own role."""
+    """Check that a consumer with ``isolate_tenants`` can't bypass the isolation by reading payloads with its role."""
     if deployment.setting(ConsumerSettings, "payload_role") is None or (role := _role_of(deployment)) is None:
         return
     templates = deployment.templates
@@ -101,7 +101,7 @@ def _destinations_of(relay: Deployment) -> Iterator[Resource]:
 
 
 def _needs(deployment: Deployment) -> Iterator[tuple[Resource, str]]:
-    """Yield each resource in this app that a deployment uses, including KMS keys, with each action that it needs."""
+    """Yield the resources in this app that a deployment uses, including KMS keys, paired with the actions it needs."""
     needs: list[tuple[Resource | None, tuple[str, ...]]] = []
     kind = deployment.consumes
     if deployment.is_relay:
@@ -145,7 +145,8 @@ def _statements_of(templates: Templates, role: Resource) -> Iterator[dict[str, A
 def _names_principal(statement: dict[str, Any], role: Resource) -> bool:
     """Return whether a resource policy statement applies to a role.
 
-    A Deny that names an account applies to all its roles. An Allow only lets the account delegate the permission.
+    A Deny that names an account applies to all roles in that account. An Allow that names an account doesn't apply to
+    them, because it only lets the account delegate the permission.
     """
     names = principals_of(statement, "AWS")
     if statement.get("Effect") == "Deny":

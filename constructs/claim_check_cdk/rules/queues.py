@@ -38,7 +38,11 @@ def receive_count_of(queue: Resource) -> int:
 
 
 def at_most(queue: Resource, name: str, limit: int) -> int:
-    """Return a queue's numeric property. For a deploy-time value, return its parameter's maximum, up to ``limit``."""
+    """Return the highest value that a queue's numeric property can have.
+
+    If the value is known only at deployment, the result is the maximum that its CloudFormation parameter allows, capped
+    at ``limit``. If there is no such maximum, the result is ``limit``.
+    """
     try:
         return number_of(queue, name)
     except UnknownValueError:
@@ -130,7 +134,10 @@ def check_type(queue: Resource, *, fifo: bool) -> Iterator[Finding]:
 
 @rule
 def check_redrive_target(queue: Resource, target: str | None) -> Iterator[Finding]:
-    """Check that a queue's redrive policy points to the DLQ ARN ``target``. Pass None for a queue that blocks."""
+    """Check that a queue's redrive policy points to the DLQ whose ARN is ``target``.
+
+    Pass None for a FIFO queue with ``on_poison="block"``, which has no DLQ.
+    """
     actual = queue.raw(DEAD_LETTER_TARGET)
     if actual == target:
         return

@@ -90,9 +90,10 @@ def check_tls(templates: Templates, resource: Resource, action: str) -> Iterator
 
 
 def check_single_policy(templates: Templates, resource: Resource) -> Iterator[Finding]:
-    """Check that only one CloudFormation resource sets a resource's policy, because several overwrite each other.
+    """Check that a resource has only one policy resource in the templates, because several overwrite each other.
 
-    Policies with different conditions pass, because they may be mutually exclusive. `statements_on` warns about them.
+    Policy resources with different CloudFormation conditions pass, because they may never be deployed together.
+    `statements_on` warns about that case.
     """
     conditions = [policy.condition for policy in _policies_of(templates, resource)]
     if any(None in pair or pair[0] == pair[1] for pair in combinations(conditions, 2)):

@@ -29,7 +29,7 @@ def _holder_of(planned: object) -> object:
 
 
 def queues_of(templates: Templates, planned: object) -> tuple[Resource | None, Resource | None]:
-    """Return the queue and DLQ resources behind a queue construct or subscription. Each is None if it's imported."""
+    """Return the queue and DLQ resources behind a queue construct or subscription, with None for an imported queue."""
     holder = _holder_of(planned)
     source = getattr(holder, "queue", None)
     dead_letters = getattr(holder, "dead_letter_queue", None)
@@ -37,7 +37,10 @@ def queues_of(templates: Templates, planned: object) -> tuple[Resource | None, R
 
 
 def final_plan(templates: Templates, planned: object, plan: RetentionPlan) -> RetentionPlan:
-    """Return the plan, updated with its queues' final settings. A deploy-time value counts as its maximum."""
+    """Return the retention plan, updated with the settings that its queues have in the final template.
+
+    A setting that is known only at deployment is assumed to have its highest possible value.
+    """
     queue, dead_letter_queue = queues_of(templates, planned)
     if queue is not None:
         plan = replace(

@@ -39,7 +39,7 @@ def check_service_can_send(
 
 @rule
 def check_alarms_can_publish(templates: Templates, topic: Resource, *, knows_key: bool) -> Iterator[Finding]:
-    """Check that a topic's policy and key let CloudWatch publish to it. The default topic policy does."""
+    """Check that a topic's policy and KMS key let CloudWatch publish to the topic. The default policy allows this."""
     limit = f"must let {CLOUDWATCH} publish, or no alarm notifies anyone"
     statements = list(statements_on(templates, topic))
     if statements and not _allows(statements, CLOUDWATCH, "sns:Publish"):

@@ -49,14 +49,17 @@ def check_deployments(templates: Templates) -> Iterator[Finding]:
 
 
 def _warn_of_endpoints(deployment: Deployment) -> None:
-    """Warn about missing VPC endpoints, even for a user's own function that only has the library's variables."""
+    """Warn if a function in a VPC lacks the VPC endpoints that it needs.
+
+    This also covers a function that the app created itself and merely gave the library's environment variables.
+    """
     host = deployment.host
     if host is not None and host.type == FUNCTION and host.raw("VpcConfig") is not None:
         warn_of_missing_endpoints(host.construct.node.scope)
 
 
 def _check_consumer_names(found: Sequence[Deployment]) -> Iterator[Finding]:
-    """Check that consumers of different queues don't share both a name and an inbox."""
+    """Check that two consumers of different queues don't use the same consumer name in the same inbox."""
     first_users: dict[tuple[str, ...], tuple[Resource, str]] = {}
     for deployment in found:
         resource = deployment.host or deployment.queue

@@ -1,4 +1,7 @@
-"""Template checks for settings that keep the library's metrics out of CloudWatch, which silences most alarms."""
+"""Template checks for settings that keep the library's metrics out of CloudWatch.
+
+Without those metrics, most alarms can never trigger.
+"""
 
 from __future__ import annotations
 
@@ -19,7 +22,7 @@ _TRUE: Final = frozenset({"1", "y", "yes", "t", "true", "on"})
 
 
 def check_metrics_arrive(deployment: Deployment) -> Iterator[Finding]:
-    """Check that a function or container has metrics turned on, and that its log group can extract them."""
+    """Check that a function or container has metrics turned on, and that its log group supports embedded metrics."""
     host = deployment.host
     if host is None or not deployment.emits_metrics:
         return
@@ -49,7 +52,7 @@ def _check_log_class(deployment: Deployment, host: Resource) -> Iterator[Finding
 
 
 def _log_group_names(deployment: Deployment, host: Resource) -> list[object]:
-    """Return the forms in which the template could write the name of the host's log group."""
+    """Return every form in which the template could write the log group name of a function or task definition."""
     if host.type == FUNCTION:
         if chosen := host.raw("LoggingConfig.LogGroup"):
             return [chosen]

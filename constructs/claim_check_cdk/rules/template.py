@@ -1,10 +1,8 @@
 """Renders a stage's templates as CloudFormation will receive them, and resolves references across stacks.
 
 Each intrinsic function is flattened to a string with placeholders. ``${0/Queue4A7E3555.Arn}`` stands for an attribute
-of
-a resource in the first stack, and ``${?…}`` for a value that is known only at deployment. Equal references produce
-equal
-strings, so checks can compare them with ``==``.
+of a resource in the first stack, and ``${?…}`` for a value that is known only at deployment. Equal references produce
+equal strings, so checks can compare them with ``==``.
 """
 
 from __future__ import annotations
@@ -35,7 +33,7 @@ class UnknownValueError(Exception):
     """Raised when a check needs a property whose value is known only at deployment."""
 
     def __init__(self, resource: Resource, name: str) -> None:
-        """Record the resource, and the dotted path of the property as ``name``."""
+        """Record the resource and the property. ``name`` is the property's dotted path."""
         super().__init__(name)
         self.resource = resource
         self.name = name
@@ -62,7 +60,10 @@ class Resource:
         return self.template.flatten(self.template.body["Resources"][self.logical_id].get("Properties", {}))
 
     def without_overrides(self) -> Resource:
-        """Return a copy of the resource with only the properties set on its construct, not overrides. This is slow."""
+        """Return a copy of the resource that has only the properties set on its construct, without any overrides.
+
+        This method is slow.
+        """
         cfn = self.template.constructs[self.logical_id]
         # The public getter for each property can't read lazy values.
         assigned = cfn.stack.resolve(cfn._cfn_properties)  # noqa: SLF001 - protected, and has no public equivalent
@@ -81,7 +82,10 @@ class Resource:
         return value
 
     def get(self, path: str, default: _T) -> _T:
-        """Return the property at a dotted path as the type of ``default``. A token raises `UnknownValueError`."""
+        """Return the property at a dotted path, converted to the type of ``default``, or ``default`` if it isn't set.
+
+        Raise `UnknownValueError` if the value is known only at deployment.
+        """
         value = self.raw(path)
         return default if value is None else self.expect(value, type(default), path)
 
@@ -91,7 +95,11 @@ class Resource:
         return [self.expect(member, dict, path) for member in members]
 
     def expect(self, value: Any, kind: type[_T], name: str) -> _T:
-        """Convert a value to ``kind`` as CloudFormation would. A token raises `UnknownValueError` for ``name``."""
+        """Convert a value to the type ``kind``, as CloudFormation would.
+
+        Raise `UnknownValueError` if the value is known only at deployment. ``name`` is the property to name in that
+        error.
+        """
         if isinstance(value, str) and kind in {int, bool}:
             value = parse_json(value.lower())
         if not isinstance(value, kind) or (isinstance(value, str) and PLACEHOLDER.search(value)):
@@ -233,7 +241,10 @@ class Template:
         return followed
 
     def _stacks_named(self, name: str, place: Mapping[object, object]) -> list[Template]:
-        """Return the stacks that ``Fn::GetStackOutput`` could refer to. It defaults to this account and Region."""
+        """Return the stacks that an ``Fn::GetStackOutput`` could refer to.
+
+        The stacks must be in this stack's account and Region, unless ``place`` specifies a role or another Region.
+        """
         region = place.get("Region")
         if region in (None, {"Ref": "AWS::Region"}):
             region = self.stack.region
@@ -274,7 +285,10 @@ class Templates:
         return None
 
     def referenced(self, value: object, *types: str) -> Resource | None:
-        """Return the resource that a name, URL, or ARN refers to, or None if it's imported or of another type."""
+        """Return the resource that a name, URL, or ARN refers to.
+
+        Return None if the resource is imported, or if its CloudFormation type isn't one of ``types``.
+        """
         match = _REFERENCE.fullmatch(value) if isinstance(value, str) else None
         resource = self.all[int(match[1])].resources.get(match[2]) if match else None
         return resource if resource is not None and resource.type in types else None
@@ -315,7 +329,10 @@ class _Session:
 
 
 def _render(stack: Stack) -> dict[str, Any]:
-    """Synthesize a stack's template in a temporary folder. That's the only way to see overrides, which are private."""
+    """Synthesize a stack's template in a temporary folder.
+
+    Synthesizing is the only way to see property overrides, because the CDK keeps them private.
+    """
     synthesizer = LegacyStackSynthesizer()
     synthesizer.bind(stack)
     with tempfile.TemporaryDirectory() as folder:

@@ -1,4 +1,7 @@
-"""Acknowledges findings from policy checkers such as cdk-nag, with a reason. Without a checker, it has no effect."""
+"""Acknowledges findings from policy checkers such as cdk-nag, and gives a reason for each.
+
+The acknowledgments have no effect in an app that uses no checker.
+"""
 
 from __future__ import annotations
 
@@ -36,7 +39,10 @@ def default_policy(grantee: iam.IGrantable) -> IConstruct | None:
 
 
 def owner_of_policies(grantee: iam.IGrantable) -> IConstruct | None:
-    """Return the role or user that owns the `default_policy`, along with any overflow policies that the CDK adds."""
+    """Return the role or user that owns a grantee's `default_policy`.
+
+    The same role or user owns any overflow policies that the CDK adds.
+    """
     policy = default_policy(grantee)
     return None if policy is None else policy.node.scope
 

@@ -69,7 +69,7 @@ class Refused(Exception):
 
 
 class _OtherType(Exception):
-    """Raised when a value doesn't match one type. It may still match another member of the union."""
+    """Raised when a value doesn't match one member of a union type. The value may still match another member."""
 
 
 def accept(value: object, annotation: Any, *, token_unit: str | None = None) -> object:
@@ -78,7 +78,8 @@ def accept(value: object, annotation: Any, *, token_unit: str | None = None) -> 
     Args:
         value: The value that the caller passed.
         annotation: A type, or a union of types.
-        token_unit: The unit that a duration must have if it's a token. If None, only plain strings can be tokens.
+        token_unit: The unit that a duration must have if it's a CDK token. If this is None, tokens are accepted only
+            for plain strings.
 
     Raises:
         Refused: The value doesn't match the annotation.

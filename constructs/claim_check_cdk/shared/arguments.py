@@ -1,8 +1,7 @@
 """Checks a construct's arguments against their type annotations before anything is created.
 
 CDK apps are rarely type-checked, and context values often arrive as strings. Without this check, a wrong type fails
-deep
-inside the CDK, or reaches the template and makes every invocation fail.
+deep inside the CDK, or reaches the template and makes every invocation fail.
 """
 
 from __future__ import annotations
@@ -28,10 +27,11 @@ _Class = TypeVar("_Class", bound=type)
 def checks_arguments(
     *, tokens: Collection[str] = (), tokens_in_days: Collection[str] = ()
 ) -> Callable[[_Class], _Class]:
-    """Decorate a class so that its constructor and public methods reject arguments of the wrong type, by name.
+    """Decorate a class so that its constructor and public methods reject arguments of the wrong type.
 
-    A path can be passed as a string. None selects an argument's default, except that it means False for a boolean. Any
-    string argument can be a token, but other arguments can only if they're listed here.
+    The error names each rejected argument. A path can be passed as a string. Passing None selects an argument's
+    default, except that None means False for a boolean. Any string argument can be a CDK token. An argument of another
+    type can be a token only if it's listed in ``tokens`` or ``tokens_in_days``.
 
     Args:
         tokens: Arguments that can be tokens, because synthesis never compares them. The CDK can't convert a token's
@@ -96,7 +96,7 @@ def _fail_with_advice(
 
 
 def _more_keywords(call: inspect.BoundArguments) -> list[dict[str, Any]]:
-    """Return the call's ``**kwargs`` dictionary in a list, or an empty list if it has none."""
+    """Return a list that holds the call's ``**kwargs`` dictionary, or an empty list if the call has no ``**kwargs``."""
     parameters = call.signature.parameters
     return [value for name, value in call.arguments.items() if parameters[name].kind is Parameter.VAR_KEYWORD]
 
@@ -146,7 +146,10 @@ class _Unchecked:
 
 
 def _caller(method: str, arguments: Mapping[str, Any]) -> str:
-    """Describe a call for an error message. A constructor's path is built by hand, as the node doesn't exist yet."""
+    """Describe a call for an error message.
+
+    For a constructor, the construct path is built from the arguments, because the construct's node doesn't exist yet.
+    """
     instance = arguments["self"]
     kind = type(instance).__name__
     if method != "__init__":

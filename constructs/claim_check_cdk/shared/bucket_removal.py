@@ -24,7 +24,8 @@ _EMPTIER: Final = "AutoDeleteObjectsCustomResource"
 def empty_if_destroyed(bucket: s3.Bucket) -> None:
     """Turn on the CDK's ``auto_delete_objects`` if the bucket's removal policy is ``DESTROY`` at synthesis.
 
-    The constructor argument isn't enough, because ``RemovalPolicies.of(scope).destroy()`` sets the policy later.
+    Passing ``auto_delete_objects`` to the bucket's constructor isn't enough, because
+    ``RemovalPolicies.of(scope).destroy()`` sets the removal policy later.
     """
     resource = bucket.node.default_child
     assert isinstance(resource, s3.CfnBucket)  # noqa: S101 - narrows jsii's type
@@ -57,7 +58,7 @@ class _EmptyIfDestroyed:
 
 
 def _is_destroyed(bucket: s3.CfnBucket) -> bool:
-    """Return whether the bucket's policies delete it both on removal and on replacement."""
+    """Return whether CloudFormation deletes the bucket both when it's removed from the stack and when it's replaced."""
     options = bucket.cfn_options
     deleted_if_replaced = options.update_replace_policy in {None, CfnDeletionPolicy.DELETE}
     return options.deletion_policy == CfnDeletionPolicy.DELETE and deleted_if_replaced

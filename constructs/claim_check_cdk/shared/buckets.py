@@ -22,8 +22,9 @@ from claim_check_cdk.shared.service_access import needs_resource_policy, with_ke
 class AccessLogBucket(Construct):
     """A bucket that receives server access logs from other buckets.
 
-    It blocks public access, requires TLS, and uses S3 managed keys, the only kind that the logging service can use
-    without a grant. Each bucket that logs to it adds a statement to its policy, so no ACLs are needed.
+    The log bucket blocks public access and requires TLS. It uses S3 managed keys, the only kind that the logging
+    service can use without a grant. Each source bucket adds a statement to the log bucket's policy, so no ACLs are
+    needed.
 
     Attributes:
         bucket: The underlying S3 bucket. Pass it as ``access_logs_bucket`` to other constructs.
@@ -147,8 +148,8 @@ def grant_objects(
     """Grant actions on the objects that match key patterns, and on the bucket's customer managed key.
 
     ``reason`` tells cdk-nag why the wildcards are acceptable. ``listing`` also grants ``ListBucket`` for those
-    patterns, so that S3 responds to a missing object with 404 instead of 403. ``versions`` adds ``ListBucketVersions``
-    to that.
+    patterns, so that S3 responds to a missing object with 404 instead of 403. If both ``listing`` and ``versions`` are
+    set, ``ListBucketVersions`` is granted too.
     """
     arns = [bucket.arn_for_objects(pattern) for pattern in patterns]
     grant = _allow(grantee, bucket, actions=list(actions), resources=arns)
@@ -164,7 +165,10 @@ def grant_objects(
 
 
 def grant_read_encryption(grantee: iam.IGrantable, bucket: s3.IBucket) -> iam.Grant:
-    """Grant permission to read a bucket's default encryption, which the library specifies if a policy demands it."""
+    """Grant permission to read a bucket's default encryption settings.
+
+    If a policy requires encryption headers on uploads, the library sends these settings in the headers.
+    """
     return _allow(grantee, bucket, actions=["s3:GetEncryptionConfiguration"], resources=[bucket.bucket_arn])
 
 

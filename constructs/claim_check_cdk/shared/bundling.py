@@ -1,9 +1,9 @@
 """Builds the Lambda asset without Docker, and caches it by its inputs.
 
 The asset contains the runtime package ``claim_check``, the user's code, and the wheels for the locked requirements. uv
-installs the wheels, offline if they're in its cache. The asset's folder is named after a digest of these inputs, which
-is
-computed before the build. So a second synthesis builds nothing, and every machine gets the same asset hash.
+installs the wheels, and works offline if they're in its cache. The asset's folder is named after a digest of these
+inputs, which is computed before the build. As a result, a second synthesis builds nothing, and every machine gets the
+same asset hash.
 """
 
 from __future__ import annotations
@@ -175,10 +175,10 @@ def bundle(
 
 
 def placeholder(*, build_dir: Path | None = None) -> Bundle:
-    """Return a stub asset for a stack that ``aws:cdk:bundling-stacks`` excludes. It needs neither uv nor a network.
+    """Return a stub asset for a stack that ``aws:cdk:bundling-stacks`` excludes from bundling.
 
-    Its hash differs from every real asset's. If it's deployed by accident, the function raises an error that explains
-    why.
+    Building the stub needs neither uv nor a network. The stub's hash differs from that of every real asset. If the stub
+    is deployed by accident, the function raises an error that explains what happened.
     """
     sources = {f"{RUNTIME_PACKAGE}/__init__.py": _PLACEHOLDER_SOURCE}
     digest = _digest([_FORMAT], sources)
@@ -203,7 +203,11 @@ def package_folder(name: str) -> Path:
 
 
 def has_function(module: str, name: str, handler_package: Path | None, requirements_lock: Path | None) -> bool:
-    """Return whether the asset will define a function. Other packages are assumed to be in ``requirements_lock``."""
+    """Return whether the asset will contain the function ``name`` in ``module``.
+
+    A module that is in neither the library nor ``handler_package`` can't be inspected. The function is then assumed to
+    exist if there is a ``requirements_lock``, which could install the module.
+    """
     runtime = package_folder(RUNTIME_PACKAGE)
     package = module.partition(".")[0]
     handler_package = handler_package and named(handler_package)
@@ -307,7 +311,10 @@ def _compile(folder: Path, python: str, *, layer: bool) -> None:
 
 @functools.cache
 def _find_python(version: str) -> str | None:
-    """Find this CPython version on PATH, in uv, or in pyenv. If it's missing, have uv download it, where allowed."""
+    """Find an interpreter for this CPython version on PATH, in uv, or in pyenv.
+
+    If there is none, have uv download one, provided that downloads are allowed.
+    """
     pyenv = Path(os.environ.get("PYENV_ROOT", Path.home() / ".pyenv")) / "versions"
     path = os.pathsep.join([*map(str, pyenv.glob(f"{version}.*/bin")), os.environ.get("PATH", "")])
     uv = find_uv()

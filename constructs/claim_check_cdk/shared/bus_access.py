@@ -28,7 +28,10 @@ def grant_put_events(bus: events.IEventBus, grantee: iam.IGrantable) -> iam.Gran
 
 
 def _may_share_account(principal: iam.IPrincipal, bus: events.IEventBus) -> bool:
-    """Return whether a role or user might be in the bus's account, in which case its own policy is enough."""
+    """Return whether a role or user might be in the same account as the bus.
+
+    Within one account, the principal's identity policy is enough, so the bus policy needs no statement.
+    """
     has_policies = not isinstance(principal, iam.PrincipalBase)
     return has_policies and None in {known(principal.principal_account), known(bus.env.account)}
 
@@ -47,8 +50,9 @@ def _warn_of_unknown_account(principal: iam.IPrincipal, bus: events.IEventBus) -
 def _as_seen_by_bus(principal: iam.IPrincipal) -> iam.IPrincipal:
     """Return the principal to put in the bus policy.
 
-    A role or user in this app may not exist yet, so the policy names its account instead. If it has an explicit name, a
-    condition narrows the statement to its ARN. A generated name can't be referenced across accounts.
+    A role or user in this app may not exist yet, so the policy names the principal's account instead. If the role or
+    user has an explicit name, a condition narrows the statement to its ARN. That isn't possible for a generated name,
+    which can't be referenced across accounts.
     """
     if not isinstance(principal, iam.Role | iam.User):
         return principal
@@ -62,7 +66,11 @@ def _as_seen_by_bus(principal: iam.IPrincipal) -> iam.IPrincipal:
 
 
 def _add_to_policy(bus: events.EventBus, principal: iam.IPrincipal) -> None:
-    """Add a statement for a principal, once. It becomes a resource, so its ID must not depend on the grant order."""
+    """Add a statement for a principal to the bus policy, unless the statement is already there.
+
+    Each statement becomes its own CloudFormation resource, so the statement's ID must not depend on the order of the
+    grants.
+    """
     fragment = principal.policy_fragment
     identity = json.dumps(Stack.of(bus).resolve([fragment.principal_json, fragment.conditions]), sort_keys=True)
     sid = f"Publish{hashlib.sha256(identity.encode()).hexdigest()[:16]}"

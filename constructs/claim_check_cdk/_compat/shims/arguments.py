@@ -1,4 +1,8 @@
-"""Implements deprecated arguments. Each shim takes the `Call`, the argument's `Argument` entry, and its value."""
+"""The functions (shims) that implement deprecated arguments.
+
+Each shim takes three parameters: the `Call`, the `Argument` that describes the deprecated argument, and the value that
+the app passed.
+"""
 
 from __future__ import annotations
 
@@ -111,13 +115,16 @@ def function_option(call: Call, argument: Argument, value: object) -> None:
 
 
 def removal_policy(call: Call, _argument: Argument, policy: RemovalPolicy) -> None:
-    """Apply the policy once the resources exist."""
+    """Apply the removal policy after the constructor has created the resources."""
     accept(policy, RemovalPolicy)
     call.afterwards.append(lambda: apply_removal_policy(call.instance, policy))
 
 
 def apply_removal_policy(construct: Construct, policy: RemovalPolicy | None) -> None:
-    """Apply a removal policy only to resources that hold data. `RemovalPolicies` would cover functions and roles."""
+    """Apply a removal policy only to the resources that hold data.
+
+    The CDK's `RemovalPolicies` isn't used, because it would also apply the policy to functions and roles.
+    """
     if policy is None:
         return
     for child in construct.node.find_all():
@@ -126,7 +133,10 @@ def apply_removal_policy(construct: Construct, policy: RemovalPolicy | None) -> 
 
 
 def copied_foreign_messages(call: Call, _argument: Argument, copy: object) -> None:
-    """Convert a copied ``ForeignMessages`` to the current class, whose methods the pipeline needs."""
+    """Convert an instance of the app's own copy of ``ForeignMessages`` to the library's class.
+
+    The pipeline calls methods that the copy may not have.
+    """
     names = [each.name for each in fields(ForeignMessages) if hasattr(copy, each.name)]
     call.arguments["foreign"] = ForeignMessages(**{name: getattr(copy, name) for name in names})
 
@@ -138,20 +148,23 @@ def guide(call: Call, _argument: Argument, markdown: str) -> None:
 
 
 def blocking_queue(call: Call, argument: Argument, queue: PipelineQueue) -> None:
-    """Translate a blocking FIFO queue into the ``blocking_retention`` and ``queue`` arguments."""
+    """Translate a FIFO queue with ``on_poison="block"`` into the ``blocking_retention`` and ``queue`` arguments."""
     rename(call, replace(argument, target="blocking_retention"), Duration.seconds(queue.retention_plan().source))
     call.arguments["queue"] = call.arguments.get("queue") or queue.queue
 
 
 def one_clock(call: Call, _argument: Argument, value: object) -> None:
-    """Count only the longer of the queue's retention and the DLQ's retention."""
+    """Make the retention plan count the queue's retention or the DLQ's, whichever is longer, instead of both."""
     if value:
         shorter = min("dlq", "source", key=lambda term: call.arguments[term])
         call.arguments[shorter] = 0
 
 
 def backoff(call: Call, _argument: Argument, delays: Backoff) -> None:
-    """Default ``max_receive_count`` to what an outage needs with this backoff or the default one, whichever is more."""
+    """Set the default ``max_receive_count`` high enough to outlast an outage.
+
+    The count is computed for both ``delays`` and the default backoff, and the higher result is used.
+    """
     outage = known_seconds(call.arguments.get("outage"))
     seconds = DEFAULT_OUTAGE_SECONDS if outage is None else outage
     ahead = DEFAULT_MAX_ATTEMPTS if call.arguments.get("fifo") else 0

@@ -1,4 +1,4 @@
-"""The 0.1 constructs that have been replaced. These versions keep their logical IDs."""
+"""Stand-ins for the version 0.1 constructs that have been replaced. They keep the logical IDs that 0.1 generated."""
 
 from __future__ import annotations
 
@@ -37,7 +37,10 @@ class DlqSampler(DlqMonitor):
         _add_attributes_of_sampler(self, self, monitor.get("every"))
 
     def rule(self, **_: object) -> NoReturn:
-        """Raise AttributeError. In 0.1, this method created rules for alarm sets, which weren't public."""
+        """Raise AttributeError, because this method was removed.
+
+        In version 0.1, it created rules for alarm sets, and alarm sets weren't public.
+        """
         raise AttributeError("DlqSampler.rule() was removed after version 0.1. Fix: create a cloudwatch.Alarm.")
 
     def _sampler_scope(self) -> Construct:
@@ -75,7 +78,10 @@ class DlqArchive(DlqMonitor):
         _add_attributes_of_sampler(self.sampler, self, monitor.get("every"))
 
     def grant_operator(self, grantee: iam.IGrantable) -> iam.Grant:
-        """Grant access to the archive and to ``encryption_key``, which in 0.1 also applied to an existing bucket."""
+        """Grant access to the archive, and permission to decrypt with ``encryption_key``.
+
+        As in version 0.1, the key is granted even if the archive is in an existing bucket.
+        """
         return with_key(super().grant_operator(grantee), grantee, self._key, "kms:Decrypt")
 
 

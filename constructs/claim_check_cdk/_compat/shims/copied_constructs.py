@@ -1,4 +1,7 @@
-"""The helpers that copies of the 0.1 queue, bucket, and table constructs import, with their 0.1 signatures."""
+"""Helpers with their version 0.1 signatures, for apps that copied a construct's source code.
+
+An app's copy of the 0.1 queue, bucket, or table construct still imports these helpers.
+"""
 
 from __future__ import annotations
 
@@ -98,7 +101,10 @@ def check_rules(
     versioned: bool,  # noqa: ARG001 - part of the 0.1 signature
     taken: Collection[str],
 ) -> None:
-    """Report lifecycle rules that S3 would reject. Rules that end payloads early are caught in the final template."""
+    """Report lifecycle rules that S3 would reject.
+
+    Rules that expire payloads too early are reported later, by the checks on the final template.
+    """
     payload_bucket._check_lifecycle_rules(mistakes, rules)  # noqa: SLF001 - public in 0.1
     for index, rule in enumerate(rules):
         argument = f"lifecycle_rules[{index}]"

@@ -22,7 +22,10 @@ _DIGITS: Final = 9
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class FifoThroughput:
-    """A FIFO queue's throughput: the lower of the SQS limit and the rate at which its groups can be processed."""
+    """The throughput of a FIFO queue.
+
+    The throughput is the SQS limit or the rate at which the message groups can be processed, whichever is lower.
+    """
 
     handling: float
     groups: int
@@ -52,7 +55,7 @@ class FifoThroughput:
         return "queue" if self.messages_per_second <= self.all_groups else "groups"
 
     def line(self) -> str:
-        """Return one row for the table that begins with `HEADING`."""
+        """Return this result as one row of a text table. The table's header row is `HEADING`."""
         return (
             f"{self.name:<38}{self.groups:>8,}{self.handling * 1000:>8,.0f} ms{self.all_groups:>12,.0f}/s"
             f"{self.messages_per_second:>11,}/s{self.rate:>11,.0f}/s   {self.limited_by}"

@@ -75,7 +75,10 @@ def metric_dead_letters(queue: MessageQueue) -> _MetricMethod:
 
 
 class AlarmSetOfOutbox:
-    """The attributes of 0.1's ``Outbox.alarm_set``. Its methods are gone, because their arguments weren't public."""
+    """A stand-in for ``Outbox.alarm_set`` from version 0.1, with only its attributes.
+
+    The methods were removed, because the types of their arguments weren't public.
+    """
 
     def __init__(self, outbox: Outbox) -> None:
         self.alarms = outbox.alarms
