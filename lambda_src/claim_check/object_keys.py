@@ -46,7 +46,10 @@ ARCHIVE_PREFIXES: Final = (ARCHIVE_PREFIX, "letters/")
 
 
 def id_hash(idempotency_key: str) -> str:
-    """Return the hash that identifies an event in object keys and inbox rows: 32 hex digits of the key's SHA-256."""
+    """Return the first 32 hex digits of an idempotency key's SHA-256.
+
+    This hash identifies the event in object keys and inbox rows.
+    """
     return hashlib.sha256(idempotency_key.encode()).hexdigest()[:ID_HASH_LENGTH]
 
 

@@ -75,7 +75,10 @@ class Retry(Backoff):
     def call(
         self, function: Callable[[], _Answer], runtime: Runtime, *, also: type[Exception] = Unavailable
     ) -> _Answer:
-        """Call a function, retrying while it raises `Unavailable` or ``also``. If no attempt succeeds, re-raise."""
+        """Call a function, and retry while it raises `Unavailable` or the exception type ``also``.
+
+        If no attempt succeeds, the last error is raised.
+        """
         problem: Exception = Unavailable("the retry time budget was used up")
         for _ in self.tries(runtime):
             try:

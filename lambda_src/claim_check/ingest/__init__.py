@@ -8,7 +8,7 @@
     ingester = claim_check.aws.wiring.ingester(settings, apply_put=apply_put, apply_delete=apply_delete)
 
 The *ledger* has one row for each bucket and key, which records the last change that was applied. The row is written in
-the same transaction as the handler's writes, on the condition that it hasn't changed since it was read.
+the same transaction as the handler's writes, on the condition that the row hasn't changed since it was read.
 `claim_check.ingest.reconciliation` finds changes whose notifications never arrived.
 """
 

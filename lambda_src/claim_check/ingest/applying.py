@@ -1,10 +1,10 @@
 """Applies individual S3 events.
 
-For each event, the ledger row is read before the bucket, and written only if it has not changed since. So concurrent
-ingesters never replace a newer state with an older one.
+For each event, the ingester reads the ledger row first and the bucket second, and then writes the row only if the row
+hasn't changed in the meantime. Concurrent ingesters therefore never replace a newer state with an older one, and they
+need no leases.
 
-That's why the ingester needs no leases. Failures are counted separately for each SQS message, because the receive count
-also goes up during outages.
+Handler failures have their own counter for each SQS message, because SQS's receive count also goes up during outages.
 """
 
 from __future__ import annotations
@@ -84,12 +84,19 @@ class _Step:
 
     @property
     def result_if_gone(self) -> str | None:
-        """The result if the object has disappeared: superseded for an event's own state, or None to try again."""
+        """The metric to report if the object has disappeared, or None if the event should be tried again.
+
+        An attempt to apply the state in the event counts as superseded. An attempt to apply the bucket's current state
+        is tried again.
+        """
         return Metric.INGEST_SUPERSEDED if self.exact else None
 
 
 class Applier:
-    """Checks an event against the ledger and the bucket, calls a handler, and commits its writes with the row."""
+    """Applies S3 events: checks each against the ledger and the bucket, and then calls the put or delete handler.
+
+    The handler's writes are committed together with the object's ledger row.
+    """
 
     def __init__(
         self,
@@ -127,7 +134,10 @@ class Applier:
         raise Unavailable("the object or its ledger row kept changing while the event was being applied")
 
     def _judge_and_apply(self, event: ObjectEvent, permit: Permit) -> str | None:
-        """Try an event once. Return the metric for the result, or None if a concurrent change got there first."""
+        """Make one attempt to apply an event, and return the name of the metric that counts the result.
+
+        Return None if the object or its ledger row changed during the attempt.
+        """
         row = self._ledger.read(bucket=event.bucket, key=event.key.text)
         verdict = judge(row, event, now=self._runtime.now(), tombstone_seconds=self._settings.tombstone_seconds)
         match verdict:
@@ -146,7 +156,7 @@ class Applier:
         return self._apply_bucket_state(_Step(event, row, permit, exact=False))
 
     def _apply_probably_stale(self, event: ObjectEvent, row: LedgerRow | None, permit: Permit) -> str | None:
-        """Check the event against the bucket, and count it as stale unless that applies a change."""
+        """Check a probably stale event against the bucket, and count the event as stale if no change is applied."""
         unordered = replace(event, sequencer=None)  # its effect token may have been used
         outcome = self._apply_bucket_state(_Step(unordered, row, permit, exact=False))
         if outcome in {Metric.INGEST_SUPERSEDED, Metric.DUPLICATE}:
@@ -154,7 +164,10 @@ class Applier:
         return outcome
 
     def _apply_event(self, step: _Step) -> str | None:
-        """Apply the event's state if the bucket confirms it. Senders other than S3 may have access to the queue."""
+        """Apply the state that the event reports, if the bucket confirms that state.
+
+        The event alone isn't trusted, because senders other than S3 may have access to the queue.
+        """
         if step.event.action == "put":
             return self._put(step, step.event.state)
         if self._objects.head(bucket=step.event.bucket, key=step.event.key.text) is not None:
@@ -220,7 +233,7 @@ class Applier:
         return self._commit(step, None, transaction, Metric.INGESTED_DELETES)
 
     def _open(self, step: _Step, wanted: ObjectState) -> OpenedObject | None:
-        """Open the object, or return None if it's gone or is an old version."""
+        """Open the wanted version of the object. Return None if it's gone, or if `_is_old_version` rejects it."""
         try:
             with fetching(self._runtime):
                 opened = self._objects.open(**_object_to_read(step.event, wanted), checksum=True)

@@ -59,20 +59,28 @@ class ObjectState:
         return cls(stored.version_id, stored.etag, stored.content_length, modified_at)
 
     def same_as(self, other: ObjectState) -> bool:
-        """Return whether both states have the same version ID or, if either lacks one, the same ETag and write time."""
+        """Return whether two states have the same version ID.
+
+        If either state has no version ID, compare their ETags and write times instead.
+        """
         if self.version_id is not None and other.version_id is not None:
             return self.version_id == other.version_id
         return self.etag is not None and self.etag == other.etag and same_second(self.modified_at, other.modified_at)
 
 
 def same_second(a: float | None, b: float | None) -> bool:
-    """Return whether two times could be equal. HTTP headers have whole seconds, and None matches any time."""
+    """Return whether two times could be the same, given that HTTP headers have only whole seconds.
+
+    None matches any time.
+    """
     return a is None or b is None or abs(a - b) < 1
 
 
 @dataclass(frozen=True, slots=True)
 class Seen:
-    """The state that a reconciliation observed. Its event is applied only if nothing has changed since.
+    """What a reconciliation observed about an object when it queued a synthetic event.
+
+    The synthetic event is applied only if the object and its ledger row haven't changed since.
 
     Attributes:
         etag: The ETag in the bucket listing, or None if the object wasn't listed.

@@ -111,7 +111,10 @@ class _Processor:
         self._permits = Permits(settings)
 
     def read(self, delivery: Delivery) -> Reading[list[Parsed]]:
-        """Parse a message into its records. Messages about the same object get the same identity."""
+        """Parse a message into its records.
+
+        Messages about the same object get the same ``identity``, so that they're processed one at a time.
+        """
         records = parse(delivery.body)
         for record in records:
             if isinstance(record, ObjectEvent):
@@ -183,7 +186,7 @@ class _Processor:
         return self._retried(delivery, temporary, began=began)
 
     def _retried(self, delivery: Delivery, errors: Sequence[Exception], *, began: float) -> Outcome:
-        """Count the failure, and retry the message, or dead-letter it if its attempts and retry time are used up."""
+        """Count a failure and retry the message. If its attempts and retry time are used up, dead-letter it instead."""
         now = self._runtime.now()
         since = now
         expires = int(now) + self._settings.tombstone_seconds

@@ -1,9 +1,9 @@
 """The ledger, which records the last change applied to each object, and the rules that compare an event with it.
 
-A row never moves back in time. It holds a state that the object had at or after the event with the row's *sequencer*,
-the value by which S3 orders the events of one key. If the state came from that event (`LedgerRow.exact`), a later event
-can be applied as it is. If the state was read from the bucket, it may be newer than any event received so far, so the
-bucket has to be read again.
+S3 orders the events of one key by a value called the *sequencer*. A row stores a sequencer, and a state that the object
+had at or after the event with that sequencer. A row is never replaced by an older state. If the row's state came from
+the event itself (`LedgerRow.exact`), a later event can be applied as it is. If the row's state was read from the
+bucket, that state may be newer than any event received so far, so the bucket has to be read again.
 
 In a versioned bucket, an old version can still be read, and its event can have a later sequencer than the current
 version's event. So sequencers alone never decide between two versions: see `is_certainly_newer` and
@@ -77,7 +77,10 @@ class LedgerRow:
 
 @dataclass(frozen=True, slots=True)
 class LedgerRefused:
-    """The result of a write whose row had changed since it was read. `row` is the current row, or None."""
+    """The result of a ledger write that was rejected because the row had changed since it was read.
+
+    `row` is the current row, or None if there is no row.
+    """
 
     row: LedgerRow | None
 
@@ -150,7 +153,7 @@ class Verdict(Enum):
 
 
 def unknown_state_of(row: LedgerRow) -> UnsupportedVersion | None:
-    """Return an error if this release doesn't know the row's state or format, and otherwise None."""
+    """Return an error if this release doesn't recognize the row's state or format. Otherwise, return None."""
     return None if row.state in LEDGER_STATES else unknown_state("ledger", row.state)
 
 
@@ -187,9 +190,9 @@ def judge(row: LedgerRow | None, event: ObjectEvent, *, now: float, tombstone_se
 
 
 def is_certainly_newer(row: LedgerRow | None, state: ObjectState, *, now: float, tombstone_seconds: int) -> bool:
-    """Return whether an object was certainly written after the state that a row records.
+    """Return whether an object version was certainly written after the state that a ledger row records.
 
-    If it wasn't, the object may be applied only while it's the current version.
+    A version that isn't certainly newer may be applied only while it's the object's current version.
     """
     if state.modified_at is None:
         return False
@@ -281,7 +284,10 @@ def effect_token(row: LedgerRow | None, event: ObjectEvent) -> str:
 
 
 def newer(a: str, b: str, pad: SequencerPad = "right") -> bool:
-    """Return whether sequencer ``a`` is later than ``b``, after padding the shorter with zeros on the ``pad`` side."""
+    """Return whether sequencer ``a`` is later than sequencer ``b``.
+
+    The shorter sequencer is first padded with zeros, on the side that ``pad`` names.
+    """
     width = max(len(a), len(b))
     fill = str.ljust if pad == "right" else str.rjust
     return fill(a, width, "0").upper() > fill(b, width, "0").upper()

@@ -120,7 +120,10 @@ def _from_s3(record: Mapping[str, Any]) -> ObjectEvent | OtherEvent:
 
 
 def _action(name: str, *, named_version: bool) -> Action | None:
-    """Map an S3 event name to an action. Deleting a version can make an older one current, so it maps to ``look``."""
+    """Map an S3 event name to ``put``, ``delete``, ``look`` (read the bucket's current state), or None (ignore).
+
+    The deletion of a version maps to ``look``, because it can make an older version current.
+    """
     family, _, what = name.partition(":")
     if family == "ObjectCreated":
         return "put"

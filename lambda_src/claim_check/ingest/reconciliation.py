@@ -1,8 +1,9 @@
 """Compares a bucket with its ledger, and queues a synthetic event for every difference.
 
 The bucket listing and the ledger rows are both sorted by key, so they're merged as streams, in constant memory. A
-synthetic event records the ETag and row revision that were seen. The ingester applies it only if the row is unchanged
-and the bucket confirms it. So the comparison needn't be exact, and notifications can keep arriving while it runs.
+synthetic event records the ETag and row revision that were seen. The ingester applies the event only if the row is
+unchanged and the bucket still matches the event. So the comparison needn't be exact, and notifications can keep
+arriving while the reconciliation runs.
 """
 
 from __future__ import annotations
@@ -48,8 +49,8 @@ class Difference:
     """An object about which the bucket and the ledger disagree.
 
     Attributes:
-        kind: ``new`` if the ledger lacks the object, ``changed`` if it has other content, or ``gone`` if only the
-            ledger has it.
+        kind: ``new`` if only the bucket has the object, ``changed`` if the ledger records different content, or
+            ``gone`` if only the ledger has the object.
     """
 
     kind: Literal["new", "changed", "gone"]
@@ -125,7 +126,10 @@ class LedgerReconciliation(Reconciliation):
     # --- Comparison -------------------------------------------------------------------------------------------------
 
     def _side_by_side(self, after: str) -> Iterator[tuple[str, ListedObject | None, LedgerRow | None]]:
-        """Yield each key in order with its listed object and its row, under the prefixes that send notifications."""
+        """Yield ``(key, listed object, ledger row)`` for each key after ``after``, in order.
+
+        Only keys that match the bucket's notification filters are included.
+        """
         for prefix in self._prefixes:
             if after.startswith(prefix):
                 yield from self._under(prefix, after)
@@ -235,7 +239,10 @@ class LedgerReconciliation(Reconciliation):
 
 
 def prefixes_of(filters: Sequence[KeyFilter]) -> list[str]:
-    """Return the filters' prefixes in byte order, without nested ones. With no filters, return the empty prefix."""
+    """Return the filters' prefixes in byte order, omitting any prefix that another one already covers.
+
+    If there are no filters, the only prefix is the empty string.
+    """
     prefixes: list[str] = []
     for prefix in sorted({key_filter.prefix for key_filter in filters} or {""}, key=str.encode):
         if not prefixes or not prefix.startswith(prefixes[-1]):

@@ -1,4 +1,4 @@
-"""Outgoing SQS messages, and received ones, parsed from Lambda events or from the SQS API."""
+"""Types for outgoing and received SQS messages. Received messages are parsed from Lambda events or the SQS API."""
 
 from __future__ import annotations
 
@@ -79,7 +79,7 @@ class SendResult:
 
     Attributes:
         sender_fault: Whether the message itself is at fault, so that a retry is pointless.
-        explanation: The service's error message. It can quote the message, so never log it unfiltered.
+        explanation: The service's error text. It can quote the content that was sent, so never log it unfiltered.
     """
 
     sqs_message_id: str | None = None
@@ -130,10 +130,16 @@ class MessageQueue(MessageSender, Protocol):
         """
 
     def delete_batch(self, queue_url: str, receipt_handles: Sequence[str]) -> list[str]:
-        """Delete messages, ten per call. Return the receipt handles that still failed after retries; never raise."""
+        """Delete messages, ten per request, and return the receipt handles that still failed after retries.
+
+        This method never raises an exception.
+        """
 
     def change_visibility(self, queue_url: str, changes: Sequence[VisibilityChange]) -> list[VisibilityChange]:
-        """Hide messages, ten per call. Return the changes that still failed after retries; never raise."""
+        """Change the visibility of messages, ten per request, and return the changes that still failed after retries.
+
+        This method never raises an exception.
+        """
 
 
 _SQS_ID: Final = re.compile("[!-~]{1,128}")
@@ -332,8 +338,8 @@ def _binary(encoded: object) -> bytes | None:
 def reason_attributes(attributes: Mapping[str, MessageAttribute]) -> list[str]:
     """Return the names of the attributes that say why a message was dead-lettered, newest first.
 
-    Publishers can use the attribute's former name for their own data, so that name counts only if its value has the
-    expected fields.
+    Earlier releases stored the reason under another attribute name, which publishers can also use for their own data.
+    That older name is included only if its value has the fields of a dead-letter reason.
     """
     names = [ATTRIBUTE_DEAD_LETTERED] if ATTRIBUTE_DEAD_LETTERED in attributes else []
     former = attributes.get(FORMER_ATTRIBUTE_DEAD_LETTERED)

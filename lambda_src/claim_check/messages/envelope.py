@@ -141,8 +141,8 @@ class QuotedClaim(Claim):
     """A claim that arrived serialized as a JSON string inside its event.
 
     Attributes:
-        quoted_sha256: The SHA-256 of that string. The fingerprint uses it, because 0.3 treated the string as the
-            payload.
+        quoted_sha256: The SHA-256 of the JSON string. The event's fingerprint uses this hash, because release 0.3
+            treated the string itself as the payload.
     """
 
     quoted_sha256: str
@@ -231,7 +231,10 @@ class UnverifiedClaim:
 
 
 class PinnedClaim(UnverifiedClaim):
-    """A claim for a ``load_from`` file. It counts as verified, because reads require its exact version or ETag."""
+    """A claim for a file that was uploaded to a ``load_from`` drop location.
+
+    The claim has no SHA-256 but counts as verified, because every read requires the file's exact version ID or ETag.
+    """
 
     __slots__ = ()
 
@@ -239,7 +242,10 @@ class PinnedClaim(UnverifiedClaim):
 
 
 class ComparedClaim(PinnedClaim):
-    """A claim for a file that is loaded once per name or content. It's compared by ETag, and its row never expires."""
+    """A claim for a ``load_from`` file whose drop location sets ``once_per`` to ``name`` or ``content``.
+
+    The inbox compares ETags to tell a duplicate upload from a conflict, and the file's inbox row never expires.
+    """
 
     __slots__ = ()
 
@@ -292,7 +298,10 @@ class Envelope:
 
     @property
     def fingerprint(self) -> str:
-        """The content, event type, and version, which the inbox compares to tell a duplicate from a conflict."""
+        """A string that identifies the payload's content, the event type, and the event version.
+
+        The inbox compares fingerprints to tell a duplicate from a conflict.
+        """
         payload = self.payload
         if isinstance(payload, ComparedClaim):
             return f"etag-{hashlib.sha256(str(payload.etag).encode()).hexdigest()[:32]}"
@@ -310,7 +319,7 @@ class Envelope:
 
     @property
     def deduplication_id(self) -> str:
-        """The 64-character FIFO deduplication ID. It's the same for a retry, but differs if the content differs."""
+        """The 64-character FIFO deduplication ID, which is the same for a retry but differs for different content."""
         return hashlib.sha256(f"{self.tenant_id}#{self.idempotency_key}#{self.fingerprint}".encode()).hexdigest()
 
     @property
@@ -367,7 +376,10 @@ def compression_of(payload: Payload) -> Compression | None:
 
 
 def header(envelope: Envelope) -> dict[str, Any]:
-    """Return all of an envelope's JSON fields except the payload. ``v`` is the version for an uncompressed payload."""
+    """Return all of an envelope's JSON fields except the payload.
+
+    The ``v`` field is always the envelope version for an uncompressed payload, even if this payload is compressed.
+    """
     document: dict[str, Any] = {
         "v": ENVELOPE_VERSION,
         "messageId": envelope.message_id,
@@ -449,7 +461,10 @@ def is_pinned_reference(fields: object) -> bool:
 
 
 def is_compressed_reference(fields: object) -> bool:
-    """Return whether a claim's fields describe a compressed payload, for use when there's no envelope version."""
+    """Return whether a claim's JSON fields describe a compressed payload.
+
+    Use this when there's no envelope version to indicate compression.
+    """
     return isinstance(fields, dict) and UNCOMPRESSED_LENGTH in fields and "contentLength" not in fields
 
 

@@ -224,7 +224,7 @@ class Event:
 
 
 def has_encoded_json(event: Event) -> bool:
-    """Return whether `Event.json` encoded the payload, in which case it's known to be JSON without parsing it."""
+    """Return whether `Event.json` encoded the payload. Such a payload is known to be JSON, and needn't be parsed."""
     return getattr(event, _ENCODED, None) is event.payload
 
 
@@ -235,7 +235,11 @@ def file_has_changed(event: Event) -> bool:
 
 
 def published_domain_ref(event: Event) -> Mapping[str, str | int]:
-    """Return the ``domain_ref`` to publish, marked if necessary so that it isn't mistaken for a webhook delivery."""
+    """Return the ``domain_ref`` to put in an event's envelope.
+
+    If the event's IDs happen to look like those of a webhook delivery, the result is an `OrdinaryDomainRef`, which
+    marks the event as an ordinary one.
+    """
     return getattr(event, _ORDINARY, None) or dict(event.domain_ref)
 
 

@@ -16,7 +16,10 @@ _SAMPLE_BYTES: Final = 64 * KIB
 
 
 def file_version(payload: object) -> tuple[int, ...] | None:
-    """Return a value that most writes change, or None if the payload isn't a regular file or a buffer."""
+    """Return a value that changes with most writes to a payload's file or buffer, for comparing later.
+
+    Return None if the payload isn't a regular file or a buffer.
+    """
     with suppress(OSError, ValueError):  # the file is missing or closed
         if type(payload) is io.BytesIO:
             content = payload.getvalue()  # doesn't copy the bytes

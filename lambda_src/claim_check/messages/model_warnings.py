@@ -1,4 +1,7 @@
-"""Warns about pydantic classes that are serialized in a surprising way, which can't change as programs rely on it."""
+"""Warns about pydantic classes that this library serializes in a surprising way.
+
+The serialization itself can't be changed, because existing programs rely on it.
+"""
 
 from __future__ import annotations
 
@@ -23,13 +26,13 @@ _STABLE_HASHES: Final = ("bool", "decimal", "float", "int", "uuid")
 
 
 def warn_of_sets(model: type) -> None:
-    """Warn if a model's JSON depends on the process's hash seed."""
+    """Warn if a model has a set field whose order in JSON differs between processes, because of hash randomization."""
     if field := _first_set_field(model):
         warn_caller(_UNORDERED.format(model=model.__name__, field=field))
 
 
 def warn_of_ignored_options(dataclass: type) -> None:
-    """Warn if pydantic would rename or leave out some of a dataclass's fields."""
+    """Warn if a pydantic dataclass has aliased or excluded fields, because this library ignores those options."""
     if names := _renamed_or_excluded(dataclass):
         warn_caller(_IGNORED_OPTIONS.format(model=dataclass.__name__, fields=", ".join(names)))
 
@@ -46,7 +49,10 @@ def _first_set_field(model: type) -> str | None:
 
 
 def _set_fields(schema: object, field: str) -> Iterator[str]:
-    """Yield the names of the fields that hold an unordered set, within the part of a core schema for ``field``."""
+    """Yield the names of the fields in a pydantic core schema that hold a set with no stable order.
+
+    ``field`` is the name of the field that ``schema`` belongs to.
+    """
     if isinstance(schema, list | tuple):
         for part in schema:
             yield from _set_fields(part, field)
@@ -63,7 +69,10 @@ def _set_fields(schema: object, field: str) -> Iterator[str]:
 
 
 def _has_own_serializer(schema: Mapping[str, Any]) -> bool:
-    """Return whether a schema has a custom serializer. Pydantic's built-in ones don't count, as they never sort."""
+    """Return whether a schema has a custom serializer.
+
+    Pydantic's built-in serializers don't count, because they never sort a set.
+    """
     function = schema.get("serialization", {}).get("function")
     function = getattr(function, "func", function)
     return function is not None and not str(getattr(function, "__module__", "")).startswith("pydantic.")

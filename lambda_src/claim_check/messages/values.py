@@ -23,10 +23,11 @@ _SHOWN_STEPS: Final = 8
 
 
 class UnsupportedValue(Exception):
-    """A value can't be stored. Neither ``problem`` nor ``fix`` contains the value.
+    """Raised for a value that can't be stored. The ``problem`` and ``fix`` texts never contain the value.
 
     Attributes:
-        steps: The keys and list indexes that lead to the value. Each enclosing container prepends its own.
+        steps: The keys and list indexes that lead to the value. As the error propagates, each enclosing container
+            prepends its key or index.
     """
 
     def __init__(self, problem: str, *, fix: str) -> None:

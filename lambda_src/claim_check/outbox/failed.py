@@ -45,10 +45,11 @@ class FailedRows:
         return (row for row in self.rows("PENDING") if row.due_at > now)
 
     def retry(self, key: str) -> Decided:
-        """Make a row due, so that the next sweep sends it. A failed row's attempt count is reset, but its age isn't.
+        """Make a row due, so that the next sweep sends it.
 
-        A FIFO row keeps its place in its group, or goes last if the group has continued without it. For a pending row,
-        this only ends the backoff: the row keeps its attempt count, and still waits for earlier rows in its group.
+        A failed row's attempt count is reset, but its age isn't. A FIFO row keeps its place in its group, or goes last
+        if the group has continued without it. For a pending row, a retry only ends the backoff: the row keeps its
+        attempt count, and still waits for earlier rows in its group.
 
         Raises:
             AccessDenied: S3 denied access to the payload.
@@ -85,7 +86,10 @@ class FailedRows:
         return "discarded" if self._store.replace_failed(discarded, self._runtime) else "not failed"
 
     def _row(self, key: str, *states: OutboxState) -> OutboxRow | Decided:
-        """Return the row if it belongs to this outbox and is in one of ``states``, or else the reason it's skipped."""
+        """Return the row with this key, or a string that says why the row is skipped.
+
+        A row is skipped unless it belongs to this outbox and is in one of ``states``.
+        """
         row = self._store.rows([key]).get(key)
         if row is not None and unknown_state_of(row):
             return "unknown state"

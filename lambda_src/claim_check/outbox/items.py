@@ -1,10 +1,11 @@
 """Stores outbox rows as DynamoDB items, and adds them to transactions.
 
-Order within a FIFO group comes from the group's own item: every transaction that stages for the group appends to its
-list, and DynamoDB serializes the transactions that write one item. Nothing has to be read for that.
+Each FIFO group has its own item, which lists the group's rows in order. Every transaction that stages a row for the
+group appends to that list, and DynamoDB serializes the transactions that write one item. So the order is established
+without any reads.
 
-With a counter instead of the list, a transaction would fail whenever another one got there first, and the handler would
-lose its work. The tradeoff is that DynamoDB's item size limits the list's length.
+With a counter instead of the list, a transaction would fail whenever another transaction incremented the counter first,
+and the handler would lose its work. The tradeoff is that DynamoDB's item size limits the list's length.
 """
 
 from __future__ import annotations
@@ -96,7 +97,7 @@ def outbox_group(item: Mapping[str, Any]) -> Group:
 
 
 class OutboxItems(ABC):
-    """The methods of `claim_check.outbox.rows.OutboxStore` that stage new rows and replace failed ones in DynamoDB.
+    """The DynamoDB implementation of the `claim_check.outbox.rows.OutboxStore` methods that stage and replace rows.
 
     Attributes:
         name: The table's name.
@@ -169,7 +170,10 @@ class OutboxItems(ABC):
             raise tx.refusal(refused)
 
     def replace_failed(self, row: OutboxRow, runtime: Runtime) -> bool:
-        """Replace a row if it's still failed. If it becomes pending, make sure that its FIFO group lists it."""
+        """Replace a row if it's still in the ``FAILED`` state, and return whether it was replaced.
+
+        If the new row is pending and belongs to a FIFO group, also make sure that the group's item lists the row.
+        """
         tx = self._replacing(row, runtime)
         if row.group_key is None or row.state != "PENDING":
             return self._commit(tx, runtime) is None
@@ -183,7 +187,7 @@ class OutboxItems(ABC):
         return self._commit(tx, runtime) is None
 
     def _reject_if_pending(self, row: OutboxRow, tx: Transaction) -> None:
-        """Raise if this transaction has already staged the row's key, as it would in PostgreSQL."""
+        """Raise an error if this transaction has already staged a row with the same key, as PostgreSQL would."""
         for write in tx.writes:
             if write.table == self.name and write.item is not None and write.item[PARTITION_KEY] == row.key:
                 raise staged_before(outbox_row(write.item), row.fingerprint)

@@ -24,7 +24,7 @@ _Answer = TypeVar("_Answer")
 
 
 class OutboxItemStore(Protocol):
-    """The requests that lease rows and groups, and record send results. All of them are idempotent."""
+    """The DynamoDB requests that lease rows and groups, and that record send results. Every request is idempotent."""
 
     def rows(self, keys: Sequence[str]) -> Mapping[str, OutboxRow]:
         """Read any number of rows by key, omitting those that don't exist."""
@@ -33,13 +33,16 @@ class OutboxItemStore(Protocol):
         """Yield the rows in a state. See `claim_check.outbox.rows.OutboxStore`."""
 
     def lease_row(self, key: str, *, owner: str, now: float, until: float) -> OutboxRow | None:
-        """Lease a row for a standard queue. Return None unless it's pending, due, and not leased by another relay."""
+        """Lease and return a row whose destination is a standard queue.
+
+        Return None if the row isn't pending, isn't due, or is leased by another relay.
+        """
 
     def lease_group(self, key: str, *, owner: str, now: float, until: float) -> Group | None:
-        """Lease a FIFO group. Return None if another relay holds it, or if it doesn't exist."""
+        """Lease and return a FIFO group. Return None if another relay holds the lease, or the group doesn't exist."""
 
     def settle_row(self, row: OutboxRow, *, owner: str | None) -> bool:
-        """Replace a pending row and end its lease. Return whether it was still pending and leased by ``owner``.
+        """Replace a pending row and end its lease, provided that ``owner`` holds the lease. Return True on success.
 
         Args:
             row: The new row. Repeating a write that has already taken effect counts as a success.
@@ -50,7 +53,10 @@ class OutboxItemStore(Protocol):
         """Replace the first row of a group and remove it from the group, if ``owner`` has the lease."""
 
     def drop_head(self, key: str, *, group: str, owner: str) -> bool:
-        """Remove a group's first entry if its row is missing, sent, or discarded, and ``owner`` holds the lease."""
+        """Remove a group's first entry if that entry's row is missing, sent, or discarded.
+
+        ``owner`` must hold the group's lease.
+        """
 
     def release_group(self, key: str, *, owner: str, emptied: bool, ttl: int) -> bool:
         """Release a group's lease, and return whether it was released.
@@ -110,7 +116,10 @@ class ItemLeases:
         return set(self._each({_name(row): partial(self._settle, row) for row in rows}))
 
     def release(self) -> None:
-        """Release the leased groups. Unsettled rows for standard queues are sent after their leases expire."""
+        """Release the leased FIFO groups.
+
+        A row for a standard queue isn't released. If its result wasn't recorded, it's sent after its lease expires.
+        """
         self._each({name: group.release for name, group in self._groups.items()})
 
     def retry(self, call: Callable[[], _Answer]) -> _Answer:
@@ -122,7 +131,7 @@ class ItemLeases:
         return WRITE_RETRY.call(call, self.run.runtime)
 
     def lease_group(self, key: str) -> Group | None:
-        """Lease a group or extend its lease. Return None if another relay holds it."""
+        """Lease a group or extend its lease. Return None if another relay holds the lease."""
         now = self.run.runtime.now()
         return self.retry(lambda: self.store.lease_group(key, owner=self.run.owner, now=now, until=self.run.until))
 
@@ -168,7 +177,7 @@ class ItemLeases:
         return row
 
     def _settle(self, row: OutboxRow) -> str | None:
-        """Record a row's result, and return its key if that succeeded."""
+        """Record the result of sending a row. Return the row's key if the result was recorded, or None if it wasn't."""
         if row.group_key is None:
             settled = self.retry(lambda: self.store.settle_row(row, owner=self.run.owner))
         else:
@@ -194,12 +203,12 @@ class ItemLeases:
 
 
 def _name(row: OutboxRow) -> str:
-    """Return the name of a row's lease: its group's key for FIFO, and otherwise its own key."""
+    """Return the name of a row's lease: the group's key for a row in a FIFO group, and otherwise the row's key."""
     return row.group_key or row.key
 
 
 class GroupLease:
-    """A leased FIFO group, which yields its rows in commit order and stops at one that can't be sent.
+    """A leased FIFO group, which yields its rows in commit order and stops at the first row that can't be sent.
 
     All methods raise `Unavailable` if the store doesn't respond.
     """
@@ -230,9 +239,10 @@ class GroupLease:
         return None
 
     def settle(self, row: OutboxRow) -> bool:
-        """Record the result for the group's first row, and return whether that succeeded.
+        """Record the result of sending the group's first row, and return whether the result was recorded.
 
-        The row is removed from the group if it was sent, or if it failed and the destination lets the group continue.
+        The row is removed from the group if it was sent. A failed row is removed only if its destination lets the group
+        continue after a failure.
         """
         store = self._leases.store
         owner = self._leases.run.owner
@@ -259,7 +269,10 @@ class GroupLease:
         return self._ahead.get(key)
 
     def _refilled(self) -> bool:
-        """Release an empty group, or reload it if rows were staged in the meantime. Return whether it has new rows."""
+        """Release a group that has run out of rows, or reload the group if rows were staged in the meantime.
+
+        Return whether the group has new rows.
+        """
         if self._end(emptied=True):
             self._ours = False
             return False

@@ -1,14 +1,14 @@
 """The relay, which publishes outbox rows at least once, and in order within each FIFO group.
 
-A relay leases each row before sending it. If it stalls until the lease expires, it may send a message that another
-relay has already sent. The copy has the same IDs and body, so SQS deduplication or the inbox drops it, and the stalled
-relay can't record a result (see `outbox.leases`).
+A relay leases each row before sending it. If a relay stalls until its lease expires, it may send a message that another
+relay has already sent. The duplicate has the same IDs and body, so SQS deduplication or the inbox drops it, and the
+stalled relay can't record a result (see `outbox.leases`).
 
-Rows are sent in rounds. A round has at most one row from each FIFO group, and is recorded before the next one starts,
-so its calls can run in parallel without reordering a group.
+Rows are sent in rounds. A round has at most one row from each FIFO group, and its results are recorded before the next
+round starts. So a round's requests can run in parallel without reordering a group.
 
-A failed stream record blocks its whole shard. When the queue rejects a message, the relay therefore leaves it for the
-sweep, and fails the record only if the table doesn't respond.
+A failed DynamoDB stream record blocks its whole shard. So when the queue rejects a message, the relay leaves the row
+for the sweep. The relay reports a stream record as failed only if the table doesn't respond.
 """
 
 from __future__ import annotations
@@ -56,7 +56,8 @@ class Relayed:
 
     Attributes:
         failed: The requested keys that must be retried because the table didn't respond.
-        pending: The number of rows that were waiting when the run began, as far as the run got to count them.
+        pending: The number of rows that were waiting when the run began. It's too low if the run ended before it had
+            counted them all.
     """
 
     sent: int
@@ -177,7 +178,10 @@ class Relay:
         return [_Call(queue_url, [rows[item.index] for item in call]) for call in packed]
 
     def _unsendable(self, row: OutboxRow, run: Run) -> tuple[str, str] | None:
-        """Return an error code and a message that is safe to log if the row must not be sent, or else None."""
+        """Return the reason that a row must not be sent, as an error code and a text that is safe to log.
+
+        Return None if the row can be sent.
+        """
         age = self.runtime.now() - row.staged_at
         limit = self._settings.before_send_seconds
         can_be_retried = age <= retry_limit(self._settings)
@@ -191,8 +195,8 @@ class Relay:
     def _is_retried(self, row: OutboxRow, run: Run) -> bool:
         """Return whether an operator has retried this overdue row, or the row that blocked its FIFO group.
 
-        The relay marks overdue rows as failed, so a row that became pending after its time limit must have been
-        retried.
+        A row is overdue once it's older than ``before_send``. The relay marks overdue rows as failed, so a row that
+        became pending after that limit must have been retried.
         """
         group = row.group_key or row.key
         if row.last_code is not None and row.updated_at - row.staged_at > self._settings.before_send_seconds:

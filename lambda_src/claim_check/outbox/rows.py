@@ -94,19 +94,19 @@ class OutboxRow:
 
     @property
     def ordered(self) -> bool:
-        """Whether the destination is a FIFO queue, the only kind whose rows have deduplication IDs."""
+        """Whether the destination is a FIFO queue. Only rows for FIFO queues have a deduplication ID."""
         return self.deduplication_id is not None
 
     @property
     def group_key(self) -> str | None:
-        """The key of the item that records the group's order, or None for a standard queue."""
+        """The key of the item that records the order of this row's FIFO group, or None for a standard queue."""
         if not self.ordered or self.group_id is None:
             return None
         return tables.outbox_group_key(destination=self.destination, group_id=self.group_id)
 
     @property
     def place(self) -> str:
-        """The name under which the group's item lists this row."""
+        """The string that stands for this row in its FIFO group's list of pending rows."""
         return self.key.partition("#")[2]
 
     @property
@@ -205,7 +205,10 @@ class SharingStore(Protocol):
     """A `JoiningStore` that lets a library such as SQLAlchemy write in a handler's transaction."""
 
     def is_part_of(self, joined: Any, transaction: object) -> bool:
-        """Return whether ``joined``, a result of `JoiningStore.join`, writes in the given handler transaction."""
+        """Return whether writes through ``joined`` are part of the given handler transaction.
+
+        ``joined`` is an object that `JoiningStore.join` returned.
+        """
 
 
 @runtime_checkable
@@ -222,7 +225,7 @@ class JoiningStore(Protocol):
 
 @runtime_checkable
 class AsyncStagingStore(Protocol):
-    """A store that can also stage on asynchronous connections. Each method mirrors a synchronous one."""
+    """A store that can also stage rows on asynchronous connections. Each method mirrors a synchronous method."""
 
     async def join_async(self, tx: object) -> object:
         """Validate an asynchronous transaction, as `JoiningStore.join` does."""
@@ -260,7 +263,7 @@ class Run:
     retried_groups: set[str] = field(default_factory=set)
 
     def leaves_group(self, row: OutboxRow) -> bool:
-        """Return whether a settled row leaves its FIFO group, so that the next row can be sent."""
+        """Return whether a row leaves its FIFO group after a send attempt, so that the next row can be sent."""
         if row.state != "FAILED":
             return row.state != "PENDING"
         destination = self.settings.destinations.get(row.destination)
@@ -292,7 +295,7 @@ class Leases(Protocol):
         """
 
     def release(self) -> None:
-        """Release the leases on rows that weren't settled."""
+        """Release the leases on the rows whose results weren't stored with `settle`."""
 
 
 class OutboxStore(StagingStore, Protocol):
@@ -305,7 +308,7 @@ class OutboxStore(StagingStore, Protocol):
     shared: bool
 
     def replace_failed(self, row: OutboxRow, runtime: Runtime) -> bool:
-        """Replace a row if it's still failed, and return whether it was replaced.
+        """Replace a row if it's still in the ``FAILED`` state, and return whether it was replaced.
 
         A row that becomes pending keeps its place in its group, or goes last if the group has continued without it.
         """
@@ -313,7 +316,8 @@ class OutboxStore(StagingStore, Protocol):
     def end_backoff(self, key: str, *, now: float) -> bool:
         """Make a pending row due now, and return whether it was still backing off.
 
-        Only the time changes, so the row keeps its place in its group, and a relay keeps its lease.
+        Only the due time changes. The row keeps its place in its group, and a relay that has leased the row keeps the
+        lease.
         """
 
     def open_rows(self, state: OutboxState, destinations: Collection[str] | None = None) -> Iterator[OutboxRow]:
@@ -332,17 +336,23 @@ class OutboxStore(StagingStore, Protocol):
         """Yield all of a tenant's rows, in no particular order. In DynamoDB, this scans the whole table."""
 
     def delete(self, key: str) -> None:
-        """Delete a row. If it was not sent, its group continues without it."""
+        """Delete a row. If the row hadn't been sent, its FIFO group continues without it."""
 
     def leases(self, run: Run) -> Leases:
         """Start a relay run, and return the object that manages its leases."""
 
     def wait(self, seconds: float) -> bool:
-        """Wait up to ``seconds`` for new rows. Return False immediately if a stream reports them instead."""
+        """Wait up to ``seconds`` for new rows.
+
+        If the store reports new rows through a DynamoDB stream, return False immediately instead of waiting.
+        """
 
 
 def retry_limit(settings: RelaySettings) -> int:
-    """Return the maximum age for retrying a row, in seconds. The payload must outlast one pass through the queues."""
+    """Return the maximum age at which a row can be retried, in seconds.
+
+    An older row's payload could expire before the message has made one pass through the queues.
+    """
     return settings.before_send_seconds + settings.late_seconds
 
 

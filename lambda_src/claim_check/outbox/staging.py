@@ -116,14 +116,14 @@ class Outbox:
 
         Raises:
             AlreadyStaged: This event and the writes that went with it were already committed, so there's nothing left
-                to do. If a handler doesn't catch this, its message is dead-lettered, unless the handler writes
-                nothing else. It's not raised when ``claim-check inbox rerun`` repeats a completed event.
+                to do. If a handler doesn't catch this error, the handler's message is dead-lettered, unless the handler
+                writes nothing else. The error isn't raised when ``claim-check inbox rerun`` repeats a completed event.
             Conflict: An event with the same ID but different content was already committed.
             InvalidEvent: The event is invalid, or ``tx`` has no open transaction. Nothing was written.
             PublishError: The upload failed, or its outcome is unknown. It's safe to retry.
             TransactionLimit: The outbox row doesn't fit in the transaction.
-            Unavailable: The outbox table didn't respond. If you catch this, or an outage of S3, a transaction of this
-                library commits only if you stage the event again.
+            Unavailable: The outbox table didn't respond. If you catch this error or one from an S3 outage, stage the
+                event again. Otherwise, a transaction that this library manages won't commit.
         """
         name = self._destination(destination)
         joined = tx if self._join is None else self._join(tx)
@@ -218,7 +218,7 @@ class Outbox:
     # --- Staging ----------------------------------------------------------------------------------------------------
 
     def _handlers_transaction(self, joined: object) -> object | None:
-        """Return the running handler's transaction, if ``joined`` is a connection or session inside it."""
+        """Return the running handler's transaction if ``joined`` is a connection or session within it, or else None."""
         duplicates = current_duplicates.get()
         if duplicates is None or self._is_part_of is None or not self._is_part_of(joined, duplicates.transaction):
             return None
@@ -242,7 +242,11 @@ class Outbox:
         return _staged(present or row, prepared), is_new
 
     def _add(self, row: OutboxRow, tx: object, *, allows_duplicate: bool) -> bool:
-        """Add a row. Return False if it's an allowed duplicate of one in this transaction or one just committed."""
+        """Add a row to a transaction, and return whether it was added.
+
+        If the same event is already staged in this transaction or was just committed, raise `AlreadyStaged`. With
+        ``allows_duplicate``, return False instead.
+        """
         try:
             self._store.stage(row, tx)
         except AlreadyStaged:
@@ -300,7 +304,10 @@ class Outbox:
 
 
 class _SameEvent:
-    """Identifies an event without an ID. It keeps the event alive, because Python reuses the `id` of a freed object."""
+    """A hashable key for an event that has no ID, based on the identity of the `Event` object.
+
+    The key keeps a reference to the event, because Python reuses the `id` of a freed object.
+    """
 
     def __init__(self, event: Event) -> None:
         self._event = event

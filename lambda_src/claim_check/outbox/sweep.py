@@ -119,7 +119,10 @@ class Sweep:
     """Publishes all rows that are due, oldest first within each index shard, and measures the outbox's lag."""
 
     def __init__(self, relay: Relay, *, alive: Callable[[], object] | None = None) -> None:
-        """Create a sweep. ``alive`` is called whenever the table has responded, such as to touch a health file."""
+        """Create a sweep.
+
+        ``alive`` is called whenever the table has responded. For example, it can touch a file for a health check.
+        """
         self.relay = relay
         self._runtime = relay.runtime
         self._alive = alive or (lambda: None)

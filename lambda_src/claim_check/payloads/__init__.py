@@ -1,4 +1,7 @@
-"""Stores payloads in S3 with conditional, checksummed writes and verified reads. `PayloadStore` works standalone."""
+"""Stores payloads in S3 with conditional, checksummed writes and verified reads.
+
+`PayloadStore` offers this storage on its own, without a queue or a table.
+"""
 
 from __future__ import annotations
 

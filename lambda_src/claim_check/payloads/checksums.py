@@ -99,7 +99,10 @@ class _ReflectedCrc:
 
 
 class _Fold:
-    """Lookup tables that apply ``advance`` a fixed number of times, one for each input and output byte position."""
+    """Lookup tables that apply the CRC's ``advance`` step a fixed number of times. See `_ReflectedCrc`.
+
+    There is one table for each pair of an input byte position and an output byte position.
+    """
 
     def __init__(self, size: int, columns: Sequence[int]) -> None:
         self._tables: list[list[bytes]] = []
@@ -140,7 +143,10 @@ def _single(polynomial: int) -> Sequence[int]:
 
 @cache
 def _columns(polynomial: int, size: int, words: int) -> Sequence[int]:
-    """Return the matrix that applies ``advance`` ``words`` times (a power of two), as one column for each bit."""
+    """Return the bit matrix that applies the CRC's ``advance`` step ``words`` times, as one column for each bit.
+
+    ``words`` must be a power of two.
+    """
     if words == 1:
         single = _single(polynomial)
         columns = []

@@ -1,7 +1,7 @@
 """Compresses a payload before it is written.
 
-S3 needs a body's length and checksum before the upload starts, so the result goes to a temporary file unless it's
-small. Memory use doesn't depend on the payload's size.
+S3 needs a body's length and checksum before the upload starts, so the whole payload is compressed first. The result
+goes to a temporary file unless it's small, so memory use doesn't depend on the payload's size.
 """
 
 from __future__ import annotations
@@ -72,7 +72,7 @@ def _may_shrink(source: PayloadSource) -> bool:
 
 
 def _compress(source: PayloadSource, file: IO[bytes]) -> bool:
-    """Write the payload to a file as gzip. Return False as soon as the result is too large to be worth it."""
+    """Write the payload to a file as gzip. Stop and return False as soon as compression saves too little space."""
     compressor = zlib.compressobj(_LEVEL, wbits=GZIP_WINDOW_BITS)
     max_bytes = MAX_COMPRESSED_SHARE * source.content_length
     for piece in _unchanged_pieces(source):
@@ -84,7 +84,10 @@ def _compress(source: PayloadSource, file: IO[bytes]) -> bool:
 
 
 def _unchanged_pieces(source: PayloadSource) -> Iterator[bytes]:
-    """Yield a payload's chunks, and raise if its file has changed. S3 can't tell, as it sees only compressed bytes."""
+    """Yield a payload's chunks, and raise an error if its file has changed since it was hashed.
+
+    S3 can't detect such a change, because S3 sees only the compressed bytes.
+    """
     is_file = source.section is not None
     length = source.content_length
     digest = hashlib.sha256()

@@ -1,12 +1,14 @@
 """Reads payloads that are stored compressed.
 
-The object's metadata determines whether it's decompressed, so a claim that an application rebuilt from the bucket, key,
-length, and SHA-256 still works. `Download` compares the result with the claim, and reads no more than the claimed
-length. Other producers' objects have no such metadata, so for them the claim decides.
+The object's metadata, rather than the claim, determines whether the object is decompressed. So a claim still works if
+an application rebuilt it from only the bucket, key, length, and SHA-256. `Download` compares the result with the claim,
+and reads no more than the claimed length. Objects from other producers have no such metadata, so the claim's
+``compression`` field determines whether they're decompressed.
 
-Using the metadata also matters because a retry with a different compression setting reuses the existing object. A
-compressed claim has ``uncompressedLength`` instead of ``contentLength``, which makes earlier releases reject it rather
-than misread it.
+Using the metadata also matters because a retry with a different compression setting reuses the existing object.
+
+The claim of a compressed payload has ``uncompressedLength`` instead of ``contentLength``, so that earlier releases
+reject the claim rather than misread it.
 """
 
 from __future__ import annotations
@@ -37,7 +39,10 @@ _INPUT_BYTES: Final = 64 * KIB
 
 
 def is_compressed(stored: StoredObject) -> bool:
-    """Return whether an object is marked as compressed and is smaller than its payload, as the format requires."""
+    """Return whether an object holds a compressed payload.
+
+    The object's metadata must say so, and the object must be smaller than the uncompressed payload.
+    """
     return payload_length(stored) != stored.content_length
 
 
@@ -52,7 +57,11 @@ def payload_length(stored: StoredObject) -> int:
 
 
 def payload_sha256(stored: StoredObject) -> str | None:
-    """Return the payload's SHA-256 from its object's headers, or None if S3 has no checksum to back it up."""
+    """Return the uncompressed payload's SHA-256 from the object's headers, or None if S3 has no SHA-256 checksum.
+
+    For a compressed object, the hash comes from the metadata. That hash is used only if the metadata also has the hash
+    of the compressed bytes, and S3's own checksum matches it.
+    """
     if is_compressed(stored) and stored.sha256 and stored.sha256 == stored.metadata.get(METADATA_COMPRESSED_SHA256):
         return stored.metadata.get(METADATA_SHA256)
     return stored.sha256
@@ -64,7 +73,10 @@ def holds_compressed(stored: StoredObject, claimed_length: int) -> bool:
 
 
 def is_senders_gzip(stored: StoredObject, claim: object) -> bool:
-    """Return whether an object is another producer's gzip, whose headers give neither the payload's size nor hash."""
+    """Return whether an object is a gzip file that another producer wrote.
+
+    The headers of such an object give neither the size nor the hash of the uncompressed payload.
+    """
     if not isinstance(claim, Claim) or claim.compression != GZIP or METADATA_SHA256 in stored.metadata:
         return False
     return stored.content_length != claim.content_length

@@ -21,13 +21,13 @@ CHUNK_BYTES: Final = 1024 * 1024
 class Download:
     """Reads a body from start to end. The final read raises an error if the content doesn't match the claim.
 
-    A download can restart with a new request. The new bytes are then compared with those returned earlier, so that
-    `verified` covers every byte that was ever returned.
+    A download can restart from the beginning with a new request, which begins a new *pass*. The new bytes are then
+    compared with the bytes returned earlier, so that `verified` covers every byte that was ever returned.
 
     Attributes:
         length: The payload's size in bytes.
         position: The number of bytes read in the current pass.
-        verified: Whether this pass is complete, and the length and SHA-256 (or S3's checksum) matched.
+        verified: Whether the current pass is complete, and the length and SHA-256 (or S3's checksum) matched.
         sha256: The content's SHA-256 in hexadecimal, or None until a pass is complete.
     """
 

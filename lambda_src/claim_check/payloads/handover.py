@@ -1,13 +1,13 @@
 """Coordinates reads of a caller's files, so that each event gets the content that the caller intended.
 
-A checksum proves that the consumer gets what the producer read. This rule makes sure that the producer reads what the
-caller meant: **a payload is the content that its file had when the event was handed over.** An event is handed over
-when it's passed to the library, or when a generator yields it. Three things could break the rule:
+A checksum proves that the consumer gets what the producer read. To make sure that the producer reads what the caller
+meant, this module enforces a rule: **a payload is the content that its file had when the event was handed over.** An
+event is handed over when it's passed to the library, or when a generator yields it. Three things could break the rule:
 
-- Other events move the file, because they share it or the archive underneath it. `borrowed` makes them take turns,
-  and restores the position for the next one.
-- A generator continues, and reuses the file. `Handover` secures each payload before the generator resumes.
-- A stream has been read before, or is cut off. `claim_check.payloads.streams` rejects it.
+- Reading another event changes the file's position, because both events share the file or its archive. `borrowed`
+  makes the events take turns, and restores the position after each turn.
+- A generator continues, and reuses the file. `Handover` captures each payload before the generator resumes.
+- A stream has been read before, or is cut off. `claim_check.payloads.streams` rejects such a stream.
 """
 
 from __future__ import annotations
@@ -101,8 +101,8 @@ class Handover:
     def take(self, payload: bytes | Path | BinaryIO) -> bytes | Section | WatchedFile:
         """Capture one payload, so that later changes to its file can't go unnoticed.
 
-        A file on disk is watched for changes instead of copied. Its writer may flush it only after the yield, and
-        watched files of any size can be uploaded concurrently.
+        A file on disk is watched for changes instead of copied, for two reasons. The generator may not flush the file
+        until after the yield, and watched files of any size can be uploaded concurrently.
         """
         if isinstance(payload, bytes):
             self.held_bytes += len(payload)
@@ -142,7 +142,7 @@ class Handover:
 
 
 def _path_of_reader(file: object) -> Path | None:
-    """Return the path of a file that came from ``open(path, "rb")``, if it's still there."""
+    """Return the path of a file object from ``open(path, "rb")``, if the path still refers to that file."""
     if type(file) is io.BufferedReader:
         file = file.raw
     if type(file) is not io.FileIO or file.writable() or isinstance(file.name, int):
@@ -218,7 +218,10 @@ def explaining_errors(payload: object, *, retry: str = "publish it again") -> It
 
 
 def failure_of(error: Exception) -> ClaimCheckError:
-    """Return the error to report for one event. A caller's file may raise anything, and must not end a batch."""
+    """Convert any exception to the error that is reported for one event of a batch.
+
+    Reading a caller's file can raise any exception, which must not stop the rest of the batch.
+    """
     if isinstance(error, ClaimCheckError):
         return error
     failure = PublishError(

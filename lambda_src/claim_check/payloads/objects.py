@@ -67,7 +67,10 @@ class ObjectExists(Exception):
 
 
 class WriteConflict(Exception):
-    """A conditional write raced with another write to the key (HTTP 409 from S3). Nothing was written, so retry it."""
+    """A conditional write raced with another write to the key (HTTP 409 from S3).
+
+    Nothing was written, so the write can be retried.
+    """
 
 
 class UploadUnconfirmed(PublishError):
@@ -75,7 +78,10 @@ class UploadUnconfirmed(PublishError):
 
 
 class UploadGone(Exception):
-    """A multipart upload no longer exists. It was aborted, or completed by a request whose response may be lost."""
+    """A multipart upload no longer exists.
+
+    The upload was aborted, or it was already completed, perhaps by a request whose response was lost.
+    """
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -88,9 +94,11 @@ class UploadedPart:
 
 
 class ObjectReader(Protocol):
-    """Reads objects. Each method makes one request, but a body may make more to resume or to read ahead.
+    """Reads S3 objects.
 
-    Both methods raise `AccessDenied` if S3 denies access, and `Unavailable` if it throttles, fails, or doesn't respond.
+    Each method makes one request. A returned body may make more requests, to resume a broken read or to read ahead.
+
+    Both methods raise `AccessDenied` if S3 denies access, and `Unavailable` if S3 throttles, fails, or doesn't respond.
     """
 
     def head(

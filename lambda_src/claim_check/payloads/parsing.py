@@ -100,7 +100,10 @@ def read_model(payload: Payload, model: type[_Model]) -> _Model:
 
 
 def _read(payload: Payload, factors: tuple[int, int], memory_of: Callable[[bytes], int]) -> bytes:
-    """Reserve memory for the worst case, read the payload, and release the excess. Releasing can't deadlock."""
+    """Reserve memory for the worst case, read the payload, and then release the memory that isn't needed.
+
+    Reserving too much at first is safe, because shrinking a reservation can't deadlock.
+    """
     if payload.length <= SMALL_PAYLOAD_BYTES:
         return payload.read_from(0)
     least, most = factors
@@ -114,7 +117,10 @@ def _read(payload: Payload, factors: tuple[int, int], memory_of: Callable[[bytes
 
 
 def _text_memory(content: bytes) -> int:
-    """Estimate the memory for the bytes and their string, which Python copies when it meets a wider character."""
+    """Estimate the memory needed to hold the bytes and decode them to a string.
+
+    Non-ASCII text needs more, because Python copies the partly decoded string when it meets a wider character.
+    """
     if content.isascii():
         return 2 * len(content)
     if _ASTRAL.search(content):
@@ -123,7 +129,10 @@ def _text_memory(content: bytes) -> int:
 
 
 def _json_memory(content: bytes) -> int:
-    """Estimate the memory for parsing JSON: about ten times its size for records, and twice for long strings."""
+    """Estimate the memory needed to parse JSON.
+
+    Records need about ten times the size of the JSON text, and long strings need about twice the size.
+    """
     dicts = content.count(b"{")
     lists = content.count(b"[")
     values = content.count(b",")
@@ -141,7 +150,7 @@ def _model_memory(content: bytes) -> int:
 
 
 def _json_text(content: bytes, content_type: str) -> str:
-    """Decode JSON as Unicode, and use the declared charset only if that fails."""
+    """Decode a JSON payload as UTF-8, UTF-16, or UTF-32. Only if that fails, use the declared charset."""
     try:
         return text.decode(content, text.Decoding(json.detect_encoding(content), "surrogatepass"))
     except InvalidEncoding:
@@ -172,7 +181,10 @@ def exact_number(digits: str) -> float | Decimal:
 
 
 def _describe(error: ValidationError, adapter: TypeAdapter[Any]) -> str:
-    """List the invalid fields with their pydantic error types. Pydantic's own messages can quote values."""
+    """List the invalid fields with their pydantic error types.
+
+    Pydantic's own error messages are left out, because they can quote values from the payload.
+    """
     problems = error.errors(include_url=False, include_input=False, include_context=False)
     if problems[0]["type"] == "json_invalid" and not problems[0]["loc"]:
         return f"payload: {problems[0]['msg']}"  # the cause, the line and the column

@@ -3,8 +3,8 @@
 Sequential reads come from the download. Any other read first copies the payload to a temporary file.
 
 Sequential reads have to work for payloads larger than the disk. The first MiB stays in memory for readers that inspect
-a header. Beyond that, seeking back to the start makes a new request, which must return the same bytes as the first, or
-a good response could mask a bad one.
+a header. If a reader has gone past the first MiB, seeking back to the start makes a new request. The new response must
+have the same bytes as the first, because otherwise a good response could hide that a corrupt one was already read.
 """
 
 from __future__ import annotations
@@ -65,7 +65,7 @@ class Payload:
 
     @property
     def verified(self) -> bool:
-        """Whether the payload, and every byte that was read of it, matches its claim."""
+        """Whether the whole payload matches its claim, including every byte that was returned to a reader."""
         return self._download.verified
 
     @property
@@ -113,7 +113,10 @@ class Payload:
             self._room.check(Amount(memory=size))
 
     def reserve_memory(self, size: int, *, for_now: bool = False) -> None:
-        """Reserve ``size`` bytes of memory, waiting if necessary. With ``for_now``, the next call can release them."""
+        """Reserve ``size`` bytes of memory, waiting if necessary.
+
+        With ``for_now``, the reservation is provisional, so the next call can reduce it.
+        """
         with self._reading():
             need = self._held.at_least(Amount(memory=size))
             self._hold(need)
@@ -254,8 +257,9 @@ class Payload:
 def verified(payload: Payload | None, *, last_attempt: bool = False) -> Iterator[None]:
     """Verify the unread rest of a payload when the block exits, and then close the payload.
 
-    If a read failed, its error replaces the block's. If the block raises a permanent error, or an unexpected one in the
-    last attempt, the rest of the payload is verified first, since corrupt content may be the cause.
+    If a read of the payload failed, the read's error is raised instead of the block's error. If the block raises a
+    permanent error, or raises an unexpected error in the message's last attempt, the rest of the payload is verified
+    first, since corrupt content may be the cause.
     """
     if payload is None:
         yield
@@ -277,7 +281,7 @@ def verified(payload: Payload | None, *, last_attempt: bool = False) -> Iterator
 
 
 def _read_file_at(file: IO[bytes], position: int, size: int) -> bytes:
-    """Read without using the file's offset, which forked processes share."""
+    """Read from a position without using the file's own offset, because forked processes share that offset."""
     if hasattr(os, "pread"):
         return os.pread(file.fileno(), size, position)
     file.seek(position)  # Windows has neither pread nor fork

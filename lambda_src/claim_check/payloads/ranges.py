@@ -23,7 +23,10 @@ MAX_RANGES: Final = MAX_READ_AHEAD_BYTES // RANGE_BYTES
 
 
 class ReadAhead:
-    """The memory budget for prefetching ranges. All of a store's streams share it, and one uses it at a time."""
+    """The memory budget for prefetching byte ranges.
+
+    All streams of one object store share the budget, and only one stream can use it at a time.
+    """
 
     def __init__(self, memory_bytes: int = MAX_READ_AHEAD_BYTES) -> None:
         self.ranges = max(0, min(MAX_RANGES, memory_bytes // RANGE_BYTES))
@@ -41,7 +44,10 @@ class ReadAhead:
 
 
 class _Ranges:
-    """A `ByteStream` that prefetches ranges. The first range is read from the already open whole-object request."""
+    """A `ByteStream` that prefetches byte ranges.
+
+    The first range comes from the request for the whole object, which is already open.
+    """
 
     def __init__(
         self,
@@ -94,7 +100,7 @@ class _Ranges:
         return bytes(piece[:size])
 
     def close(self) -> None:
-        """Stop reading; each thread ends after its current piece."""
+        """Stop reading. Each prefetching thread ends after the chunk that it's currently reading."""
         if self._after_fork is not None:
             self._after_fork.close()
         if self._closed.acquire(blocking=False) and self._process == os.getpid():

@@ -20,10 +20,16 @@ _CAREFUL_READ_BYTES: Final = 16 * KIB
 
 
 class ResumingStream:
-    """A `ByteStream` over a byte range that reconnects after a failure. A forked process makes its own request."""
+    """A `ByteStream` over a byte range that reconnects after a failure.
+
+    In a forked process, the stream makes a new request instead of sharing the parent's connection.
+    """
 
     def __init__(self, body: ByteStream, first: int, last: int, open_range: Callable[[int, int], ByteStream]) -> None:
-        """Wrap ``body``, which has the bytes from ``first`` to ``last``. ``open_range`` must read the same version."""
+        """Wrap ``body``, which has the object's bytes from offset ``first`` to offset ``last``.
+
+        ``open_range`` is called to reconnect, and must read the same version of the object as ``body``.
+        """
         self._body = body
         self._position = first
         self._last = last

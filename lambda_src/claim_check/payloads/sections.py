@@ -1,4 +1,7 @@
-"""Presents a byte range of a file as a seekable file, so that a payload or a part can be uploaded and retried."""
+"""Presents a byte range of a file as a seekable file, for uploading a payload or one part of a multipart upload.
+
+Seeking allows a failed upload request to be retried.
+"""
 
 from __future__ import annotations
 
@@ -89,7 +92,10 @@ class Section(io.RawIOBase):
         return self._file.random_access
 
     def report(self, on_sent: Callable[[int], object]) -> None:
-        """Call ``on_sent`` after each later read, with the total bytes read from this section and its parts."""
+        """Register a progress callback, which is called after each read.
+
+        ``on_sent`` receives the total bytes read from this section and from the sections for its parts.
+        """
         self._reported = 0
         self._file.on_sent = on_sent
 

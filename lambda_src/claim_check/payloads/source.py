@@ -1,8 +1,9 @@
 """Opens an event's bytes, path, or file, and provides its length, its SHA-256, and a body that can be resent.
 
 A file is hashed in one streaming pass and then sent from the same open handle, so memory use doesn't depend on its
-size. If the file changes in between, S3's own SHA-256 check fails. The same pass also hashes the parts for a multipart
-upload, so the content is read only twice in all. `handover` decides when a caller's file may be read.
+size. If the file changes in between, S3's own SHA-256 check fails. The hashing pass also hashes the parts for a
+multipart upload, so the content is read only twice in all. The `handover` module decides when a caller's file may be
+read.
 """
 
 from __future__ import annotations
@@ -70,7 +71,10 @@ class PayloadSource:
         return self.section is not None and self.section.random_access
 
     def read(self) -> bytes:
-        """Return the whole payload. A small one comes from the copy that was hashed, so it always matches its hash."""
+        """Return the whole payload.
+
+        A small payload comes from the in-memory copy that was hashed, so the result always matches the hash.
+        """
         if self.content is None and self.section is not None:
             return self.section.content()
         if self.on_progress is not None and self.content:
@@ -78,7 +82,10 @@ class PayloadSource:
         return self.content or b""
 
     def read_at(self, position: int, size: int) -> bytes:
-        """Read up to ``size`` bytes from an offset before the end, without reporting upload progress."""
+        """Read up to ``size`` bytes from ``position``, without reporting upload progress.
+
+        ``position`` must be before the payload's end.
+        """
         if self.section is None:
             return (self.content or b"")[position : position + size]
         return self.section.read_at(position, size)
@@ -169,7 +176,7 @@ def json_text(source: PayloadSource, content_type: str, limit: int, *, is_json: 
 
 
 def _skip(_: str) -> None:
-    """Skip converting a number. One with 10,000 digits is valid JSON, but Python would reject it."""
+    """Leave a JSON number unconverted. A number with 10,000 digits is valid JSON, but Python would reject it."""
 
 
 def _refuse(name: str) -> NoReturn:

@@ -1,7 +1,7 @@
 """Copies a caller's stream, which can be read only once, to a temporary file.
 
-A stream that was read before, or whose connection broke, ends just like a complete one. So this module remembers which
-streams the library has read, and checks a download against its announced length.
+If a stream was already read, or its connection broke, it reaches EOF just as a complete stream does. So this module
+remembers which streams the library has read, and checks a download against its announced length.
 """
 
 from __future__ import annotations
@@ -98,7 +98,10 @@ def already_at_end(size: int, *, fix: str) -> InvalidEvent:
 
 @contextmanager
 def _read_to_its_end(stream: BinaryIO, history: _History, *, fix: str) -> Iterator[None]:
-    """Reject a stream whose last copy failed, unless its owner has rewound it, and record if this copy fails."""
+    """Guard a block that copies a stream, and record in ``history`` if the copy fails.
+
+    If an earlier copy of the stream failed, raise `InvalidEvent`, unless the caller has since rewound the stream.
+    """
     if history.abandoned_at is not None and not _is_before(stream, history.abandoned_at):
         raise InvalidEvent(
             "payload",
@@ -120,7 +123,10 @@ def _is_before(stream: BinaryIO, position: int) -> bool:
 
 
 def _origin(stream: BinaryIO) -> BinaryIO:
-    """Return the stream inside a wrapper. A retry may put a new wrapper, such as `gzip.open`, around the same one."""
+    """Return the stream inside a wrapper such as `gzip.open`, or the stream itself if it isn't a wrapper.
+
+    The inner stream is the one to track, because a retry may put a new wrapper around the same inner stream.
+    """
     inner = wrapped_file(stream)
     return stream if inner is None else inner
 
@@ -136,7 +142,10 @@ def _history_of(stream: BinaryIO) -> _History:
 
 
 def _pin(stream: BinaryIO) -> None:
-    """Keep a stream alive, and release those that their owners have dropped, along with their files and buffers."""
+    """Keep a reference to a stream, so that its `id` isn't reused while its history is on record.
+
+    Also release the pinned streams that nothing else refers to, which frees their files and buffers.
+    """
     with _PINNING.get():
         for key in list(_pinned):
             if sys.getrefcount(_pinned[key]) <= _OWN_REFERENCES or len(_pinned) >= _MAX_PINNED:
@@ -153,7 +162,10 @@ def _position(stream: BinaryIO) -> int | None:
 
 
 def _finished_download_size(stream: BinaryIO) -> int:
-    """Return the size of a fully read download, or 0 for any other stream. `http.client` reports no position."""
+    """Return the size of an `http.client` response that has been fully read, or 0 for any other stream.
+
+    The size comes from the Content-Length header, because `http.client` doesn't report a position.
+    """
     from http.client import HTTPResponse  # slow to import, and most payloads aren't streams
 
     if not isinstance(stream, HTTPResponse) or getattr(stream, "length", None) != 0:

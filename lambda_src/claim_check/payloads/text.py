@@ -108,7 +108,11 @@ def declared_decoding(content_type: str, errors: str = "strict") -> Decoding:
 
 
 def decoding_of(start: bytes, content_type: str, chosen: str | None = None, errors: str = "strict") -> Decoding:
-    """Choose a payload's decoding from its byte order mark, ``chosen``, its ``charset``, or UTF-8, in that order."""
+    """Choose how to decode a payload that begins with the bytes ``start``.
+
+    The encoding is the first of these that is available: the one that a byte order mark indicates, ``chosen``, the
+    ``charset`` in ``content_type``, and UTF-8.
+    """
     for mark, encoding in _BYTE_ORDER_MARKS:
         if start.startswith(mark):
             return Decoding(encoding, errors)

@@ -168,7 +168,7 @@ def read_rows(
     *,
     warn: Callable[[str], None],
 ) -> Rows[Any]:
-    """Implement `Message.rows`. ``warn`` is called to log that the file's values depend on a guess."""
+    """Implement `Message.rows`. ``warn`` is called with a warning if the values depend on a guess about the format."""
     from claim_check.rows.reader import Rows  # shortens the cold start of other handlers
     from claim_check.rows.text_file import TextFile
 
@@ -191,7 +191,10 @@ def _buffer_size(payload: Payload) -> int:
 
 
 class _Cursor(io.RawIOBase):
-    """One reader's position in a payload. Seeking only moves the position, so finding the size reads nothing."""
+    """One reader's position in a payload.
+
+    Seeking only moves the position, so seeking to the end to find the size doesn't download anything.
+    """
 
     closed: bool = False  # checked for every line, and much faster than the base class's property
 

@@ -1,7 +1,8 @@
-"""Detects that a file was rewritten between the moment when a generator yielded it, and its upload.
+"""Detects that a file was rewritten after a generator yielded it, but before it was uploaded.
 
-Timestamps alone can't tell, because two writes within one tick of the file system's clock get the same time. So a file
-that was written recently is hashed. For an older file, any write changes the timestamp, so only its start is hashed.
+Timestamps alone can't detect this, because two writes within one tick of the file system's clock get the same time. So
+a file that was written recently is hashed in full. For an older file, any write changes the timestamp, so only the
+start of the file is hashed.
 """
 
 from __future__ import annotations
@@ -27,12 +28,14 @@ _START_BYTES: Final = 64 * KIB
 
 @dataclass(frozen=True, slots=True)
 class WatchedFile:
-    """A file on disk, and its state when it was yielded. The defaults describe a file that doesn't exist yet.
+    """A file on disk, and its state when a generator yielded it.
+
+    The default field values describe a file that doesn't exist yet.
 
     Attributes:
         file: The path or open file to publish.
         events_by_file: How many events of the batch refer to each file, including events that were yielded later.
-        sha256: The hash of the first ``hashed_bytes``.
+        sha256: The hash of the file's first ``hashed_bytes`` bytes.
     """
 
     file: Path | BinaryIO
@@ -54,7 +57,10 @@ class WatchedFile:
             )
 
     def check_unchanged(self, content: Section, sha256: str) -> None:
-        """Raise `InvalidEvent` unless the file's current content, whose hash is ``sha256``, is the yielded content."""
+        """Raise `InvalidEvent` if the file's content has changed since it was yielded.
+
+        ``content`` is the file's current content, and ``sha256`` is the hash of that content.
+        """
         if sha256 == self.sha256 and content.length == self.length:
             return
         if content.length > self.length:

@@ -8,7 +8,10 @@ from typing import BinaryIO, cast
 
 
 def layers_of(file: object) -> list[object]:
-    """Return a file and all files that it holds in its attributes, at any depth. Reading it may move any of them."""
+    """Return a file object and all file objects that it holds in its attributes, at any depth.
+
+    Reading the outer file may change the position of any of these files.
+    """
     layers = [file]
     for layer in layers:
         for name in ("raw", *getattr(layer, "__dict__", ()), *getattr(layer, "__slots__", ())):
@@ -19,13 +22,16 @@ def layers_of(file: object) -> list[object]:
 
 
 def wrapped_file(file: object) -> BinaryIO | None:
-    """Return the file that this one decodes or buffers, going by the standard library's attribute names."""
+    """Return the file that ``file`` decodes or buffers, found through the standard library's attribute names."""
     raw = _file_in(file, "raw")
     return _file_in(file, "fileobj") if raw is None else raw
 
 
 def can_seek(file: BinaryIO) -> bool:
-    """Return whether a file can seek. This also checks the file that it wraps, as `gzip.open` always claims it can."""
+    """Return whether a file can seek.
+
+    A wrapped file is checked too, because a file from `gzip.open` always claims to be seekable.
+    """
     try:
         if not file.seekable():
             return False

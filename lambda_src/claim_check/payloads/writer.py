@@ -1,10 +1,10 @@
 """Writes payloads to S3, with a checksum, and only if their key doesn't exist yet.
 
-The key is derived from the event and the uncompressed payload. A retry therefore finds the object from an earlier
-attempt and reuses it, and its claim says whether that object is compressed.
+The key is derived from the event and the uncompressed payload. A retry therefore finds and reuses the object from an
+earlier attempt. The retry's claim says whether that existing object is compressed.
 
 Large payloads are uploaded in parts, and the object doesn't exist until the upload is completed. A failed upload is
-aborted. If the process dies first, the bucket's lifecycle rule aborts it after a day.
+aborted. If the process dies before it can abort the upload, the bucket's lifecycle rule does so after a day.
 
 A multipart upload starts with a HEAD request, and is never resumed. Without the HEAD request, the producer wouldn't
 learn that the object already exists until it had sent the last part. Resuming would need two more permissions, and the
@@ -88,7 +88,8 @@ class PayloadWriter:
         """Create a writer for one bucket.
 
         ``before_send_seconds`` is the maximum age of an object when its message is sent. An older object could expire
-        before the message does, so the event gets a new one. With ``parallel_parts=1``, no threads are used.
+        before the message does, so a new object is written for the event. With ``parallel_parts=1``, no threads are
+        used.
 
         Raises:
             InvalidSetting: ``compression`` is unknown.
@@ -184,7 +185,10 @@ class PayloadWriter:
         )
 
     def _can_reuse(self, stored: StoredObject, source: PayloadSource) -> bool:
-        """Return whether a new message may point to an existing object. A direct upload may expire, so it can't."""
+        """Return whether a new message may point to an existing object.
+
+        An object that a client uploaded directly is never reused, because it may expire early.
+        """
         if self._expires_soon(stored) or METADATA_UPLOAD in stored.metadata:
             return False
         return source.compressible or not is_compressed(stored)
@@ -232,7 +236,10 @@ class PayloadWriter:
         )
 
     def _find(self, key: str) -> StoredObject | None:
-        """Return the object, or None if it can't be read. Without ``s3:ListBucket``, a missing key is a 403."""
+        """Return the object's metadata, or None if the object is missing or can't be read.
+
+        The two cases look alike, because S3 answers 403 for a missing key if the caller lacks ``s3:ListBucket``.
+        """
         try:
             return self._objects.head(bucket=self.bucket, key=key)
         except ConsumeError:
@@ -341,8 +348,8 @@ class PayloadWriter:
 def _same(stored: StoredObject, new: _NewObject) -> StoredObject:
     """Return the stored object if it holds the same payload, and raise `PayloadConflict` otherwise.
 
-    This compares the SHA-256 that S3 computed. If S3 has none for the whole payload, as after a multipart upload, it
-    uses the one in the object's metadata.
+    The comparison uses the SHA-256 that S3 computed. If S3 has no SHA-256 of the whole payload, as after a multipart
+    upload, the comparison uses the SHA-256 in the object's metadata.
     """
     source = new.payload
     length = payload_length(stored)

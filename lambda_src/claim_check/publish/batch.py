@@ -34,7 +34,12 @@ OnBatchProgress: TypeAlias = Callable[[int, Step, int, int], object]
 
 @dataclass(frozen=True, slots=True)
 class _Wave:
-    """A wave in flight. ``refused`` has the events that couldn't be prepared, and ``answers`` waits for the rest."""
+    """A wave (a set of events that are prepared and sent together) whose messages are being sent.
+
+    Attributes:
+        refused: The events that couldn't be prepared, with their errors.
+        answers: A function that waits for the send results of the other events, and returns them.
+    """
 
     refused: list[tuple[Draft, ClaimCheckError]]
     answers: Callable[[], list[list[tuple[Prepared, Answer]]]]
@@ -90,7 +95,7 @@ class Batch:
     def _publish_window(
         self, window: windows.Window, trace_header: str | None, on_progress: OnBatchProgress | None
     ) -> None:
-        """Publish one window of events, and wait for all of their results."""
+        """Publish one window (a chunk of the batch's events), and wait for all of its results."""
         drafts: dict[int, Draft] = {}
         for index, (event, payload) in enumerate(window, start=len(self._results)):
             try:
@@ -108,7 +113,7 @@ class Batch:
     def _publish_round(self, drafts: Sequence[Draft]) -> None:
         """Publish one round, which has at most one event from each FIFO message group.
 
-        While the messages of one wave are being sent, the next one is prepared.
+        While the messages of one wave are being sent, the next wave is prepared.
         """
         free = []
         for draft in drafts:
@@ -149,7 +154,10 @@ class Batch:
         self._stopped_groups.add(draft.group_id)
 
     def _record_failure(self, index: int, event: Event, message_id: str | None, error: ClaimCheckError) -> None:
-        """Record a failure. Tracebacks are removed, because their frames would keep the window's payloads in memory."""
+        """Record that an event failed.
+
+        The error's traceback is removed, because its frames would keep the payloads of many events in memory.
+        """
         self._results[index] = self._sender.failed(event, message_id, error)
         chain: list[BaseException] = [error]
         for failure in chain:

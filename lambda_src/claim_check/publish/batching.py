@@ -21,7 +21,10 @@ SQS: Final = Limits()
 
 
 def limits_of(destination: str, max_message_bytes: int) -> Limits:
-    """Return a destination's batch limits. For a topic or an event bus, a whole batch must fit the message limit."""
+    """Return a destination's batch limits.
+
+    For a topic or an event bus, the total size of a batch must not exceed ``max_message_bytes``.
+    """
     if destination.startswith("arn:"):
         return Limits(size=max_message_bytes)
     return SQS
@@ -77,9 +80,10 @@ def rounds(items: Sequence[Item]) -> list[list[Item]]:
 
 
 def to_offload(sizes: Sequence[int], offloaded_sizes: Sequence[int | None], limits: Limits = SQS) -> list[int]:
-    """Choose the payloads to move to S3 so that a batch fits in one request: largest first, and as few as needed.
+    """Return the indexes of the messages whose payloads should move to S3, so that a batch fits in one request.
 
-    Returns their indexes. ``offloaded_sizes`` has None for a message whose payload is already in S3.
+    The largest payloads are chosen first, and as few as needed. ``offloaded_sizes`` has the size that each message
+    would have after the move, or None if its payload is already in S3.
     """
     excess = sum(sizes) - limits.size
     chosen: list[int] = []

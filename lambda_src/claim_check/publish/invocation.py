@@ -90,7 +90,7 @@ def to_event(invocation: object, *, message_id: str) -> Event:
 
 
 def payload_warning(invocation: Mapping[str, Any]) -> str | None:
-    """Return a warning if consumers would misread the text in a valid request, and otherwise None."""
+    """Return a warning if consumers would misread a valid request's text payload. Otherwise, return None."""
     if isinstance(invocation.get("payload"), str):
         return _JSON_STRING
     if "payloadText" not in invocation:

@@ -21,10 +21,11 @@ _Result = TypeVar("_Result")
 async def read_in_thread(
     event: Event, read: Callable[[OnProgress], _Result], on_progress: OnProgress | None = None
 ) -> _Result:
-    """Run ``read``, which reads an event's payload and reports its progress, on a thread.
+    """Run ``read`` on a thread. ``read`` reads an event's payload and reports its progress.
 
-    If the task is canceled, the next progress report stops ``read``. For an open file, the task waits for that.
-    Otherwise a retry would start wherever the thread had left the file, and publish only part of it.
+    If the task is canceled, ``read`` is stopped at its next progress report. If the payload is an open file, the task
+    waits until ``read`` has stopped. Without that wait, a retry would start wherever the thread had left the file's
+    position, and publish only part of the file.
     """
     import asyncio  # takes 70 ms to import, which synchronous callers shouldn't pay
 

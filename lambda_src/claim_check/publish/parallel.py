@@ -12,7 +12,11 @@ _Result = TypeVar("_Result")
 
 
 class ParallelCalls:
-    """A thread pool, used as a context manager. On exit it waits for its calls; an exception cancels queued ones."""
+    """A thread pool, used as a context manager.
+
+    Exiting the block waits for the pool's calls. If the block raised an exception, calls that haven't started are
+    canceled.
+    """
 
     def __init__(self, parallel: int) -> None:
         """Allow up to ``parallel`` concurrent calls. With 1, no threads are used."""

@@ -148,7 +148,7 @@ class Preparation:
         return object_keys.message_group(event.tenant_id, event.group_id)
 
     def prepare_all(self, drafts: Sequence[Draft], threads: ParallelCalls) -> list[Prepared | ClaimCheckError]:
-        """Prepare small inline messages on this thread, and those that may need S3 on ``threads``."""
+        """Prepare the drafts' messages: small inline ones on this thread, and any that may need S3 on ``threads``."""
         ready: dict[int, Prepared | ClaimCheckError] = {}
         for draft in drafts:
             if (small := self._prepare_small(draft)) is not None:
@@ -182,7 +182,10 @@ class Preparation:
             return failure_of(error)
 
     def warn_of_changed_file(self, event: Event) -> None:
-        """Warn if an event's file has changed. This is allowed, as a program may fill the file afterward."""
+        """Log a warning if an event's file has changed since the event was created.
+
+        The change isn't an error, because a program may create the event first and write the file afterward.
+        """
         if file_has_changed(event):
             self.runtime.telemetry.log("warning", _CHANGED_FILE, messageId=event.message_id)
 
@@ -277,7 +280,10 @@ class Preparation:
             )
 
     def _expected_claim(self, draft: Draft, content_length: int) -> Claim:
-        """Build a placeholder claim for measuring. The real one is at most `CLAIM_SLACK_BYTES` longer."""
+        """Build a placeholder claim, to estimate a message's size before the payload is uploaded.
+
+        The real claim is at most `CLAIM_SLACK_BYTES` longer.
+        """
         sha256 = "0" * 64
         key = object_keys.object_key(
             tenant_id=draft.event.tenant_id,
@@ -301,7 +307,10 @@ class Preparation:
         return self.size(self.message(prepared.draft, claim)) + CLAIM_SLACK_BYTES
 
     def offload(self, prepared: Prepared) -> Prepared:
-        """Move an inline payload to S3. If that fails, it stays inline, and fewer messages fit in its request."""
+        """Move an inline payload to S3.
+
+        If the upload fails, the payload stays inline, which leaves room for fewer messages in the batch request.
+        """
         if isinstance(prepared.payload, Claim):
             return prepared
         try:

@@ -1,7 +1,8 @@
 """Publishes events: first the payload to S3, then the message that carries its claim.
 
-A failure between the two leaves only an object that no message refers to, and publishing the same event again reuses
-it. `preparation` builds the message, `claim_check.payloads.writer` stores the payload, and `sender` sends the message.
+A failure between the two steps leaves only an object that no message refers to, and publishing the same event again
+reuses that object. `preparation` builds the message, `claim_check.payloads.writer` stores the payload, and `sender`
+sends the message.
 
 See docs/internals/protocol.md#producer.
 """
@@ -326,7 +327,7 @@ class Producer:
 
     @contextmanager
     def _call(self, count: int | None = None) -> Iterator[None]:
-        """Trace a public call, and emit its metrics once, however it ends."""
+        """Trace a call to a public method, and emit the call's metrics once, whether it succeeds or fails."""
         try:
             with span("send", queue=self._sender.queue_name, count=count):
                 yield

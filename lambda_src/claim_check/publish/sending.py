@@ -29,9 +29,10 @@ def send_all(
 ) -> list[SendResult]:
     """Send up to ten messages, retrying temporary failures, and return one result for each.
 
-    After a lost response, a message can be sent twice. A FIFO queue drops the duplicate by its deduplication ID, and
-    otherwise the inbox does. A rejection after a lost response isn't final, since the message may have been sent. If a
-    whole request is rejected, each message is sent on its own, in case just one of them was the cause.
+    After a lost response, a message can be sent twice. A FIFO queue drops the duplicate by its deduplication ID. With
+    other destinations, the consumer's inbox drops the duplicate. A rejection after a lost response isn't final, since
+    the earlier attempt may have sent the message. If a whole request is rejected, each message is sent on its own, in
+    case just one of them was the cause.
 
     ``started`` is when the retry time budget began, on the monotonic clock. It defaults to now.
     """

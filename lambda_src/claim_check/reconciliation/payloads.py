@@ -175,9 +175,10 @@ class PayloadReconciliation(Reconciliation):
             self._delete_all(unneeded, objects, run)
 
     def _rows(self, payloads: Mapping[str, KeyParts]) -> tuple[Mapping[str, list[_Row]], set[str]]:
-        """Return the rows that point to each payload, by object key, using batched reads from each source.
+        """Return the rows that point to each payload, by object key, using batched reads from each inbox and outbox.
 
-        Also return the keys of replaced payloads that no consumer needs. Those aren't deleted, but left to expire.
+        Also return the keys of the payloads that ``dlq replace`` has replaced and that no consumer needs. The
+        reconciliation doesn't delete those payloads, but leaves them to expire.
         """
         rows_by_key: dict[str, list[_Row]] = {key: [] for key in payloads}
         replaced: set[str] = set()
@@ -193,9 +194,9 @@ class PayloadReconciliation(Reconciliation):
         return rows_by_key, unneeded
 
     def _unreceived(self) -> list[UnreceivedPayload]:
-        """Return the events past the grace period that have a payload but no inbox row. Only the CLI calls this.
+        """Return the events that have a payload older than the grace period, but no inbox row. Only the CLI calls this.
 
-        This lists the bucket from the start, so that the result is complete even after a run that was resumed.
+        The bucket is listed from the start, so that the result is complete even if the run was resumed partway through.
         """
         bucket = self._settings.bucket
         pages = self._listing.pages(bucket=bucket, prefix=self._settings.payload_prefix, start_after="")
@@ -217,9 +218,9 @@ class PayloadReconciliation(Reconciliation):
     def _unneeded(self, listed: ListedObject, rows: Sequence[_Row]) -> str | None:
         """Return the version ID of a completed payload that is safe to delete, or None if it might still be needed.
 
-        Deleting is safe because any remaining message finds a completed row, and is dropped before its payload is read.
-        That doesn't hold if the row was completed before the object was written, since it could expire before the
-        message. A skipped event still needs its payload for a rerun.
+        Deleting is safe because any remaining message finds a completed inbox row, and is dropped before its payload is
+        read. There are two exceptions. If the row was completed before the object was written, the row could expire
+        before the message does. And if the event was skipped, a rerun still needs the payload.
         """
         if (keep := self._settings.keep_completed_seconds) is None:
             return None
@@ -268,7 +269,10 @@ class PayloadReconciliation(Reconciliation):
         return (row.payload_key or "").startswith(self._settings.payload_prefix)
 
     def _is_dead(self, row: _Row, source: _Source) -> bool:
-        """Return whether a row's payload is missing. The row is then read again, in case it has just changed."""
+        """Return whether a row points to a payload that is missing.
+
+        If the payload is missing, the row is read again to confirm that it still points to that payload.
+        """
         key = row.payload_key or ""
         version = row.payload_version
         if self._objects.head(bucket=self._settings.bucket, key=key, version_id=version) is not None:
@@ -297,7 +301,7 @@ class PayloadReconciliation(Reconciliation):
     # --- Metrics ----------------------------------------------------------------------------------------------------
 
     def _emit(self, run: Run) -> None:
-        """Emit the last finished run's metrics again, so that its alarms stay active until the next run."""
+        """Emit the metrics of the last finished run again, so that alarms on them stay active until the next run."""
         progress = run.progress
         count = self._runtime.telemetry.count
         count(Metric.RECONCILIATION_AGE, max(0.0, self._runtime.now() - (progress.finished_at or progress.first_at)))
@@ -329,7 +333,10 @@ def _class_of(rows: Iterable[_Row]) -> Literal["open", "completed", "unknown"]:
 
 
 def _replaced(payloads: Mapping[str, KeyParts], source: _Source, rows: Mapping[str, _Row]) -> set[str]:
-    """Return the keys of payloads that an operator replaced. Only rows that point elsewhere need another read."""
+    """Return the keys of the payloads that an operator replaced with ``dlq replace``.
+
+    The record of a replacement takes another read, which is made only if the inbox row points to a different payload.
+    """
     records = {}
     for key, parts in payloads.items():
         row = rows.get(source.key_of(parts))

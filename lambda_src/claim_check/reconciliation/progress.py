@@ -48,7 +48,7 @@ class Progress:
     def from_json(cls, text: str, *, scope: str) -> Progress | None:
         """Parse a checkpoint from any release, or return None if its format is unknown.
 
-        ``scope`` is used for a checkpoint from 0.1 that didn't store one.
+        ``scope`` is the default for a checkpoint from release 0.1 that has no scope of its own.
         """
         if not text:
             return cls()
@@ -100,7 +100,10 @@ def _of_former_ledger_run(stored: Mapping[str, Any], scope: str) -> dict[str, An
 
 
 def _counts(stored: Mapping[str, Any] | None) -> dict[str, int]:
-    """Return a flat dict of counters. Version 0.1 nested the payload counters, and 0.2 carried them over as is."""
+    """Return a checkpoint's counters as a flat dict.
+
+    Checkpoints from release 0.1 have nested payload counters, and release 0.2 may have saved those again unchanged.
+    """
     if not stored:
         return {}
     if "classes" not in stored:

@@ -1,10 +1,11 @@
 """Runs a long reconciliation across several invocations, one at a time, resuming from a checkpoint.
 
-The payload and ledger reconciliations both work this way. A run's counters are saved together with the last key that it
-finished, so it can stop anywhere and resume without counting anything twice.
+The payload and ledger reconciliations both work this way. A run's counters are saved together with the last finished
+key, so the run can stop anywhere and resume without counting anything twice.
 
-A schedule resumes a run, because Lambda would stop a function that kept invoking itself, and a bug in such a loop would
-be expensive. Progress is stored in a separate table, so the reconciler never needs write access to an inbox.
+A schedule starts each invocation. The function doesn't invoke itself, because Lambda would stop such a loop, and a bug
+in the loop would be expensive. Progress is stored in a separate table, so the reconciler never needs write access to an
+inbox.
 """
 
 from __future__ import annotations
@@ -47,10 +48,16 @@ class Checkpoint(Protocol):
     """
 
     def take(self, *, owner: str, now: float, until: float) -> str | None:
-        """Take the lease and return the state, which is empty at first. Return None if another run holds the lease."""
+        """Take the lease and return the saved state, or return None if another run holds the lease.
+
+        The state is empty if nothing has been saved yet.
+        """
 
     def save(self, state: str, *, owner: str, until: float) -> bool:
-        """Save the state and the lease's expiry (0 releases it). Return False if another run has taken the lease."""
+        """Save the state, and set the lease to expire at ``until``. An ``until`` of 0 releases the lease.
+
+        Return False if another run has taken the lease.
+        """
 
 
 class MemoryCheckpoint:
@@ -93,10 +100,10 @@ class _LeaseLost(Exception):
 
 
 class Run:
-    """One invocation's share of a reconciliation run.
+    """The part of a reconciliation run that one invocation performs.
 
     Attributes:
-        progress: The last consistent state, which counts exactly the keys up to ``progress.after``.
+        progress: The last consistent state. Its counters cover exactly the keys up to ``progress.after``.
         counts: The run's current counters, including keys after ``progress.after``.
     """
 
@@ -118,7 +125,7 @@ class Run:
         return self._stop_at - self._runtime.monotonic()
 
     def resume(self, names: Sequence[str]) -> None:
-        """Continue counting from the last consistent state."""
+        """Set ``counts`` to the counters in ``progress``. Any of ``names`` that ``progress`` lacks starts at 0."""
         self.counts = dict.fromkeys(names, 0) | self.progress.counts
         self._counts_before = dict(self.counts)
 

@@ -1,6 +1,7 @@
 """Finds the payloads of events that no inbox has received, so that their senders can publish them again.
 
-Only a sender can tell a lost event from one whose transaction was rolled back, so nothing here builds a message.
+Only the sender can tell a lost event from an event whose transaction was rolled back, so this module never builds a
+message itself.
 """
 
 from __future__ import annotations
@@ -32,7 +33,10 @@ class UnreceivedPayload:
 
 
 def is_unreceived(key: str, rows: Iterable[InboxRow | OutboxRow]) -> bool:
-    """Return whether an event has no inbox row, and all of its outbox rows, if any, show this payload as sent."""
+    """Return whether no consumer has received the event whose payload is at ``key``, given the event's rows.
+
+    The event must have no inbox row. Any outbox rows must be in the ``SENT`` state and point to this payload.
+    """
     return all(not isinstance(row, InboxRow) and row.state == "SENT" and row.payload_key == key for row in rows)
 
 
@@ -43,7 +47,10 @@ def newest_of_each_event(payloads: Iterable[tuple[ListedObject, KeyParts]]) -> l
 
 
 def described(objects: ObjectReader, bucket: str, payload: tuple[ListedObject, KeyParts]) -> UnreceivedPayload:
-    """Describe an unreceived payload. The event ID is read from its metadata, because its key has only a hash."""
+    """Describe an unreceived payload.
+
+    The event's ID is read from the object's metadata, because the object's key contains only a hash.
+    """
     listed, parts = payload
     try:
         stored = objects.head(bucket=bucket, key=listed.key, version_id=None)

@@ -1,4 +1,4 @@
-"""Builds the function that converts a field's cells to values, once for each field."""
+"""Builds one function for each field, which converts that field's cells to values."""
 
 from __future__ import annotations
 
@@ -53,10 +53,12 @@ _PLAIN_DATE: Final = re.compile(r"\d{4}-\d\d-\d\d", re.ASCII)
 
 
 class Clue(NamedTuple):
-    """A cell that either reveals its column's convention, such as a decimal comma, or is ambiguous without it.
+    """A cell that bears on its column's convention, such as whether numbers have a decimal comma or point.
+
+    The cell either reveals the convention, or has a different value depending on the convention.
 
     Attributes:
-        readings: The cell's value under each convention in which it's valid.
+        readings: The cell's value under each convention in which the cell is valid.
     """
 
     field: Field
@@ -70,7 +72,8 @@ class _Interpretation(NamedTuple):
 
     Attributes:
         value: The parsed value, or None if the cell is invalid.
-        reading: The value as a string for a load's digest, if another file or format could parse the cell differently.
+        reading: The parsed value as a string to include in a load's digest. It's empty unless the same cell could be
+            parsed differently in another file or format.
     """
 
     value: Any
@@ -79,12 +82,15 @@ class _Interpretation(NamedTuple):
 
 
 class CellReaders:
-    """The cell readers for one pass over a file. They append to two lists, which the caller clears after each row.
+    """The functions that convert cells to values during one pass over a file.
+
+    The functions append to ``clues`` and ``readings``, and the caller clears both lists after each row.
 
     Attributes:
-        clues: The cells that bear on a column's convention. Only the validation pass collects them.
+        clues: The cells that bear on a column's convention, such as a decimal comma. Only the validation pass collects
+            them.
         readings: The values that depend on a convention or on the format.
-        irregular_fields: The fields that had a cell which the fast parser couldn't handle.
+        irregular_fields: The fields in which the fast parser couldn't handle at least one cell.
     """
 
     def __init__(
@@ -99,8 +105,9 @@ class CellReaders:
     ) -> None:
         """Create the readers for one pass.
 
-        ``conventions`` maps field names to the conventions decided so far. Other fields use the ``assumed`` ones.
-        ``checked_by`` holds the readers from the validation pass, or is None during that pass.
+        ``conventions`` maps field names to the conventions decided so far, such as a decimal comma. Other fields use
+        the conventions in ``assumed``. ``checked_by`` holds the readers from the validation pass, or is None during
+        that pass.
         """
         self.clues: list[Clue] = []
         self.readings: list[str] = []
@@ -126,7 +133,10 @@ class CellReaders:
         return self._json_reader(field, read_text) if self._is_json else read_text
 
     def is_shortened(self, cell: str, number: Decimal) -> bool:
-        """Return whether to reject an integer because its exponent may hide digits that a spreadsheet dropped."""
+        """Return whether to reject an integer that is written with an exponent, such as ``1.23E+15``.
+
+        A spreadsheet may have dropped digits when it shortened the number to that form.
+        """
         if "e" in cell.lower():
             self._rules.has_read_exponent = True
             self._rules.has_read_disputed_number |= is_disputed(cell, number)
@@ -232,7 +242,10 @@ class CellReaders:
         return next(iter(assumed or readings.values()), None)
 
     def _without_thousands_marks(self, cell: str) -> str:
-        """Remove thousands separators, or a validator that strips the currency would read ``1.250 €`` as 1.25."""
+        """Remove the thousands separators from a number that has a unit or currency.
+
+        Otherwise, a validator that strips the currency would read ``1.250 €`` as 1.25.
+        """
         match = _NUMBER_WITH_UNIT.fullmatch(cell)
         if match is None or DECIMAL_MARKS[self._format.decimal or ""] not in number_readings(match["number"]):
             return cell
@@ -240,7 +253,10 @@ class CellReaders:
         return match["before"] + match["number"].replace(mark, "") + match["after"]
 
     def _raw_reader(self, field: Field) -> CellReader:
-        """Return the reader for a field that the model parses itself. Only an explicit format converts its cells."""
+        """Return the reader for a field that the model parses itself.
+
+        The reader leaves cells unchanged, unless the `FileFormat` specifies the format of the field's numbers or dates.
+        """
         notation = field.raw_notation
         assert notation is not None  # noqa: S101 - only fields with a raw notation get this reader
 
@@ -290,8 +306,8 @@ def _clue(field: Field, notation: Notation, cell: str, readings: dict[str, Any])
 
 
 def _reading(meant: object, readings: dict[str, Any]) -> str:
-    """Return a cell's contribution to a load's digest, which is empty if every convention gives the same value.
+    """Return a cell's contribution to a load's digest, or an empty string if all conventions give the same value.
 
-    Stored digests depend on this exact string. An explicit format and a guess that agree produce the same one.
+    Stored digests depend on this exact string. The string is the same whether the convention was specified or guessed.
     """
     return "" if set(readings.values()) == {meant} else f"{meant};"
