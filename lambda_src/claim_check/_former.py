@@ -38,7 +38,7 @@ def load(name: str) -> Any:
 
 
 def selects_0_1() -> bool:
-    """Return whether to use version 0.1's behavior wherever it conflicts with the current behavior."""
+    """Return whether 0.1 compatibility mode is on. In that mode, 0.1 behavior overrides current behavior."""
     return in_former_entry_point.get() or os.environ.get(COMPATIBILITY, "").strip() == "0.1"
 
 
@@ -129,9 +129,10 @@ def former(*members: str, arguments: bool = False) -> Callable[[_Class], _Class]
 
 
 def former_attributes(*names: str, advice: str) -> Callable[[_Class], _Class]:
-    """Add ``advice`` to the `AttributeError` for attributes that only an older class of this name had.
+    """Return a class decorator that adds ``advice`` to the `AttributeError` for the given attribute names.
 
-    Subclasses can still define attributes with these names.
+    Use it for attributes that existed only on an earlier release's class of the same name. Subclasses can still define
+    attributes with these names.
     """
 
     def missing(instance: object, name: str) -> object:
@@ -147,7 +148,7 @@ def former_attributes(*names: str, advice: str) -> Callable[[_Class], _Class]:
 
 
 def former_arguments(function: _Function, key: str | None = None) -> _Function:
-    """Wrap a method to accept its deprecated keyword arguments. This adds a call, so avoid it on the hot path."""
+    """Wrap a method to accept its deprecated keyword arguments. The wrapper costs a call, so avoid it on hot paths."""
     code = function.__code__
     known = frozenset(code.co_varnames[: code.co_argcount + code.co_kwonlyargcount])
 
@@ -179,7 +180,10 @@ class FormerMember:
 
 
 class _UnboundMember:
-    """A deprecated method accessed on its class. `inspect` doesn't see it as a routine, so the reference omits it."""
+    """A deprecated method that was accessed on its class rather than on an instance.
+
+    `inspect` doesn't recognize this object as a routine, so the API reference omits the method.
+    """
 
     def __init__(self, read: Callable[[object], Any], *, is_class_method: bool) -> None:
         self._read = read
@@ -217,10 +221,10 @@ def current_variables(kind: type, variables: Mapping[str, str]) -> Mapping[str, 
 
 
 class Refusals:
-    """Gives `InvalidEvent` errors their version 0.1 classes, but only in programs that use that version's API.
+    """Gives `InvalidEvent` errors their version 0.1 classes, but only in programs that use the 0.1 API.
 
-    Other programs see exactly the current classes. ``except claim_check.InvalidText`` looks the name up only after the
-    error has been raised, so errors that already exist at that point are reclassified too.
+    Other programs see exactly the current classes. ``except claim_check.InvalidText`` looks up the 0.1 name only after
+    the error has been raised. The lookup therefore also changes the class of errors that already exist.
     """
 
     def __init__(self) -> None:
@@ -257,7 +261,10 @@ if hasattr(os, "register_at_fork"):  # this module can't import the library, so 
 
 
 def error_name(error: Exception) -> str:
-    """Return the error name to report to clients. A 0.1 class keeps its own name only in compatibility mode."""
+    """Return the name of an error's class, to report to clients.
+
+    Outside 0.1 compatibility mode, an error of a 0.1 class is reported under the name of its current base class.
+    """
     if selects_0_1():
         return type(error).__name__
     return next(kind.__name__ for kind in type(error).__mro__ if kind.__module__ != f"{_SHIMS}.errors")

@@ -52,12 +52,13 @@ OUTBOX_BACKOFF: Final = Backoff(base=5)
 def receive_count_for(
     backoff: Backoff, outage_seconds: int = DEFAULT_OUTAGE_SECONDS, *, attempts_ahead: int = 0
 ) -> int:
-    """Return a ``maxReceiveCount``, at least 50, that outlasts an outage even if every delay is as short as possible.
+    """Return a ``maxReceiveCount`` that outlasts an outage, even if every retry delay is as short as possible.
 
-    The inbox counts attempts, so SQS's receive count is only a backstop. On a FIFO queue, a message is also received
-    whenever an earlier message in its group is retried, and up to nine such messages can be in the same batch.
+    The result is at least 50. The inbox counts attempts, so SQS's receive count is only a backstop.
 
-    ``attempts_ahead`` is the number of attempts at each of those earlier messages. It's 0 for standard queues.
+    On a FIFO queue, a message is also received whenever an earlier message in its group is retried. Up to nine earlier
+    messages can be in the same batch. ``attempts_ahead`` is the number of attempts at each of those earlier messages,
+    and is 0 for standard queues.
     """
     receives = _receives_outlasting(backoff, outage_seconds)
     return max(MIN_RECEIVE_COUNT, receives) + (SQS_MAX_BATCH_ENTRIES - 1) * attempts_ahead
@@ -69,9 +70,10 @@ def receives_for_retries(seconds: int, *, max_attempts: int, fifo: bool, crash_s
     Args:
         seconds: The value of ``retry_for``.
         max_attempts: How many attempts can run back to back, if the handler raises `RetryLater`.
-        fifo: Whether the message can be queued behind nine others that each keep failing for ``seconds``.
-        crash_seconds: The shortest time until the message is redelivered if a crash prevents its backoff. By default,
-            crashes aren't counted.
+        fifo: Whether the queue is a FIFO queue. There, the message can wait behind nine other messages, each of which
+            keeps failing for ``seconds``.
+        crash_seconds: The shortest time until the message is redelivered after a crash, when no backoff delay could be
+            set. By default, crashes aren't counted.
     """
     attempts = _receives_outlasting(DEFAULT_BACKOFF, seconds) + max_attempts
     crashes = math.ceil(seconds / crash_seconds) if crash_seconds else 0
@@ -79,7 +81,11 @@ def receives_for_retries(seconds: int, *, max_attempts: int, fifo: bool, crash_s
 
 
 def retention_for_retries(seconds: int, *, fifo: bool) -> int:
-    """Return the minimum retention for ``retry_for``, allowing for time in the queue or nine earlier FIFO messages."""
+    """Return the minimum message retention, in seconds, that a queue needs for a ``retry_for`` of ``seconds``.
+
+    The result includes time for the message to wait in the queue. On a FIFO queue, it also includes time for retrying
+    nine earlier messages.
+    """
     return seconds * (SQS_MAX_BATCH_ENTRIES + 1 if fifo else 2)
 
 

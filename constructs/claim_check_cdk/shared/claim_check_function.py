@@ -86,7 +86,8 @@ class ClaimCheckFunction(Construct):
     Attributes:
         function: The underlying Lambda function.
         role: The execution role. Statements that you add to it are deployed before the function and its event sources.
-        log_group: The log group that the function writes to. An imported one has only the members of ``ILogGroup``.
+        log_group: The log group that the function writes to. If you passed an imported log group, this attribute has
+            only the members of ``ILogGroup``.
         bundle: The built asset, or a placeholder if ``aws:cdk:bundling-stacks`` excludes this stack.
     """
 
@@ -117,8 +118,9 @@ class ClaimCheckFunction(Construct):
             handler_package: The folder with your code: either a Python package, or a folder whose contents go in the
                 root of the asset, as with ``Code.from_asset``. By default, the asset contains only the library.
             requirements_lock: The file that lists your code's dependencies: a requirements file, ``pyproject.toml``, or
-                ``uv.lock``. By default, the construct looks in ``handler_package``, and next to it if that folder is
-                named ``src``. It doesn't look for one if ``handler_package`` is a Python package.
+                ``uv.lock``. By default, the construct looks for the file in ``handler_package``, and also in the parent
+                folder if ``handler_package`` is named ``src``. If ``handler_package`` is a Python package, there is no
+                default.
             environment: Environment variables for the function.
             timeout: The function's timeout, in whole seconds, up to Lambda's limit. Defaults to 60 seconds.
             memory_size_mib: The function's memory, in MiB.
@@ -211,7 +213,7 @@ class ClaimCheckFunction(Construct):
         return self.role
 
     def add_to_role_policy(self, statement: iam.PolicyStatement) -> None:
-        """Add a statement to the role's policy. It's deployed before the function and its event sources."""
+        """Add a statement to the role's policy. The policy is deployed before the function and its event sources."""
         self.role.add_to_policy(statement)
 
     def grant_invoke(self, grantee: iam.IGrantable) -> iam.Grant:
@@ -258,7 +260,10 @@ class ClaimCheckFunction(Construct):
             cdk.Annotations.of(self).add_warning_v2("claim-check:boto3-version", problem)
 
     def _check_size(self, size: int, argument: str) -> None:
-        """Reject an asset that is too large for Lambda. For the emulator, which can still run it, only warn."""
+        """Reject an asset that is too large for Lambda.
+
+        The emulator can run an asset of that size, so deploying to the emulator causes only a warning.
+        """
         if size <= LAMBDA_MAX_CODE_BYTES:
             return
         mistake = Mistake(

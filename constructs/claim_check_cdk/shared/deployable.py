@@ -35,10 +35,10 @@ SETTINGS_OF_ENTRY_POINTS: Final[Mapping[str, type[Settings]]] = {
 def check_settings_at_synth(
     function: lambda_.IFunction, kind: type[Settings] | None, *, is_configured: bool = False
 ) -> None:
-    """Register checks on a function's final environment variables, and on the resources that they refer to.
+    """Register checks on a function's final environment variables, and on the resources that the variables name.
 
     ``kind`` is the settings class that the function's entry point loads, or None for a user's own entry point.
-    ``is_configured`` means that the caller has set the variables, so it's a problem if they're missing.
+    ``is_configured`` means that the caller has set the variables, so the checks also report missing variables.
     """
     kinds = [] if kind is None else [kind]
 

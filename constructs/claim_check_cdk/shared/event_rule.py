@@ -162,5 +162,5 @@ def undelivered_queue(
 
 
 def let_rules_encrypt(scope: Construct, key: kms.IKey) -> None:
-    """Allow this account's EventBridge rules to use a customer managed key, to send to the queues that it encrypts."""
+    """Allow this account's EventBridge rules to use a customer managed key, so they can send to encrypted queues."""
     let_service_encrypt(scope, key, service=EVENTS_SERVICE, account=Stack.of(scope).account)

@@ -1,4 +1,4 @@
-"""Prevents two constructs in an app from claiming the same resource, even if it's imported."""
+"""Prevents two constructs in an app from reserving the same resource, even if the resource is imported."""
 
 from __future__ import annotations
 
@@ -27,13 +27,14 @@ def use_alone(
     part: Any = None,
     overlaps: Callable[[Any], bool] = lambda _: True,
 ) -> None:
-    """Claim a combination of resources for one construct and one purpose, such as consuming a queue's messages.
+    """Reserve a combination of resources for the construct ``user`` and one purpose, such as consuming a queue.
 
-    A construct that claims only a ``part`` of the resources can share them with others whose parts don't overlap it.
+    A construct can reserve just a ``part`` of the resources. Several constructs can then share the resources, as long
+    as their parts don't overlap.
 
     Raises:
-        InvalidSettingsError: Another construct has already claimed them. The message gives that construct's path,
-            followed by ``limit``.
+        InvalidSettingsError: Another construct has already reserved the resources. The message gives that construct's
+            path, followed by the text in ``limit``.
     """
     used = Registry.of(user).used[purpose]
     mine = [_reference(resource) for resource in resources]
@@ -52,7 +53,7 @@ def _reference(resource: IResource | PostgresStore) -> ResourceReference:
 
 
 def consume_alone(consumer: Construct, queue: sqs.IQueue, *, fix: str) -> None:
-    """Claim a queue for one consumer, and raise `InvalidSettingsError` if it already has another."""
+    """Reserve a queue for one consumer. Raise `InvalidSettingsError` if the queue already has another consumer."""
     path = f"'{queue.node.path}'"
     limit = "already receives its messages, and each message goes to only one consumer"
     use_alone(consumer, "messages", queue, argument="queue", value=path, limit=limit, fix=fix)

@@ -1,4 +1,4 @@
-"""Suggests what to pass when a caller uses an argument that the CDK's own constructs have, but ours don't."""
+"""Suggests an alternative when a caller passes an argument that only the CDK's own constructs accept."""
 
 from __future__ import annotations
 
@@ -86,7 +86,7 @@ def _advise_similar_name(name: str, parameters: Collection[str]) -> str | None:
 
 
 def _part_with(name: str, optional: Collection[str]) -> str | None:
-    """Return example code that passes a `MessageQueue` or `PayloadBucket`, if either has this setting."""
+    """Return example code that sets ``name`` on a `MessageQueue` or `PayloadBucket`, if either class accepts it."""
     if "queue" in optional and name in _OF_MESSAGE_QUEUE:
         return f"queue=MessageQueue(scope, 'Queue', {name}=…, function_timeout=…)"
     is_pipeline = "bucket" in optional and "inbox" in optional
@@ -96,7 +96,7 @@ def _part_with(name: str, optional: Collection[str]) -> str | None:
 
 
 def _advise_own_resource(name: str, optional: Collection[str]) -> str | None:
-    """Advise passing the CDK's own queue, bucket, or table, if one of them has the setting."""
+    """Suggest passing a plain CDK queue, bucket, or table, if one of those classes accepts the argument ``name``."""
     for argument, resource, written in _RESOURCES:
         if argument in optional and _takes(resource, name):
             return (

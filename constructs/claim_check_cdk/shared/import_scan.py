@@ -1,4 +1,4 @@
-"""Finds the modules that a handler imports at startup but that are missing from its asset, without running any code.
+"""Finds the modules that a handler imports at startup but its asset lacks. The scan doesn't run any code.
 
 Only a module's top-level statements count. An import inside a function, or under ``if``, ``try``, or ``with``, is
 treated as optional.
@@ -133,7 +133,10 @@ class ImportScan:
 
 
 def _names_of_tracer(statement: ast.stmt) -> set[str]:
-    """Return the names that an import statement gives Powertools' ``Tracer``, which imports X-Ray when called."""
+    """Return the names under which an import statement makes Powertools' ``Tracer`` available.
+
+    Calling ``Tracer`` imports the X-Ray SDK.
+    """
     match statement:
         case ast.ImportFrom(module=str(module), names=names) if module.startswith(_POWERTOOLS):
             return {alias.asname or alias.name for alias in names if alias.name == "Tracer"}

@@ -1,4 +1,7 @@
-"""Detects files in a code folder that look like secrets. Only the user can be sure, so they cause only a warning."""
+"""Detects files in a code folder that look like secrets.
+
+Only the user can tell whether a file really is a secret, so a match causes a warning rather than an error.
+"""
 
 from __future__ import annotations
 

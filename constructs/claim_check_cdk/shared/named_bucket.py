@@ -1,4 +1,4 @@
-"""Refers to a bucket in another stack by name, which leaves the bucket's stack free to depend on this one.
+"""Refers to a bucket in another stack by name, so that the bucket's stack can still depend on the referring stack.
 
 See `docs/internals/decisions.md#a-drop-bucket-in-another-stack-is-named-not-referenced`.
 """
@@ -14,7 +14,11 @@ from claim_check_cdk.shared.validation import validate_at_synth
 
 
 def refer_by_name(scope: Construct, bucket: s3.IBucket) -> s3.IBucket:
-    """Import a bucket by name if it's a named bucket in another stack in this environment. Otherwise, return it."""
+    """Import a bucket by name instead of using a cross-stack reference, where possible.
+
+    The bucket must have an explicit name, and be in another stack with the same stage, account, and Region as
+    ``scope``. Any other bucket is returned unchanged.
+    """
     cfn = bucket.node.default_child
     stack = _outermost(Stack.of(scope))
     home = _outermost(Stack.of(bucket))
@@ -39,7 +43,10 @@ def refer_by_name(scope: Construct, bucket: s3.IBucket) -> s3.IBucket:
 
 
 def _portable(resolved: object) -> str | None:
-    """Return a resolved name as a string that any stack in this account and Region can use, or None if it can't."""
+    """Convert a resolved bucket name to a string that any stack in this account and Region can use.
+
+    Return None if the name contains anything other than literal text, the account ID, and the Region.
+    """
     match resolved:
         case str():
             return resolved

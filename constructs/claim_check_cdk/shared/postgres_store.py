@@ -44,8 +44,8 @@ class PostgresStore:
     Attributes:
         table_name: The database URL, without a password. Settings use it in place of a DynamoDB table name.
         vpc: The VPC that the functions run in, or None if they run outside a VPC.
-        identity: A string that identifies the server and database. It's the same for stores that differ only in their
-            user.
+        identity: A string that identifies the server and database. Stores that differ only in their database user have
+            the same identity.
         database_name: The name of the database, if your app knows it.
         servers: The constructs that must exist before a function can connect: the database, and its proxy if there is
             one.
@@ -73,11 +73,12 @@ class PostgresStore:
                 your app creates.
             user: The database user: either a user name, to connect with IAM tokens, or a secret with a password.
                 Defaults to the secret that the CDK created for the cluster or instance.
-            database_name: The database to use on the server. Defaults to the one named in the secret, then the one that
-                your app creates with the cluster or instance, then the one named after the user.
+            database_name: The database to use on the server. Defaults to the first of these that is available: the
+                database named in the secret, the database that your app creates with the cluster or instance, or the
+                database named after the user.
             max_connections: How many connections your app's constructs may open in total. Synthesis fails if they could
-                open more. The default is 100, except that exceeding it is only a warning with RDS Proxy, and there is
-                no limit with Aurora DSQL.
+                open more. Defaults to 100. With RDS Proxy, exceeding the default causes only a warning. With Aurora
+                DSQL, there is no default limit.
 
         Raises:
             InvalidSettingsError: ``user`` or ``vpc`` is missing, or would have no effect.
@@ -160,7 +161,7 @@ class PostgresStore:
             own.add_ingress_rule(source, ec2.Port.tcp(self._port), "Inbox or outbox")
 
     def start_users_after(self, migration: IConstruct) -> None:
-        """Deploy ``migration`` before every principal passed to `grant_connect`, before or after this call."""
+        """Deploy ``migration`` before every grantee of `grant_connect`, including grantees that are added later."""
         self._order(migrations=[migration])
 
     def reserve(self, user: Construct, connections: int) -> None:
@@ -196,7 +197,7 @@ class PostgresStore:
         mistakes.raise_all()
 
     def check_network(self, function: lambda_.CfnFunction) -> None:
-        """Warn at synthesis if the app's VPC setup keeps a function from reaching a service that it calls."""
+        """Warn at synthesis if a function's VPC has no route or endpoint to an AWS service that the function calls."""
         construct = function.node.scope
         if self.vpc is None or not isinstance(construct, lambda_.Function):
             return
@@ -241,7 +242,10 @@ class PostgresStore:
         mistakes.raise_all()
 
     def _warn_of_implied_database(self, target: rds_servers.Server) -> None:
-        """Warn if the database name is only implied. The wrong database would have an inbox without the past events."""
+        """Warn if ``database_name`` was omitted and the default may select the wrong database.
+
+        The inbox in the wrong database would have no record of the events that were already processed.
+        """
         if self._user and not self.database_name:
             text = (
                 "This app doesn't know which database to use on this server, so functions connect to the database "
@@ -283,7 +287,10 @@ class PostgresStore:
         return f"postgresql://{login}{address}/{path}?{options}&auth={self._auth}"
 
     def _order(self, *, users: Sequence[IConstruct] = (), migrations: Sequence[IConstruct] = ()) -> None:
-        """Register users and migrations of this database, and make every user depend on every migration."""
+        """Make every construct that connects to this database depend on every migration of the database.
+
+        ``users`` (the constructs that connect) and ``migrations`` are added to those from earlier calls.
+        """
         used = Registry.of(self._database).used
         all_users = used[f"user of database {self.identity}"]
         all_migrations = used[f"migration of database {self.identity}"]
@@ -309,7 +316,10 @@ class PostgresStore:
                 group.add_ingress_rule(source, ec2.Port.tcp(self._port), "Inbox or outbox", remote_rule=True)
 
     def _security_groups(self, user: Construct) -> list[ec2.ISecurityGroup]:
-        """Return the database's security groups. If they're unknown, add a warning to ``user`` and return none."""
+        """Return the database's security groups.
+
+        If the groups are unknown, add a warning to the construct ``user`` and return an empty list.
+        """
         connections = getattr(self._database, "connections", None)
         if connections is None:
             Annotations.of(user).add_warning_v2(

@@ -1,7 +1,7 @@
 """State that all the constructs in an app share.
 
-Several constructs can wrap the same bucket, queue, or table. So facts are recorded about the resource rather than its
-wrapper, and they're read at synthesis, when the order in which they were recorded no longer matters.
+Several constructs can wrap the same bucket, queue, or table, so facts are recorded about the resource rather than about
+the wrapping construct. The facts are read at synthesis, so the order of recording doesn't matter.
 """
 
 from __future__ import annotations
@@ -32,7 +32,10 @@ class ResourceReference:
     places: tuple[str, ...] = ()
 
     def matches(self, other: ResourceReference) -> bool:
-        """Return whether both references could be to one resource. An unknown account or Region matches any."""
+        """Return whether both references could point to the same resource.
+
+        An unknown account or Region matches every account or Region.
+        """
         if self.arn == other.arn:
             return True
         if (self.made and other.made) or self.names.isdisjoint(other.names):
@@ -61,7 +64,7 @@ def is_same_resource(first: IResource, second: IResource) -> bool:
 
 
 class ResourceFacts(Generic[_Fact]):
-    """Stores facts about resources. Any reference to the same resource in the same stage finds them."""
+    """Stores facts about resources. Any reference to a resource in the same stage can be used to look up its facts."""
 
     def __init__(self) -> None:
         self._facts: list[tuple[IResource, _Fact]] = []
@@ -90,16 +93,16 @@ class ResourceFacts(Generic[_Fact]):
 class Registry(Construct):
     """Holds what an app's constructs need to know about each other. Get it with `of`.
 
-    Construct metadata could hold the same, but it's slow to read from Node.js field by field.
+    The same data could be kept in construct metadata, but reading metadata from Node.js field by field is slow.
 
     Attributes:
         wrappers: For each payload bucket and inbox table, the constructs that retain data in it.
         foreign_readers: For each plain bucket in a pipeline's ``foreign.buckets``, the constructs that read it.
-        blocking_options: For each FIFO queue whose failing messages block their group, its `FifoOptions`.
+        blocking_options: The `FifoOptions` of each FIFO queue on which a failing message blocks its message group.
         database_inboxes: For each `PostgresStore`, the constructs that keep inbox rows in it.
         archives: For each queue, how long each archive keeps its dead letters, in seconds.
         receivers: For each queue and topic, the pipelines that receive its messages.
-        used: For each purpose, the constructs that have claimed resources for it, as (path, resources, part).
+        used: For each purpose, the constructs that have reserved resources for it, as (path, resources, part).
         staged: For each topic, the longest time that events can wait in an outbox, in seconds.
         connections: For each database, the path of each construct that uses it, and its number of connections.
         services: For each stack path and kind of construct, the service names that are taken.

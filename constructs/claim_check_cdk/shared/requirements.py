@@ -1,4 +1,4 @@
-"""Converts a project's dependencies to a hash-locked requirements file, the only kind that is installed in an asset."""
+"""Converts a project's dependencies to a hash-locked requirements file. Assets install only from such files."""
 
 from __future__ import annotations
 
@@ -81,8 +81,9 @@ def lock(file: Path, *, platform: Sequence[str], preferred: Sequence[Lock], code
     Args:
         file: A requirements file, a ``pyproject.toml``, or the uv, Poetry, or PDM lock file next to one.
         platform: The uv options that select wheels for the target platform.
-        preferred: Locks whose versions to use wherever the file allows them.
-        code: The folders that are copied into the asset. A project that contains one isn't installed as a dependency.
+        preferred: Existing locks. Their versions are used wherever ``file`` allows those versions.
+        code: The folders that are copied into the asset. A project that contains one of these folders isn't installed
+            as a dependency.
         kept: The folder for generated lock files, which keep versions stable from one synthesis to the next.
     """
     if file.name in other_tools.LOCKS and _lists_dependencies(file.with_name(_PYPROJECT)):
@@ -169,7 +170,7 @@ def _with_includes(file: Path) -> list[Path]:
 
 
 def _is_hash_locked(file: Path) -> bool:
-    """Return whether any line has a hash. As in pip, every line must then have one."""
+    """Return whether any line has a hash. As in pip, one hash makes hashes mandatory for every line."""
     lines = [line for part in _with_includes(file) for line in entries(_read(part))]
     return any("--hash" in line or "#sha256=" in line for line in lines)
 
@@ -234,7 +235,7 @@ class _Resolver:
         return [_with_absolute_index(line, self.base) for line in entries(self.output.read_bytes())]
 
     def add_hashes(self, lines: list[str]) -> list[str]:
-        """Add any missing hashes. ``uv.lock`` has none for packages from an index that doesn't publish them."""
+        """Add any missing hashes. ``uv.lock`` lacks a package's hashes if the package index doesn't publish them."""
         if all("--hash" in line for line in lines if _PIN.match(line)):
             return lines
         exported = self.output.with_name("exported.txt")
@@ -279,7 +280,7 @@ def _choose_versions(resolver: _Resolver, file: Path, preferred: Sequence[str]) 
 
 
 def _refuse_replacements(other_lock: Path, packages: Sequence[Mapping[str, Any]], lines: Sequence[str]) -> None:
-    """Raise if uv chose an index package in place of one that the lock file takes from a file or repository."""
+    """Raise if the lock file takes a package from a file or repository, but uv took it from a package index."""
     sources = _direct_sources(packages)
     # A lock file can take a package from a file on one platform, and from an index on the others.
     from_indexes = _pins([package for package in packages if other_tools.direct_source(package) is None])
@@ -315,7 +316,10 @@ def _write_lines(file: Path, lines: Sequence[str]) -> None:
 
 
 def _wheels_only(lines: Sequence[str], file: Path, base: Path, code: Collection[Path]) -> list[str]:
-    """Drop the line for the project itself, and raise for any other folder or repository, which has no hash."""
+    """Return the lines that describe options or wheels, leaving out the line for the project itself.
+
+    Raise `BundlingError` if another line names a folder or repository, because those have no hashes.
+    """
     wheels = []
     for line in lines:
         location = base / line.removeprefix("-e ")

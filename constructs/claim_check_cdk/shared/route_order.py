@@ -1,8 +1,10 @@
-"""Makes CloudFormation update a queue's consumer before the rules and subscriptions that deliver to the queue.
+"""Makes CloudFormation update a queue's consumer before the routes (rules and subscriptions) that deliver to the queue.
 
-Otherwise, a route could deliver a new partner's or tenant's events to a consumer that still rejects them. A queue's
-policy references its rules, so this dependency creates a cycle if the consumer depends on that policy. Only the final
-template shows whether it does, so the dependencies are added at synthesis, not when the constructs are created.
+Otherwise, a route could deliver the events of a new partner or tenant to a consumer that still rejects them.
+
+A queue's policy references the queue's rules. If the consumer depends on that policy, making a rule depend on the
+consumer creates a cycle. Only the final template reveals such a cycle, so the dependencies are added at synthesis, not
+when the constructs are created.
 """
 
 from __future__ import annotations
@@ -21,7 +23,7 @@ from claim_check_cdk.rules.template import Resource, Templates
 
 
 def deploy_before_routes(owner: IConstruct, *parts: IConstruct | None) -> None:
-    """Make each route in ``owner``, even one that is added later, depend on the resources in ``parts``.
+    """Make each route in ``owner`` depend on the resources in ``parts``, including routes that are added later.
 
     A route is an SNS subscription, or a rule with an event pattern. A part that is None or in another stack is ignored.
     """
@@ -69,7 +71,10 @@ def _depends_on(resource: Resource, other: Resource) -> bool:
 
 
 def _record_dependency(route: Resource, needed: Resource) -> None:
-    """Record a new dependency in the rendered template, which isn't rendered again, so that cycle checks see it."""
+    """Add a new dependency to the template that was already rendered, so that later cycle checks see it.
+
+    The template isn't rendered again between checks.
+    """
     body = route.template.body["Resources"][route.logical_id]
     body["DependsOn"] = [body.get("DependsOn"), needed.logical_id]
 

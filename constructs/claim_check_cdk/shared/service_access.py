@@ -33,7 +33,8 @@ def is_foreign(grantee: iam.IGrantable, resource: IResource) -> bool:
 def needs_resource_policy(grantee: iam.IGrantable, resource: IResource, *actions: str) -> bool:
     """Return whether a grant must also be added to the resource's policy.
 
-    If it must but the resource is imported, add a warning and return False.
+    The policy of an imported resource can't be changed. If such a policy needs the grant, add a warning and return
+    False.
     """
     if not is_foreign(grantee, resource):
         return False
@@ -57,7 +58,7 @@ def grant_assume(role: iam.Role, grantee: iam.IGrantable) -> iam.Grant:
 
 
 def refuse_foreign(grantee: iam.IGrantable, resource: IResource, reason: str) -> None:
-    """Reject a grantee that would need a resource policy, for resources where we don't support that.
+    """Reject a grantee that would need a resource policy. Call this where the constructs don't support such grants.
 
     Raises:
         InvalidSettingsError: The grantee is in another account, or can't have identity policies.
@@ -81,7 +82,10 @@ def with_key(grant: iam.Grant, grantee: iam.IGrantable, key: kms.IKey | None, *a
 
 
 def grant_key(grantee: iam.IGrantable, key: kms.IKey, *actions: str) -> iam.Grant:
-    """Grant actions on a key, even one imported by alias. The CDK drops that grant unless a feature flag is set."""
+    """Grant actions on a KMS key, even if the key was imported by alias.
+
+    The CDK itself ignores a grant on an imported alias unless a feature flag is set.
+    """
     needs_resource_policy(grantee, key, *actions)
     grant = key.grant(grantee, *actions)
     is_alias = is_imported(key) and key.key_arn.endswith(f":{key.key_id}")
@@ -100,7 +104,10 @@ def grant_key(grantee: iam.IGrantable, key: kms.IKey, *actions: str) -> iam.Gran
 
 
 def let_service_send(queue: sqs.IQueue, *, service: str, source_arn: str, account: str | None = None) -> None:
-    """Allow a service, such as ``s3.amazonaws.com``, to send to a queue for one source. Warn if it's imported."""
+    """Allow a service, such as ``s3.amazonaws.com``, to send messages to a queue on behalf of one source.
+
+    If the queue is imported, its policy can't be changed, so add a warning instead.
+    """
     statement = iam.PolicyStatement(
         actions=["sqs:SendMessage"],
         principals=[iam.ServicePrincipal(service)],
@@ -146,8 +153,9 @@ def let_service_encrypt(
 ) -> None:
     """Allow a service to use a key to encrypt the messages that it sends, or add a warning if the key is imported.
 
-    Omit ``source_arn`` for EventBridge, which doesn't pass it to KMS. For other services, it must not reference a
-    resource, because that's a circular dependency if the key is in another stack (aws/aws-cdk#3067).
+    Omit ``source_arn`` for EventBridge, which doesn't pass a source ARN to KMS. For other services, ``source_arn`` must
+    not reference a resource, because the reference creates a circular dependency if the key is in another stack
+    (aws/aws-cdk#3067).
     """
     statement = iam.PolicyStatement(
         sid=f"SendFrom{service.partition('.')[0].capitalize()}{scope.node.addr[-8:]}",

@@ -95,7 +95,10 @@ class Mistakes:
         )
 
     def refuse_unused(self, part: str, settings: Mapping[str, object]) -> None:
-        """Record a mistake for each setting that would be ignored because the argument ``part`` was passed."""
+        """Record a mistake for each setting that has no effect because the caller passed their own resource.
+
+        ``part`` is the name of the argument that holds the resource.
+        """
         for argument, value in settings.items():
             fix = f"set it on your own {part}, or leave {part} out"
             self.require(not value, argument, _shown(value), f"has no effect when you pass {part}", fix)

@@ -37,7 +37,10 @@ def check_endpoints(function: IConstruct, vpc: ec2.IVpc | None = None) -> None:
 
 
 def warn_of_missing_endpoints(function: IConstruct | None, vpc: ec2.IVpc | None = None) -> None:
-    """Warn now if a function in this app lacks VPC endpoints. The CDK removes duplicate warnings."""
+    """Add a warning immediately if a function that this app creates lacks VPC endpoints.
+
+    Repeated calls are harmless, because the CDK removes duplicate warnings.
+    """
     if not isinstance(function, lambda_.Function):
         return
     vpc = _vpc_without_route(function, vpc)
@@ -100,7 +103,10 @@ def _called_services(function: lambda_.Function) -> set[str]:
 
 
 def _served_services(vpc: ec2.IVpc) -> set[str]:
-    """Return the services that a VPC has endpoints for. Clients can't find one that has private DNS turned off."""
+    """Return the services that a VPC has endpoints for.
+
+    An endpoint with private DNS turned off doesn't count, because clients can't find it.
+    """
     endpoints = [endpoint for endpoint in endpoints_of(vpc) if endpoint.private_dns_enabled is not False]
     names = [json.dumps(Stack.of(endpoint).resolve(endpoint.service_name)) for endpoint in endpoints]
     return {service for name in names for service in _LAST_NAME.findall(name)}

@@ -42,7 +42,10 @@ class _Call:
 
 
 class _Rule(NamedTuple):
-    """Some deprecated arguments, their replacement (None if they have no effect), and how to rewrite the call."""
+    """A group of deprecated arguments, with the advice for replacing them and a function that rewrites the call.
+
+    ``advice`` is None if the arguments have no effect.
+    """
 
     names: str
     advice: str | None
@@ -130,7 +133,7 @@ def _on_poison(call: _Call) -> None:
 
 
 def _owners_by_table(call: _Call) -> None:
-    """Invert the mapping of release 0.1, from each table to its consumers, into one from consumer to table."""
+    """Convert the 0.1 mapping (table to consumers) to the current mapping (consumer to table)."""
     for name in ("inboxes", "outboxes"):
         tables = call.kwargs.get(name, {})
         if not all(isinstance(owners, str) for owners in tables.values()):

@@ -1,10 +1,13 @@
-"""Switches an object to an earlier release's class, for names that have referred to two different classes."""
+"""Switches an object to an earlier release's class, where the current release uses that name for a different class."""
 
 from __future__ import annotations
 
 
 def become(instance: object, former: type, today: type) -> None:
-    """Change an instance of ``today`` into one of ``former``. An application's subclass keeps its own overrides."""
+    """Change an instance's class from the current class, ``today``, to an earlier release's class, ``former``.
+
+    An instance of an application's subclass keeps the overrides of that subclass.
+    """
     kind = type(instance)
     if kind is today:
         instance.__class__ = former

@@ -1,4 +1,7 @@
-"""Names from ``claim_check.contract`` that 0.1 CDK apps and copied constructs import, and that exist nowhere else."""
+"""The names from release 0.1's ``claim_check.contract`` that no current module defines.
+
+CDK apps written for 0.1 import these names, and so do users' copies of the 0.1 constructs.
+"""
 
 from __future__ import annotations
 

@@ -27,8 +27,9 @@ class EntryPoint(ModuleType):
 
     Importing the module replaces any current function of the same name, so the module itself is callable.
 
-    Only release 0.1 deployed functions whose path ends in ``handler``. Their alarms and clients expect 0.1 behavior, so
-    ``handler`` turns that behavior on. As in 0.1, the environment variables are read on the first invocation.
+    Only release 0.1 deployed Lambda functions with a handler path that ends in ``handler``. The alarms and clients of
+    those functions expect 0.1 behavior, so calling ``handler`` turns on 0.1 behavior. As in 0.1, the environment
+    variables are read on the first invocation.
     """
 
     def __init__(self, name: str, today: str) -> None:
@@ -61,5 +62,9 @@ class EntryPoint(ModuleType):
 
 
 def invoke(name: str, event: object, context: object) -> object:
-    """Call a 0.1 module's ``handler``, for a program that got the current function of the same name instead."""
+    """Call the ``handler`` function of the 0.1 module ``name``.
+
+    A program that imports ``name`` from `claim_check.handlers` gets the current function rather than the 0.1 module.
+    That function's ``handler`` attribute leads here.
+    """
     return import_module(f"{handlers.__name__}.{name}").handler(event, context)

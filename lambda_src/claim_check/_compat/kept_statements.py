@@ -41,7 +41,10 @@ _LOOP_IN_BLOCK: Final = (
 
 
 class KeptStatements:
-    """The PostgreSQL implementation of `claim_check._compat.resumable.Steps`. `PostgresInbox.complete` commits it."""
+    """The PostgreSQL implementation of `claim_check._compat.resumable.Steps`.
+
+    `PostgresInbox.complete` commits the finished steps.
+    """
 
     def __init__(self, transaction: Transaction) -> None:
         listen()  # the handler itself may have imported SQLAlchemy
@@ -55,7 +58,11 @@ class KeptStatements:
         """If true, each step is committed separately, because the server only knows if a whole transaction wrote."""
 
     def begin_loop(self, *, repeated: bool) -> None:  # noqa: ARG002 - writes before a loop are never allowed
-        """Reject writes before a loop. Repeating them could fail or generate new keys, even with a rollback."""
+        """Reject any writes that the handler made before a loop.
+
+        A later attempt would repeat those writes, which could fail or generate new keys even if they were then rolled
+        back.
+        """
         state = self._transaction.state
         if self._sessions.have_changes():
             raise InvalidSetting(_WRITE_BEFORE_LOOP)
@@ -74,7 +81,10 @@ class KeptStatements:
         self._statements = state.counted_statements
 
     def has_new_writes(self) -> bool:
-        """Return whether there is a new step to keep. With a library like SQLAlchemy, a step ends at its commit."""
+        """Return whether the handler has completed a new step that wrote something.
+
+        With a library such as SQLAlchemy, a step is complete only when the library commits.
+        """
         state = self._transaction.state
         if state is None or state.counted_statements == self._statements or not self.can_commit():
             return False
@@ -100,7 +110,7 @@ class KeptStatements:
         return not (self._sessions.are_open() or (state is not None and state.is_occupied()))
 
     def drop_step(self) -> bool:
-        """Return whether the current step can be dropped, which is only true if it ran no statement that may write."""
+        """Return whether the current step can be dropped. A step can't be dropped once it has run a possible write."""
         state = self._transaction.state
         if state is None or state.status is not TransactionStatus.INTRANS or state.failure is not None:
             return False

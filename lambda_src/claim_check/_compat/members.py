@@ -16,7 +16,11 @@ from claim_check.telemetry.spans import span
 
 
 class _Member(NamedTuple):
-    """A deprecated member's replacement, and a function that reads it from an instance (None if it was removed)."""
+    """Describes a deprecated attribute or method.
+
+    ``advice`` says what to use instead. ``read`` gets the member's value from an instance, and is None if the member
+    was removed.
+    """
 
     advice: str
     read: Callable[[Any], object] | None

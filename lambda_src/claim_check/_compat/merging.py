@@ -1,6 +1,6 @@
 """Merges two writes to the same item into one, because DynamoDB doesn't allow both in one transaction.
 
-Without it, a load that adds each row to a counter would need a transaction for each row.
+Without merging, a load that adds each row to a counter would need a transaction for each row.
 """
 
 from __future__ import annotations

@@ -16,7 +16,10 @@ _NOT_EMITTED: Final = {
 
 class _ExplainsRemoved(type):
     def __getattr__(cls, name: str) -> object:
-        """Raise an explanation for a removed metric. Returning its name would create an alarm that never fires."""
+        """Raise `AttributeError`, with an explanation if the metric was removed.
+
+        Returning the name of a removed metric would let the caller create an alarm that never fires.
+        """
         if name in _NOT_EMITTED:
             raise AttributeError(f"Metric.{name} is no longer emitted. Fix: {_NOT_EMITTED[name]}")
         raise AttributeError(f"type object {cls.__name__!r} has no attribute {name!r}")
@@ -42,7 +45,10 @@ _RENAMED: Final[Mapping[str, str]] = {
 
 
 def as_emitted_formerly(service: str, values: Mapping[str, float]) -> tuple[str, dict[str, float]]:
-    """Return the service name and metrics as release 0.1 emitted them, omitting any that would be duplicates."""
+    """Return the service name and metric values under their 0.1 names.
+
+    A metric is omitted if both its name and its service name are unchanged, because it would be emitted twice.
+    """
     _, slash, name = service.partition("/")
     if slash:
         return name, {_RENAMED.get(metric, metric): value for metric, value in values.items()}

@@ -56,7 +56,7 @@ def spec_of(module: str) -> ModuleSpec | None:
 
 class _AliasLoader(Loader):
     def exec_module(self, module: ModuleType) -> None:
-        """Put the moved module in `sys.modules` under its old name. The import returns whatever is there."""
+        """Put the moved module in `sys.modules` under its old name, so that the import statement returns it."""
         sys.modules[module.__name__] = import_module(f"claim_check.{MOVED_MODULES[_short(module.__name__)]}")
 
 

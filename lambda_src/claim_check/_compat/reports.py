@@ -22,8 +22,9 @@ def _zeros() -> dict[str, int]:
 class Tally:
     """The counts from a payload reconciliation.
 
-    Payloads that release 0.1 counted as ``unpublished`` are now ``unknown``, so the counts for finding and deleting
-    them are always 0. ``lists`` and ``reads`` are None if the reconciliation didn't count its requests.
+    Payloads that release 0.1 counted as ``unpublished`` are now counted as ``unknown``, so the counts of unpublished
+    payloads found and deleted are always 0. ``lists`` and ``reads`` are None if the reconciliation didn't count its
+    requests.
     """
 
     classes: dict[str, int] = field(default_factory=_zeros)
@@ -90,7 +91,7 @@ class Tally:
 
 
 class _StandsForReport(type):
-    """A metaclass that makes ``isinstance`` accept any `Report` for the two 0.1 classes that it replaced."""
+    """A metaclass that makes ``isinstance`` treat any `Report` as an instance of the two 0.1 report classes."""
 
     def __instancecheck__(cls, instance: object) -> bool:
         return super().__instancecheck__(instance) or (cls.__module__ == __name__ and isinstance(instance, Report))

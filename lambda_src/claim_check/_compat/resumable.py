@@ -1,11 +1,12 @@
 """The `tx.resumable` loop of release 0.3, which commits its writes in parts and saves its position in the inbox row.
 
-A *step* is the writes that a handler makes before a loop, or for one item. A finished step is *kept* until a commit,
-and is never split across commits. The saved position is the last step that wrote something, so a loop that collects
-items and writes them together doesn't lose any.
+A *step* is the writes that a handler makes before a loop, or for one item. A finished step is *kept* (held uncommitted)
+until the next commit, and is never split across commits. The saved position is the last step that wrote something, so a
+loop that collects several items and writes them together doesn't lose any items.
 
-Until its first commit, a loop behaves as in 0.3: its writes are committed together with the writes after it, so a small
-file is all or nothing. After that, it also commits when it ends or fails, as in 0.4.
+Until its first commit, a loop behaves as in 0.3: the loop's writes are committed together with the writes that follow
+the loop, so a small file is all or nothing. After the first commit, the loop also commits when it ends or fails, as in
+0.4.
 """
 
 from __future__ import annotations
@@ -68,7 +69,7 @@ class Steps(Protocol):
     """Holds a loop's finished steps until they're committed. Each kind of database has its own implementation."""
 
     def begin_loop(self, *, repeated: bool) -> None:
-        """Handle the writes made before a loop. ``repeated`` means that an earlier attempt has committed them.
+        """Handle the writes made before a loop. ``repeated`` means that an earlier attempt committed those writes.
 
         Raises:
             InvalidSetting: The writes can't be applied exactly once, or a commit isn't possible at this point.
@@ -78,7 +79,10 @@ class Steps(Protocol):
         """Return whether the handler has written since the last step was kept."""
 
     def keep(self, item: int | None) -> bool:
-        """Keep the current step, for ``item`` if it has one. Return False if earlier steps must be committed first."""
+        """Hold the current step for a later commit. Return False if earlier steps must be committed first.
+
+        ``item`` is the number of the item that the step processed, or None if the step belongs to no item.
+        """
 
     def is_full(self) -> bool:
         """Return whether the kept steps should be committed before another step begins."""
@@ -90,7 +94,10 @@ class Steps(Protocol):
         """Drop the current step after an error. Return False if the kept steps can't be committed without it."""
 
     def needs_rest_of_transaction(self) -> bool:
-        """Return whether the kept steps may depend on writes after the loop, which 0.3 committed with them."""
+        """Return whether the kept steps may depend on the writes that follow the loop.
+
+        Release 0.3 committed the steps and those writes in one transaction.
+        """
 
     def before_reading(self, commit: Callable[[], None]) -> None:
         """Register ``commit`` to be called before any read that wouldn't see the kept steps."""
@@ -99,7 +106,10 @@ class Steps(Protocol):
         """Add the kept steps to the handler's final commit. Return False if they must be committed separately."""
 
     def item_of_write(self, index: int) -> int:
-        """Return the number of the item that made write ``index`` in the final commit, or 0 if none or unknown."""
+        """Return the number of the item that made write ``index`` in the final commit.
+
+        Return 0 if the write belongs to no item, or if its item is unknown.
+        """
 
     def kept(self) -> Any:
         """Return the writes of the kept steps."""
@@ -108,11 +118,14 @@ class Steps(Protocol):
         """Record that the kept steps are committed."""
 
     def refusal(self, index: int) -> tuple[ConsumeError, int | None]:
-        """Return the error for a rejected write, and its item's number (0 if it has none, or None if unknown)."""
+        """Return the error for the rejected write ``index``, and the number of the item that made the write.
+
+        The number is 0 if the write belongs to no item, and None if its item is unknown.
+        """
 
 
 def resumable(transaction: Any, items: Iterable[_Item]) -> Resumable[_Item]:
-    """Loop over any number of items, and commit between them; after an interruption, skip the committed ones."""
+    """Loop over any number of items, committing between items. After an interruption, skip the committed items."""
     if transaction._progress is None:
         raise InvalidSetting(NO_INBOX_ROW)
     if isinstance(items, set | frozenset):
@@ -180,7 +193,10 @@ class Loops:
 
     @cached_property
     def _mark(self) -> str:
-        """A marker that tells later attempts which file was read, and that the current `rows()` rules counted it."""
+        """A marker that identifies the file being read, for later attempts to check.
+
+        The marker also shows that the file's rows were counted by the current rules of `rows()`.
+        """
         return LOOP_MARK + sha256(self._progress.content_id().encode()).hexdigest()[:16]
 
     @property
@@ -280,7 +296,10 @@ class Loops:
         self._kept = self.reached
 
     def _commit_or_pause(self, now: float) -> None:
-        """Commit or pause if it's due. This runs only before an item, so a resumed handler always has one left."""
+        """Commit or pause if either is due.
+
+        This runs only before an item, so a resumed handler always has at least one item left.
+        """
         progress = self._progress
         must_end = progress.is_time_to_pause(self._slowest_seconds)
         if must_end or now >= self._commit_at or self._steps.is_full() or self._is_due_after_failure():
@@ -290,7 +309,10 @@ class Loops:
         progress.deadline.check()
 
     def _is_due_after_failure(self) -> bool:
-        """Return whether to commit early after a failed attempt: after 1, 2, 4, ... items, in case it fails again."""
+        """Return whether an early commit is due because a previous attempt failed.
+
+        After a failure, the loop commits after 1, 2, 4, ... items, so that another failure loses little work.
+        """
         progress = self._progress
         if not (progress.has_failed_before and self._has_committed):
             return False

@@ -1,7 +1,8 @@
 """Detects deliberate rollbacks, after which the handler's later writes are still committed, as in release 0.2.
 
-A handler that rolls back itself expects that. But libraries also roll back on their own, as SQLAlchemy does whenever it
-connects or closes. The calling module is the only way to tell the two cases apart.
+A handler that calls for a rollback expects its later writes to be committed. But libraries also roll back on their own,
+as SQLAlchemy does whenever it connects or closes. The only way to tell the two cases apart is to look at which module
+asked for the rollback.
 """
 
 from __future__ import annotations
@@ -19,13 +20,17 @@ _Module = Mapping[str, Any]
 
 
 def is_deliberate(users: Iterable[_Module]) -> bool:
-    """Return whether the rollback's caller shares a package or folder with a module that used ``tx.connection``."""
+    """Return whether the application, rather than a library, asked for the current rollback.
+
+    ``users`` describes the modules that used ``tx.connection``. A rollback is deliberate if its caller is in the same
+    package or folder as one of those modules.
+    """
     caller = _caller()
     return any(_package(user) == _package(caller) or _are_neighbors(user, caller) for user in users)
 
 
 def warn_of_undone_writes(log: MessageLog | None) -> None:
-    """Warn that a rollback undid all earlier writes. It's also logged, because Python shows a warning only once."""
+    """Warn that a rollback undid all earlier writes. Also log the warning, because Python shows it only once."""
     text = (
         "this rollback has undone all earlier writes of the handler, and if it returns, the event is completed "
         "without them. Fix: to undo only some writes, use a savepoint: with tx.connection.transaction()"

@@ -76,10 +76,10 @@ class _Translation:
 
 
 def translated(variables: Mapping[str, str]) -> dict[str, str]:
-    """Return the variables with each 0.1 variable replaced by its current form. If both are set, the current one wins.
+    """Return the environment variables, with each 0.1 variable replaced by its current form.
 
-    This never warns or raises. A malformed 0.1 variable is left as it is, for the settings class to reject. Variables
-    for removed features are dropped.
+    If both forms are set, the current form wins. This function never warns or raises. A malformed 0.1 variable is left
+    as it is, for the settings class to reject. Variables for removed features are dropped.
     """
     values = _short(variables)
     translations = list(_translations(values))
@@ -201,7 +201,10 @@ def _words(text: str) -> list[str]:
 
 
 def _is_true(values: _Values, name: str) -> bool:
-    """Return whether a variable is ``true``. No value is an error, because release 0.2 ignored these variables."""
+    """Return whether a variable is set to ``true``.
+
+    An invalid value counts as false rather than as an error, because release 0.2 ignored these variables.
+    """
     return values.get(name, "").lower() == "true"
 
 

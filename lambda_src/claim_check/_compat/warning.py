@@ -26,7 +26,7 @@ def warn_visibly(text: str) -> None:
 
 
 def without_tracer(former: str) -> None:
-    """Warn that a setting which turned on the X-Ray tracer has no effect."""
+    """Warn that a deprecated setting has no effect, and no longer turns on the X-Ray tracer."""
     warn_visibly(
         f"{former} has no effect: the X-Ray tracer was removed. Fix: remove the setting, and set up OpenTelemetry in "
         "the process; the library then creates its spans"

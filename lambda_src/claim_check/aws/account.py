@@ -1,9 +1,10 @@
 """Chooses the AWS Region, and suggests fixes when a process has the wrong Region, account, or credentials.
 
-The CDK prefers ``AWS_REGION``, and boto3 ignores it. If the library preferred it too, a program with two different
-Region settings would publish in one Region while its own boto3 clients worked in the other, and an upgrade would point
-existing scripts at different stacks. The library uses ``AWS_REGION`` only when boto3 finds no Region, and warns if the
-two disagree.
+The CDK prefers ``AWS_REGION``, but boto3 ignores that variable. The library follows boto3: it uses ``AWS_REGION`` only
+when boto3 finds no Region, and warns if boto3 finds a different Region.
+
+If the library preferred ``AWS_REGION``, a program with conflicting Region settings would publish in one Region while
+its own boto3 clients worked in another. Upgrading the library would also point existing scripts at different stacks.
 """
 
 from __future__ import annotations
@@ -40,7 +41,7 @@ _FIXES: Final = {
 
 
 def choose_region(session: botocore.session.Session) -> None:
-    """Use ``AWS_REGION`` if boto3 finds no Region, and log a warning if it finds another one.
+    """Use ``AWS_REGION`` if boto3 finds no Region, and log a warning if boto3 finds a different Region.
 
     The CDK and the AWS CLI prefer this variable, and boto3 ignores it. boto3's choice wins, so that the library works
     in the same Region as the other clients of its process.

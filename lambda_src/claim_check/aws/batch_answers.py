@@ -33,8 +33,7 @@ def send_once(
     """Send ``count`` messages in one call, following the contract of `MessageSender.send_batch`.
 
     ``read`` extracts the results from the response, keyed by message index. ``to_check`` tells the user what to check
-    if
-    the request is rejected.
+    if the request is rejected.
     """
     try:
         answer = call()

@@ -1,4 +1,4 @@
-"""A fast path for frequent DynamoDB and SQS calls. botocore signs each request, but its client doesn't send it."""
+"""A fast path for frequent DynamoDB and SQS calls, which signs requests with botocore but bypasses its client."""
 
 from __future__ import annotations
 
@@ -71,7 +71,10 @@ class _Signer(SigV4Auth):
 
 
 class _Connection(HTTPConnection):
-    """A connection that reopens after `_IDLE_SECONDS`. urllib3 detects only connections that the server closed."""
+    """A connection that reopens after being idle for `_IDLE_SECONDS`.
+
+    urllib3 notices a dead connection only if the server closed it.
+    """
 
     _used_at = math.inf
     """The time of last use. It's wall-clock time, which keeps running while Lambda freezes the process."""
@@ -120,11 +123,9 @@ def _close(pool: PerProcess[urllib3.HTTPConnectionPool]) -> None:
 class DirectClient:
     """A DynamoDB or SQS client that makes the most frequent calls with a fraction of boto3's CPU time.
 
-    The credentials, endpoint, and signature come from botocore. If a call fails for any reason other than its
-    condition,
-    it's repeated through the regular client, which provides the usual retries and errors. All of these calls are safe
-    to
-    repeat. Binary values in responses stay base64-encoded.
+    The credentials, endpoint, and signature come from botocore. Unless a call fails on its condition expression, a
+    failed call is repeated through the regular client, which provides the usual retries and errors. All of these calls
+    are safe to repeat. Binary values in responses stay base64-encoded.
 
     See docs/internals/decisions.md#frequent-calls-bypass-the-boto3-clients.
     """
@@ -224,9 +225,9 @@ class DirectClient:
 class DirectSender(DirectClient):
     """A `DirectClient` that also sends SQS messages. The caller is responsible for retrying.
 
-    A send is repeated through the regular client only if it had no effect. Any other failure is raised as a lost
-    response. That tells the caller that the messages may have been sent, so it keeps its retries within the FIFO
-    deduplication interval.
+    A failed send is repeated through the regular client only if the send had no effect. Any other failure is raised as
+    if the response had been lost. The caller then knows that the messages may have been sent, and keeps its retries
+    within the FIFO deduplication interval.
     """
 
     send_message_batch = partialmethod(DirectClient._call, "SendMessageBatch")  # noqa: SLF001 - defined in the base class

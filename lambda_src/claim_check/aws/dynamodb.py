@@ -71,7 +71,8 @@ class ConditionFailed:
 
     Attributes:
         index: The zero-based index of the write whose condition failed.
-        item: The existing item, if there is one. It's returned only for the first write.
+        item: The existing item, if there is one. In a transaction, the item is available only if the first write
+            failed.
     """
 
     index: int = 0
@@ -276,9 +277,9 @@ def write(
 
     Raises:
         Unavailable: The write conflicted or was throttled, or DynamoDB failed or didn't respond.
-        ClaimCheckError: The class ``invalid`` if DynamoDB rejects the item, or ``refused`` for any other error that
-            retrying won't fix. The default for both is `Unavailable`, because the fault is then in the permissions or
-            the configuration rather than in the message.
+        ClaimCheckError: Retrying won't fix the error. The class passed as ``invalid`` is raised if DynamoDB rejects the
+            item, and the class passed as ``refused`` otherwise. Both default to `Unavailable`, because such an error
+            usually lies in the permissions or the configuration rather than in the message.
     """
     call: Any = client.put_item if change.action == "Put" else client.update_item
     try:
@@ -300,7 +301,9 @@ def update(
     values: Mapping[str, Any],
     refused: type[ClaimCheckError] = Unavailable,
 ) -> dict[str, Any] | None:
-    """Update an item and return its new attributes, or None if the condition fails. ``#x`` refers to attribute x.
+    """Update an item and return its new attributes, or None if the condition fails.
+
+    In the expressions, the placeholder ``#x`` refers to the attribute named ``x``.
 
     Raises:
         ClaimCheckError: See `write`.
@@ -379,7 +382,10 @@ def _empty_attributes(error: ClientError | BotoCoreError, writes: Sequence[Table
 
 
 def _not_allowed(error: ClientError, writes: Sequence[TableWrite]) -> str:
-    """Return an error message that lists the permissions needed. DynamoDB's own message can quote keys."""
+    """Return an error message that lists the permissions that the writes need.
+
+    DynamoDB's own message is left out, because it can quote item keys.
+    """
     needed = dict.fromkeys(f"{_GRANTED_AS[change.action]} on {change.table}" for change in writes)
     return (
         f"DynamoDB rejected the write: {code_of(error)}, HTTP {status_of(error)}. Fix: "

@@ -30,10 +30,10 @@ class DynamoDbEndpoints:
         self._table = table
 
     def add(self, endpoint: Endpoint) -> None:
-        """Add an endpoint, or replace the one with the same ID.
+        """Add an endpoint, or replace the existing endpoint with the same ID.
 
-        A new endpoint's webhook IDs include the tenant. A replacement keeps the stored endpoint's ``tenant_in_id``, so
-        that the receiver still recognizes a repeated delivery.
+        The webhook IDs sent to a new endpoint include the tenant ID. A replacement keeps the ``tenant_in_id`` value of
+        the stored endpoint, so that the IDs don't change and the receiver still recognizes a repeated delivery.
         """
         try:
             self._client.put_item(
@@ -71,7 +71,7 @@ class DynamoDbEndpoints:
         return {item[SORT_KEY] for partition in (tenant_id, _REMOVED + tenant_id) for item in self._items(partition)}
 
     def every(self, *, failures: int = 0) -> Iterator[Endpoint]:
-        """Scan the whole table for the endpoints of any tenant with at least ``failures`` consecutive failures."""
+        """Scan the whole table for endpoints, of any tenant, that have failed at least ``failures`` times in a row."""
         names = {"#failures": "failures"}
         return map(_endpoint, scan(self._client, self._table, "#failures >= :least", {":least": failures}, names=names))
 

@@ -110,7 +110,10 @@ def is_transient(code: str) -> bool:
 
 
 def publish_error_in(error: BaseException) -> PublishError | None:
-    """Return the `PublishError` that a request body raised while botocore was reading it, if any. botocore wraps it."""
+    """Return the `PublishError` that is wrapped in a botocore error, if there is one.
+
+    A request body can raise `PublishError` while botocore is reading the body.
+    """
     seen: BaseException | None = error
     while seen is not None:
         if isinstance(seen, PublishError):

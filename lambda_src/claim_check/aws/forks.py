@@ -26,7 +26,10 @@ def connect_per_process(client: Any) -> None:
 
 
 def _set_connections_aside(client: Any) -> list[object]:
-    """Give a client empty connection pools, and return the old ones. Closing them could block on an inherited lock."""
+    """Give a client empty connection pools, and return the old pools without closing them.
+
+    Closing the old pools could block on a lock that was inherited from the parent process.
+    """
     try:
         http_session = client._endpoint.http_session  # noqa: SLF001 - botocore has no public way to replace them
         managers = [http_session._manager, *http_session._proxy_managers.values()]  # noqa: SLF001 - no public API

@@ -162,7 +162,10 @@ class DynamoDbInbox:
         return WriteRefused(failed.index - 1)
 
     def _guarded_put(self, row: InboxRow, guard: Guard | None) -> TableWrite:
-        """Build a put that succeeds only if the stored row matches ``guard`` or, without a guard, doesn't exist."""
+        """Build a put that succeeds only if the stored row matches ``guard``.
+
+        If ``guard`` is None, the put succeeds only if the row doesn't exist.
+        """
         item = inbox_item(row)
         put = partial(TableWrite, action="Put", table=self._table, key={PARTITION_KEY: row.key}, item=item)
         if guard is None:

@@ -82,7 +82,10 @@ class DynamoDbLedger:
         return LedgerRefused(ledger_row(answer.item) if answer.item else None)
 
     def count_failure(self, sqs_message_id: str, *, receive_count: int, expires_at: int) -> int:
-        """Record a failed receive, and return the count. Storing receives in a set makes this safe to retry."""
+        """Record that a delivery of an SQS message failed, and return the message's total number of failures.
+
+        The receive counts are stored in a set, so repeating the call doesn't count a failure twice.
+        """
         addition = TableWrite(
             action="Update",
             table=self._table,

@@ -1,7 +1,7 @@
 """Compresses the message stored in an inbox item, if that can save a DynamoDB write unit.
 
 The compressed bytes are stored as a string, with seven bits per character. A binary attribute would be an eighth
-shorter, but a 0.2 consumer fails when the gate returns one.
+shorter, but a consumer from release 0.2 fails when the gate returns a binary attribute.
 
 See docs/internals/decisions.md#completed-rows-keep-their-message.
 """

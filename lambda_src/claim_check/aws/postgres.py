@@ -120,7 +120,10 @@ def _read_secret(arn: str) -> dict[str, Any]:
 
 
 def _lacking_in_secret(url: DatabaseUrl, options: dict[str, Any]) -> str | None:
-    """Describe the required keys that are in neither the secret nor the URL. Return None if no secret lacks any."""
+    """Describe the required keys that are missing from both the secret and the URL.
+
+    Return None if no key is missing, or if the URL doesn't name a secret.
+    """
     if url.auth in {None, "iam", "dsql"}:
         return None
     keys = [_FROM_SECRET[name] for name in ("host", "user", "password") if name not in options]

@@ -1,9 +1,9 @@
 """Chooses the TLS options that verify an RDS or Aurora server's certificate.
 
-The library bundles the RDS certificates. RDS uses private certificate authorities. AWS documents them only for Lambda's
-Node.js runtimes, and leaves them out of its container images. Bundling them lets functions, workers, and the CLI verify
-the server without downloading anything. The host name determines whether they're used, because a secret can point to
-any server.
+RDS uses private certificate authorities. AWS documents their certificates only for Lambda's Node.js runtimes, and
+leaves them out of its container images. The library therefore bundles the certificates, so that functions, workers, and
+the CLI can verify the server without downloading anything. A secret can point to any server, so the host name
+determines whether the bundled certificates are used.
 """
 
 from __future__ import annotations

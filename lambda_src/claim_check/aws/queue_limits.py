@@ -1,4 +1,7 @@
-"""Checks that a worker's queue allows retrying for all of ``retry_for``. The constructs check this at synthesis."""
+"""Checks that a worker's queue keeps a message long enough to retry it for the whole ``retry_for`` period.
+
+The constructs make the same check at synthesis.
+"""
 
 from __future__ import annotations
 

@@ -2,7 +2,7 @@
 
 A presigned URL enforces only its *signed headers*. botocore presigns with SigV2 by default, which drops If-None-Match,
 and some clients move the checksum into the query string, where S3 doesn't verify it (boto/boto3#4367, aws/aws-sdk#480).
-This module therefore reads the signed headers back from the URL, and raises an error unless all of them are there.
+This module therefore reads the signed headers back from the URL, and raises an error if a required header is unsigned.
 """
 
 from __future__ import annotations
@@ -320,7 +320,11 @@ class S3ObjectStore:
                 raise _put_error(error) from error
 
     def remove(self, bucket: str, versions: Mapping[str, str | None]) -> Mapping[str, str]:
-        """Delete up to 1,000 objects, each at the given version or the current one. Return the error codes by key."""
+        """Delete up to 1,000 objects, and return the error code for each key that couldn't be deleted.
+
+        ``versions`` maps each key to the version to delete. A key without a version ID is deleted at its current
+        version.
+        """
         objects: Any = [{"Key": key} | ({"VersionId": version} if version else {}) for key, version in versions.items()]
         try:
             answer = self._client.delete_objects(Bucket=bucket, Delete={"Objects": objects, "Quiet": True})
@@ -342,7 +346,11 @@ class S3ObjectStore:
         tags: Mapping[str, str],
         expires_seconds: int,
     ) -> SignedPut:
-        """Presign a PUT. It always includes encryption headers, because only the uploader would see a denial."""
+        """Presign a PUT request.
+
+        The request always includes encryption headers. If the bucket denied an upload without the headers, only the
+        uploader would see the error, so the library couldn't retry.
+        """
         try:
             encryption = self._encryption.default_of(bucket)
         except (ClientError, BotoCoreError) as error:
@@ -494,7 +502,7 @@ def _expiry(header: str | None) -> datetime | None:
 
 
 def _whole_checksum(answer: Mapping[str, Any]) -> Checksum | None:
-    """Return S3's checksum of the whole object. A composite checksum (a hash of part hashes) gives None."""
+    """Return S3's checksum of the whole object. Return None for a composite checksum (a hash of part hashes)."""
     if answer.get("ChecksumType") == "COMPOSITE":
         return None
     has_parts = "-" in answer.get("ETag", "")

@@ -1,4 +1,7 @@
-"""Adds a timeout for sending a request. urllib3 has none, and applies the connect timeout until the body is sent."""
+"""Adds a timeout for sending a request.
+
+urllib3 has no send timeout. Instead, it applies the connect timeout until the whole body has been sent.
+"""
 
 from __future__ import annotations
 

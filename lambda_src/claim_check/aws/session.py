@@ -53,8 +53,7 @@ def config_for(service: str, *, tls: bool = True) -> Config:
     """Return the client configuration for a service.
 
     S3 uploads include a SHA-256 that S3 verifies, so over TLS, signing doesn't hash the body again. Downloads are
-    verified
-    against their claim, so botocore's own checksum validation is turned off.
+    verified against their claim, so botocore's own checksum validation is turned off.
     """
     common: dict[str, Any] = {
         "connect_timeout": CONNECT_SECONDS,

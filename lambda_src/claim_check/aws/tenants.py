@@ -31,7 +31,10 @@ _SIGNING: Final[ContextVar[Credentials | None]] = ContextVar("signing", default=
 
 
 class _TenantClient:
-    """Wraps a client to sign with a tenant's credentials. A separate client would cost 40 ms of CPU time and 1 MB."""
+    """Wraps a shared client so that it signs requests with one tenant's credentials.
+
+    A separate client for each tenant would cost 40 ms of CPU time and 1 MB of memory.
+    """
 
     def __init__(self, client: Any, credentials: Credentials) -> None:
         self._client = client
@@ -81,7 +84,8 @@ def _sign(request: Any, **_: object) -> None:
 def _assume(clients: Clients, role: str, tenant_id: str, policy: str) -> Mapping[str, str]:
     """Assume the role for a tenant, and return the credentials in the format that botocore's refresh expects.
 
-    This runs while an S3 request is being signed, so botocore errors are converted to keep them from looking like S3's.
+    This runs while an S3 request is being signed. botocore errors from STS are converted to the library's errors, so
+    that they aren't mistaken for S3 errors.
 
     Raises:
         AccessDenied: STS denied the request.

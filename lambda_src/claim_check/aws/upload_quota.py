@@ -15,7 +15,10 @@ HOUR_SECONDS: Final = 3600
 
 
 def hourly_quota(client: DynamoDBClient, table: str, limit: int, *, now: Callable[[], float]) -> Callable[[str], bool]:
-    """Return a function that counts a tenant's request, or returns False if the hour's ``limit`` has been reached."""
+    """Return a function that counts one request toward a tenant's quota for the current hour.
+
+    The function returns True if the request is allowed, and False if the tenant has already reached ``limit``.
+    """
 
     def take(tenant_id: str) -> bool:
         hour = int(now()) // HOUR_SECONDS

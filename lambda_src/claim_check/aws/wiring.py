@@ -66,7 +66,11 @@ def _runtime(settings: s.TelemetrySettings, name: str) -> Runtime:
 
 
 def _client(clients: Clients, service: str, *, direct: bool, sends: bool = False, **options: Any) -> Any:
-    """Return a `DirectClient` if ``direct``. The caller's own clients are never bypassed, as they may have hooks."""
+    """Return the client for a service, which is a `DirectClient` if ``direct`` is set.
+
+    If ``clients`` isn't the shared instance, return a regular client anyway, because the caller may have added hooks to
+    its clients.
+    """
     if direct and clients is shared():
         # Direct calls rely on botocore's internals, which Lambda can update without a deployment.
         with suppress(ImportError, AttributeError, TypeError):
@@ -79,7 +83,10 @@ def _client(clients: Clients, service: str, *, direct: bool, sends: bool = False
 def _queue(
     clients: Clients, url: str | None, *, direct: bool = False, sends: bool = False, polling: bool = False
 ) -> SqsQueue:
-    """Create an `SqsQueue` for the Region in a queue's URL, if any. With ``polling``, it also supports long polling."""
+    """Create an `SqsQueue` in the Region that ``url`` names, or else in the default Region.
+
+    With ``polling``, the queue also supports long polling.
+    """
     from claim_check.aws.sqs import SqsQueue
 
     region = region_of(url or "")

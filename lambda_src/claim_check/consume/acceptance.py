@@ -31,8 +31,9 @@ def read(
 ) -> Reading[Envelope]:
     """Decode a message, and check its tenant, event type and version, age, and payload location.
 
-    ``translate`` calls the custom decoder, if the settings name one. For an S3 notification that lists no file, or
-    several, the result has neither content nor an error. `claim_check.foreign.drop_processor` handles those.
+    ``translate`` calls the custom decoder, if the settings name one. If the message is an S3 notification that doesn't
+    list exactly one file, the result has neither content nor an error. `claim_check.foreign.drop_processor` handles
+    such notifications.
     """
     envelope = None
     try:

@@ -70,7 +70,7 @@ class Attempt:
 
     @property
     def place(self) -> str | None:
-        """The load items that the current error refers to, such as ``item 7``, or None outside a load."""
+        """The position in a load where the current error occurred, such as ``item 7``, or None outside a load."""
         return None if self.progress is None else self.progress.place
 
     def run(self) -> None:
@@ -171,4 +171,7 @@ class Attempt:
 
 
 def _handle_test_message(_message: Message, _transaction: object) -> None:
-    """Stand in for the application's handler. A test message goes through every other step."""
+    """Do nothing, in place of the application's handler.
+
+    Apart from skipping the handler, a test message is processed like any other message.
+    """

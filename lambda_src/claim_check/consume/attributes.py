@@ -47,7 +47,10 @@ _SHADOWED: Final = "attribute:"
 
 
 def attributes_of(delivery: Delivery, envelope: Envelope) -> dict[str, Any] | None:
-    """Return a message's attributes, or None for a rerun whose inbox row didn't keep them."""
+    """Return a message's attributes.
+
+    Return None if an operator is rerunning a finished event, and the event's inbox row didn't store the attributes.
+    """
     document = _json_object(delivery.body)
     if is_rerun(delivery):
         return _restored(document)

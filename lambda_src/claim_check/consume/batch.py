@@ -10,8 +10,9 @@ that another crash doesn't affect the other messages.
 The Powertools batch processor isn't used, because it runs a whole batch either sequentially or in parallel, and its
 import would lengthen cold starts.
 
-The response to Lambda identifies failed records by ID. Leaving out a record that has none would delete it, and an empty
-ID would fail the whole batch after the work was done, so the consumer raises ``MalformedBatch`` before it starts.
+The response to Lambda identifies failed records by message ID, so a record without an ID can't be reported. Leaving the
+record out would delete it, and reporting an empty ID would fail the whole batch after the work was done. The consumer
+therefore raises ``MalformedBatch`` before it processes such a batch.
 
 Each record runs on a thread with a deadline, so one handler that hangs doesn't cost the other records their results.
 The threads use some CPU time, but Lambda time is a small part of the bill.
@@ -184,9 +185,9 @@ class Consumer:
     ) -> None:
         """Shorten the visibility timeout to fit this invocation, so that messages return soon after a crash.
 
-        This takes one SQS call, so a batch that's too large for one call keeps the queue's timeout. The invocation's
-        own thread makes the call while the groups run. It therefore returns before `_hide` runs, and before Lambda
-        freezes the process.
+        Only one SQS call is made, so a batch that's too large for one call keeps the queue's timeout. The invocation's
+        own thread makes the call while the groups run. The call therefore finishes before `_hide` sets the retry
+        delays, and before Lambda freezes the process.
         """
         seconds = math.ceil(max(0.0, remaining_seconds)) + LEASE_SLACK_SECONDS
         if len(deliveries) > SQS_MAX_BATCH_ENTRIES or self._visibility <= MUCH_LONGER * seconds:
@@ -197,7 +198,11 @@ class Consumer:
         self._queue.change_visibility(self.queue_url, changes)
 
     def _may_end_without_call(self, deliveries: Sequence[Delivery]) -> bool:
-        """Whether the visibility call can wait: the last batch was quick, and these are new, non-FIFO messages."""
+        """Return whether the batch is likely to finish so soon that shortening its visibility timeout can wait.
+
+        That is the case if the previous batch was quick, every message is on its first delivery, and the queue isn't
+        FIFO.
+        """
         first_deliveries = all(delivery.receive_count == 1 and not delivery.sent_back for delivery in deliveries)
         return self._last_batch_was_quick and first_deliveries and not self.fifo
 
@@ -215,9 +220,12 @@ class Consumer:
         alone: bool = False,
         meanwhile: Callable[[Sequence[Future[_Group]]], None] = lambda _: None,
     ) -> list[_Group]:
-        """Run ordering groups concurrently until they finish or time runs out. Return those that were set aside.
+        """Run ordering groups concurrently until they finish or time runs out.
 
-        A thread can't be stopped. Instead, a late handler's deadline is closed, so it can't read its payload or commit.
+        Return the remainder of each group that stopped at a message that has to run alone.
+
+        A thread can't be stopped. Instead, the deadline of a late handler is marked as expired, so that the handler
+        can't read its payload or commit.
         """
         if not groups:
             return []
@@ -261,7 +269,10 @@ class Consumer:
         return []
 
     def _run_group(self, group: _Group, batch: _Batch, *, alone: bool) -> _Group:
-        """Run a group's messages in order. If one has to run alone, stop, and return it with those that follow it."""
+        """Run a group's messages in order.
+
+        If a message has to run alone, stop there, and return that message and all the messages after it.
+        """
         batch.outcomes.update({index: _UNFINISHED for index, _ in group})
         for number, (index, reading) in enumerate(group):
             outcome = self._run(reading, batch, alone=alone)
@@ -294,15 +305,15 @@ class Consumer:
 
 
 def _all_end(running: Sequence[Future[_Group]], *, within: float) -> bool:
-    """Whether all groups finish within ``within`` seconds, without an error and without setting a message aside."""
+    """Return whether all groups finish within ``within`` seconds, with no error and no message left to run alone."""
     done, late = wait(running, timeout=within)
     return not late and not any(future.exception() or future.result() for future in done)
 
 
 def deferred_after(outcome: Outcome) -> Outcome:
-    """Return the outcome for the messages that follow a failed one in its FIFO group.
+    """Return the outcome for the messages that follow a failed message in its FIFO group.
 
-    The failed message has to be redelivered first, so they stay hidden for just as long.
+    The failed message has to be redelivered first, so the later messages stay hidden for as long as it does.
     """
     return Outcome(Metric.DEFERRED, hide_seconds=outcome.hide_seconds, infrastructure=outcome.infrastructure)
 
@@ -315,14 +326,14 @@ _UNFINISHED: Final = Outcome(Metric.RETRIED)
 
 
 def give_back(event: Any, queue: MessageQueue, queue_url: str) -> None:
-    """Return a batch that can't be processed to the queue after a backoff, rather than the full visibility timeout."""
+    """Make a batch that can't be processed visible again after a backoff, instead of the full visibility timeout."""
     deliveries, _ = _records(event)
     seconds = DEFAULT_BACKOFF.delay(max((delivery.receive_count for delivery in deliveries), default=1), fraction=1)
     queue.change_visibility(queue_url, [VisibilityChange(delivery.receipt_handle, seconds) for delivery in deliveries])
 
 
 def _records(event: Any) -> tuple[list[Delivery], list[str]]:
-    """Return an event's SQS messages, and the IDs of any other records. Those are always reported as failed."""
+    """Return an event's SQS messages, and the IDs of any non-SQS records, which are always reported as failed."""
     records = event.get("Records") if isinstance(event, Mapping) else None
     if not isinstance(records, list):
         raise MalformedBatch(

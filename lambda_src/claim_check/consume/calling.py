@@ -173,7 +173,7 @@ def _check_runs_when_called(function: object, name: str) -> None:
 
 
 def _finished(result: object, deadline: Deadline | None) -> object:
-    """Wait for the coroutine or the futures that a handler returned, and for any that those return."""
+    """Wait for the coroutine or futures that a handler returned. If their results are awaitable, wait for those too."""
     if inspect.isawaitable(result):
         from claim_check.consume import event_loops  # asyncio takes 70 ms to import
 

@@ -1,4 +1,7 @@
-"""Tracks errors that a handler caught or never saw. Most of them prevent the commit, and the rest are logged."""
+"""Tracks errors that a handler caught or never saw.
+
+Most of these errors prevent the commit. The others are only logged.
+"""
 
 from __future__ import annotations
 
@@ -33,7 +36,7 @@ LEFT_OUT: Final = "the commit is incomplete"
 
 
 class Outages:
-    """Tracks a transaction's calls that failed with an outage or denied access, and haven't succeeded since."""
+    """Tracks a transaction's calls that failed because of an outage or denied access, until each call succeeds."""
 
     def __init__(self) -> None:
         self._calls: dict[tuple[str, Hashable], str | None] = {}
@@ -41,7 +44,10 @@ class Outages:
 
     @contextmanager
     def watching(self, call: str, subject: Hashable, *outages: type[Exception]) -> Iterator[None]:
-        """Record the call if the block raises one of ``outages``. Otherwise, clear its failure for this subject."""
+        """Mark ``call`` as failed for ``subject`` if the ``with`` block raises one of the ``outages`` exceptions.
+
+        Otherwise, clear any earlier failure of the same call and subject.
+        """
         self._calls.pop((call, subject), None)
         try:
             yield
@@ -81,7 +87,7 @@ class LeftOut:
 
     @contextmanager
     def watching(self, item: Hashable, *, is_write: bool) -> Iterator[None]:
-        """Record the item as left out if the block, which reads or writes it, raises `TransactionLimit`."""
+        """Record an item as left out if the ``with`` block raises `TransactionLimit` while reading or writing it."""
         try:
             yield
         except TransactionLimit as error:
@@ -111,7 +117,10 @@ class LeftOut:
 
 
 def outages_of(transaction: object) -> Outages:
-    """Return a transaction's `Outages`. An application's own connection gets a new one, which is never checked."""
+    """Return a transaction's `Outages`.
+
+    For an application's own database connection, return a new `Outages` object, which is never checked.
+    """
     outages: Outages = getattr(transaction, "_outages", None) or Outages()
     return outages
 
@@ -125,7 +134,10 @@ def check_commit(transaction: Any, *, has_loaded: bool = False) -> None:
 
 
 def duplicate_with_other_writes(event_type: str | None) -> AlreadyStaged:
-    """Build the error for an uncaught duplicate event. ``event_type`` is None if an earlier batch skipped it."""
+    """Build the error for a handler that stages a duplicate event, doesn't catch the error, and makes other writes.
+
+    ``event_type`` is None if the duplicate was skipped in an earlier batch of a load.
+    """
     event = "an event of the load" if event_type is None else f"an event of type {event_type}"
     return AlreadyStaged(_WITH_OTHER_WRITES.format(event))
 

@@ -48,7 +48,10 @@ _IDS: Final = frozenset(
 
 
 def dropped_attributes(delivery: Delivery) -> dict[str, MessageAttribute]:
-    """Recover the original attributes that were packed into the library's own to stay within the SQS limit."""
+    """Recover the message attributes that were removed to stay within the SQS limit of ten attributes.
+
+    Their values are stored as JSON inside the library's dead-letter or redrive attribute.
+    """
     dropped: dict[str, MessageAttribute] = {}
     for name in (ATTRIBUTE_DEAD_LETTERED, ATTRIBUTE_REDRIVE):
         if name in delivery.attributes:
@@ -68,13 +71,13 @@ def attribute_choices(
 ) -> list[dict[str, MessageAttribute]]:
     """Return possible sets of attributes for a copy of a message, from the most complete to the smallest.
 
-    The copy keeps the message's attributes, except for an earlier dead-letter reason, and gains the attribute
-    ``added``, which holds ``content`` as JSON. If the message already has ten attributes, the last by name that isn't
-    needed for decoding moves into that JSON.
+    The copy keeps the message's attributes, except for an earlier dead-letter reason. It also gains an attribute named
+    ``added``, which holds ``content`` as JSON. If the message already has ten attributes, one of them moves into that
+    JSON: the last in alphabetical order, among those that aren't needed for decoding.
 
     The sender doesn't know its queue's size limit, so it tries the choices in turn: with all of ``content``, without
-    the decoder's result, with only the IDs, and without ``added``. Choices that exceed ``max_bytes`` are left out,
-    except for the last.
+    the decoder's result, with only the IDs, and without ``added``. Choices that exceed ``max_bytes`` are left out, but
+    the smallest choice is always included.
     """
     replaced = {added, *reason_attributes(delivery.attributes)}
     kept = {name: value for name, value in delivery.attributes.items() if name not in replaced}

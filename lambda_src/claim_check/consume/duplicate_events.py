@@ -1,9 +1,9 @@
-"""Handles a handler that stages an event that is already in the outbox with the same content.
+"""Decides what happens when a handler stages an event that is already in the outbox with the same content.
 
-``outbox.stage`` raises `AlreadyStaged`, so that the handler can leave out the writes that belong to that event. If
-the handler does not catch it, the handler is called again, and ``stage`` then returns without adding the event. That
-call shows whether the handler writes anything else. If it does, the message is dead-lettered: committing those writes
-could apply them twice, and dropping them could lose them. For loads, see `loads.staged_only`.
+``outbox.stage`` raises `AlreadyStaged`, so that the handler can leave out the writes that belong to that event. If the
+handler doesn't catch the error, the handler is called again, and ``stage`` then returns without adding the event. The
+second call shows whether the handler makes any other writes. If it does, the message is dead-lettered: committing those
+writes could apply them twice, and dropping them could lose them. For loads, see `loads.staged_only`.
 """
 
 from __future__ import annotations
@@ -74,7 +74,10 @@ class DuplicateEvents:
         return bool(self._uncaught) and self.place_of(event_type) in self._uncaught
 
     def calls_again(self, error: Exception) -> bool:
-        """Record the duplicates in ``error``, and return whether any is from a new call site, so a retry can help."""
+        """Record the duplicate events in ``error``, and return whether to call the handler again.
+
+        Another call helps only if a duplicate comes from a call site that hasn't been seen before.
+        """
         duplicates = _duplicates_in(error)
         new = {duplicate.place: duplicate for duplicate in duplicates if duplicate.place not in self._uncaught}
         self._uncaught.update(new)
