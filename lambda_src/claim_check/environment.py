@@ -40,7 +40,8 @@ class Settings:
         """Read the settings from environment variables, such as ``os.environ``.
 
         Raises:
-            InvalidSetting: A variable is missing or malformed. The message names it, its value, and what is allowed.
+            InvalidSetting: A variable is missing or malformed. The message gives its name, its value, and what is
+                allowed.
         """
         variables = current_variables(cls, variables)
         kinds = _kinds(cls)

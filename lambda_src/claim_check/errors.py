@@ -162,7 +162,7 @@ class UploadRefused(InvalidEvent):
 
 
 class InvalidSetting(ClaimCheckError, ValueError):
-    """A setting or argument is missing or invalid. The message names it, its value, and what is allowed."""
+    """A setting or argument is missing or invalid. The message gives its name, its value, and what is allowed."""
 
 
 class MalformedBatch(ClaimCheckError, ValueError):
@@ -199,7 +199,7 @@ class InvalidArchivedMessage(ClaimCheckError, ValueError):
 
 
 class InfrastructureUnavailable(ClaimCheckError):
-    """An outage failed every record in the batch. The invocation fails, which shows in Lambda's error metric."""
+    """An outage failed every record in the batch. The invocation fails too, so that Lambda's error metric rises."""
 
 
 class TransactionLimit(ClaimCheckError, ValueError):
@@ -436,7 +436,7 @@ class DeadlineExceeded(ConsumeError):
 
 
 class NoTurn(DeadlineExceeded):
-    """The message waited too long for memory or temporary storage that others were using. It will be redelivered."""
+    """The message waited too long for memory or temporary storage held by other messages, and will be redelivered."""
 
     refunded = True
 
@@ -459,7 +459,7 @@ class Unavailable(ConsumeError):
 
 
 class LostLease(ConsumeError):
-    """Another consumer took over the message, so this one can no longer update its inbox row."""
+    """Another consumer took over the message, so this consumer can no longer update the message's inbox row."""
 
     code = "LostLease"
 

@@ -47,7 +47,10 @@ _Handler: TypeAlias = "Callable[[Any, LambdaContext], Any]"
 
 @contextlib.contextmanager
 def _cold_start() -> Iterator[None]:
-    """Pause garbage collection during setup. It takes 10% of a cold start, and these objects are never freed anyway."""
+    """Pause garbage collection during setup.
+
+    Collection would take 10% of a cold start, and the objects that setup creates are never freed anyway.
+    """
     if "AWS_LAMBDA_FUNCTION_NAME" not in os.environ or not gc.isenabled():
         yield
         return
@@ -109,8 +112,8 @@ def lambda_handler(handle: Handler | None = None) -> _Handler:
 def of_queue(make: Callable[[], Any], queue_url: str | None) -> _Handler:
     """Create an entry point that passes SQS batches to the consumer that ``make`` returns.
 
-    If ``make`` fails, each invocation calls it again. While it keeps failing, messages return to ``queue_url`` after a
-    backoff rather than after the queue's visibility timeout.
+    If ``make`` fails, the next invocation calls ``make`` again. Until it succeeds, messages become visible in
+    ``queue_url`` again after a backoff, rather than after the queue's visibility timeout.
     """
     consumer: Any = None
 

@@ -87,10 +87,11 @@ async def _wait_for_tasks_in(result: object, deadline: Deadline | None) -> None:
 
 
 class _Watch:
-    """Wakes the event loop regularly, and cancels the current task if a lock is still awaited at the deadline.
+    """Wakes the event loop regularly, and cancels the current task if any task is waiting for a lock at the deadline.
 
     Attributes:
-        awaited_at_deadline: The name of the lock's class, once the task is canceled.
+        awaited_at_deadline: ``"Lock"`` or ``"Semaphore"``, depending on what was being waited for. None until the
+            current task is canceled.
     """
 
     def __init__(self, deadline: Deadline | None) -> None:
@@ -127,6 +128,10 @@ def _is_of_another_loop(error: BaseException) -> bool:
 
 
 def _name_of(task: asyncio.Task[Any]) -> str:
-    """Name a task for a warning. Default names are omitted, because their numbers would make the warning repeat."""
+    """Return a task's name for use in a warning.
+
+    Default names such as ``Task-7`` are omitted. They differ for every task, so the same warning would be logged again
+    each time.
+    """
     function = getattr(task.get_coro(), "__qualname__", "?")
     return function if task.get_name().startswith("Task-") else f"{task.get_name()!r} ({function})"

@@ -37,7 +37,10 @@ class Reason:
     traceback: str | None = None
 
     def at(self, place: str | None) -> Reason:
-        """Return this reason prefixed with the load items that it refers to, such as ``item 7``, if there are any."""
+        """Return this reason with ``place`` as a prefix, or unchanged if ``place`` is None.
+
+        ``place`` names the items of a load that failed, such as ``item 7``.
+        """
         return self if place is None else replace(self, text=f"{place}: {self.text}")
 
 
@@ -91,7 +94,10 @@ def is_refunded(error: Exception) -> bool:
 
 
 def is_outage(error: Exception) -> bool:
-    """Whether an error is an infrastructure failure. If a whole batch has one, Lambda fails and a worker backs off."""
+    """Whether an error is an infrastructure failure.
+
+    If every message in a batch fails with such an error, the Lambda invocation fails, or the worker backs off.
+    """
     return is_refunded(error) and not isinstance(error, RetryLater | errors.NoTurn | NoTimeAfterRace)
 
 
@@ -101,9 +107,11 @@ def is_permanent(error: Exception) -> bool:
 
 
 def is_final(error: Exception, *, attempts: int, max_attempts: int, retry_time: RetryTime | None = None) -> bool:
-    """Whether to dead-letter a message instead of retrying it. ``attempts`` includes the one that just failed.
+    """Whether to dead-letter a message instead of retrying it.
 
-    If ``retry_for`` is set, that time must also have run out, unless the handler's own error has an ``attempt_limit``.
+    ``attempts`` includes the attempt that just failed. If ``retry_for`` is set, a message that has used up its attempts
+    is still retried until that period ends. The exception is an error from the handler that has its own
+    ``attempt_limit``.
     """
     if is_permanent(error):
         return True
@@ -118,8 +126,9 @@ def is_final(error: Exception, *, attempts: int, max_attempts: int, retry_time: 
 def failures_in_a_row(error: Exception, row: InboxRow, *, receive_count: int) -> int:
     """Return the number of consecutive failures to base the backoff on.
 
-    Refunded attempts aren't counted in the row, so for those this uses the receive count, minus the receives before a
-    load last made progress.
+    This is normally the row's attempt count. That count leaves out failures that aren't the message's fault, so for
+    such an error the SQS receive count is used instead. For a load, only the receives since its last commit are
+    counted.
     """
     if not is_refunded(error) or row.attempts == 0:
         return row.attempts
@@ -144,8 +153,8 @@ def delay_within(
 ) -> int:
     """Return the seconds until the next attempt, like `delay_after`, but taking ``retry_for`` into account.
 
-    After ``max_attempts`` failures, a handler can only lengthen the backoff. With shorter delays, the message would
-    reach the queue's ``maxReceiveCount`` before ``retry_for`` ran out.
+    After ``max_attempts`` failures, a delay that the handler requests is honored only if it's longer than the backoff.
+    With shorter delays, the message would reach the queue's ``maxReceiveCount`` before ``retry_for`` ran out.
     """
     delay = delay_after(error, failures=failures, fraction=fraction)
     if retry_time is None or failures < max_attempts:

@@ -130,7 +130,11 @@ class BaseTransaction(ABC):
 
     @abstractmethod
     def _end_reads(self) -> str | None:
-        """Release what the reads so far hold. If the handler did more than read, return a word such as ``written``."""
+        """Release any database resources that the handler's reads hold, so that a load can start.
+
+        If the handler has done something that rules out a load, return a phrase for the error message, such as
+        ``written``. Otherwise, return None.
+        """
 
     @abstractmethod
     def _has_writes(self) -> bool:
@@ -141,7 +145,10 @@ class BaseTransaction(ABC):
         """Whether a commit would change anything other than the outbox's tables."""
 
     def _writes_more_than_events(self) -> bool:
-        """Whether a commit would make a change that the outbox couldn't detect as a duplicate if it were repeated."""
+        """Whether a commit would write anything other than outbox events with explicit IDs.
+
+        The outbox recognizes such events as duplicates, so they are the only writes that are safe to repeat.
+        """
         return self._has_event_without_id or self._writes_outside_outbox()
 
     def _check_flushed(self) -> None:  # noqa: B027 - only the PostgreSQL transaction overrides it
@@ -173,18 +180,21 @@ def note_standalone(transaction: object) -> None:
 
 
 def note_uncaught_duplicate(transaction: object, event_type: str) -> None:
-    """Record that ``stage`` skipped a duplicate event without telling the handler."""
+    """Record that ``stage`` skipped a duplicate event without raising `AlreadyStaged` in the handler."""
     if isinstance(transaction, BaseTransaction):
         transaction._uncaught_duplicates |= {event_type}  # noqa: SLF001 - same module
 
 
 def note_event_without_id(transaction: object) -> None:
-    """Record that ``stage`` generated an event's ID."""
+    """Record that an event was staged without an ID, so ``stage`` had to generate one."""
     if isinstance(transaction, BaseTransaction):
         transaction._has_event_without_id = True  # noqa: SLF001 - same module
 
 
 def note_done_work(transaction: object) -> None:
-    """Record that ``stage`` raised `AlreadyStaged`. If ``apply`` catches it, it may skip the rest of its batch."""
+    """Record that ``stage`` raised `AlreadyStaged`.
+
+    A load needs to know this, because an ``apply`` function that catches the error may skip the rest of its batch.
+    """
     if isinstance(transaction, BaseTransaction):
         transaction._has_done_work = True  # noqa: SLF001 - same module

@@ -1,4 +1,7 @@
-"""A message's deadline in a worker. It can be hours away, but holds only while heartbeats keep extending the lease."""
+"""The deadline for handling a message in a worker.
+
+The deadline can be hours away, but the worker keeps the message only while heartbeats extend its lease.
+"""
 
 from __future__ import annotations
 
@@ -23,5 +26,5 @@ class LeasedDeadline(Deadline):
         self.keep_alive: Callable[[], None] = lambda: None
 
     def reset(self) -> None:
-        """Undo `shorten`, for a message that goes back to waiting for its turn."""
+        """Restore the deadline that applied before `shorten`, when a message has to wait for its turn again."""
         self._at = self._latest

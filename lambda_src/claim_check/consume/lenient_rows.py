@@ -1,9 +1,9 @@
 """Resumes a load that an earlier release began, even if `rows()` accepts different rows in this release.
 
-The committed rows can't be taken back, so the rest of the file has to be read in the same way. An inbox row doesn't
-say which release began its load. So the handler first runs under the current rules, and is called again under earlier
-ones only if those can't resume the load. The load's digest then has to confirm the file, the committed rows, and their
-values, before anything is written.
+The committed rows can't be taken back, so the rest of the file has to be parsed by the same rules. An inbox row doesn't
+say which release began its load. So the handler first runs under the current rules. If the load can't be resumed that
+way, the handler is called again under the rules of earlier releases. Before anything is written, the load's digest has
+to confirm the file, the committed rows, and their values.
 
 Release 0.4 guessed the meaning of many values that later releases reject. Releases 0.5 and 0.6 differ from the current
 rules only in how they read whole numbers with an exponent.
@@ -30,7 +30,8 @@ class RowRules:
         has_guessed: Whether the handler read a file without specifying its format.
         has_read_exponent: Whether the handler read a whole number with an exponent.
         has_read_disputed_number: Whether releases read one of those numbers differently.
-        may_count_differently: Whether ``max_rejects`` allows releases to yield different rows because of that.
+        may_count_differently: Whether releases could yield different rows, because such a number was read and
+            ``max_rejects`` allows rows to be skipped.
         have_failed: Whether a file was invalid, or a load's items differed from the committed ones.
         are_confirmed: Whether the load's digest matched, so that any later failure isn't caused by the rules.
     """
@@ -50,7 +51,7 @@ class RowRules:
 
     @property
     def cannot_resume(self) -> bool:
-        """Whether these rules failed before the load got past its committed items."""
+        """Whether the load failed under these rules before the digest of its committed items was confirmed."""
         return self.have_failed and not self.are_confirmed
 
 
@@ -58,12 +59,18 @@ _current: Final[ContextVar[RowRules | None]] = ContextVar("rules of rows()", def
 
 
 def current_rules() -> RowRules:
-    """Return the rules for the running handler. They're this release's rules unless it's resuming an older load."""
+    """Return the parsing rules for the running handler.
+
+    These are the rules of this release, unless the handler is resuming a load that an earlier release began.
+    """
     return _current.get() or RowRules()
 
 
 def resume_under_matching_rules(run_handler: Callable[[], None], digest: str, *, is_replacement: bool) -> None:
-    """Run a handler whose load is unfinished. If no release's rules fit, raise the error from the current rules."""
+    """Run a handler to resume its load, trying the current parsing rules and then those of earlier releases.
+
+    If the load can't be resumed under any of the rules, raise the error that the current rules produced.
+    """
     current = RowRules()
     try:
         run_under(current, run_handler)
@@ -90,7 +97,7 @@ def _resumes_under(rules: RowRules, run_handler: Callable[[], None]) -> bool:
 
 
 def run_under(rules: RowRules, run_handler: Callable[[], None]) -> None:
-    """Run a handler so that its calls to `rows()` follow ``rules``, and record what happens in that object."""
+    """Run a handler so that its calls to `rows()` follow ``rules``. Those calls also update the flags in ``rules``."""
     token = _current.set(rules)
     try:
         run_handler()

@@ -157,7 +157,8 @@ class Message:
     def sha256(self) -> str:
         """The payload's SHA-256, as a hexadecimal string.
 
-        Extended Client messages don't carry one, so for them this reads the rest of the payload to compute it.
+        Extended Client messages don't include a hash, so for those messages the rest of the payload is read to compute
+        it.
 
         Raises:
             InvalidSetting: The hash has to be computed, but the consumer's payload access is ``none``.

@@ -40,7 +40,10 @@ class MessageLog:
         self.telemetry.log("info", text, **self.fields)
 
     def failure(self, reason: Reason) -> None:
-        """Log, trace, and count a failure. A worker's shutdown is only logged, because it isn't a failure."""
+        """Log a failure, and record it in the trace and the metrics.
+
+        An interruption by a worker's shutdown is only logged, because it isn't a real failure.
+        """
         if reason.code == WorkerStopped.code:
             self.note(reason.text)
             return

@@ -78,7 +78,11 @@ def check_content_type(content_type: str, settings: ConsumerSettings) -> None:
 
 
 def _type_with_charset(claim: Claim | UnverifiedClaim, stored: StoredObject) -> str:
-    """Return the content type, adding a dropped file's charset from S3, because notifications don't include it."""
+    """Return the payload's content type.
+
+    For a file uploaded to a drop location, the charset is added from the S3 object, because notifications don't include
+    it.
+    """
     if isinstance(claim, PinnedClaim) and (charset := charset_of(stored.content_type)):
         return f"{claim.content_type}; charset={charset}"
     return claim.content_type

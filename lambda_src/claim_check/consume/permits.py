@@ -38,7 +38,10 @@ _COLLECT_FROM_BYTES: Final = 32 * MIB
 
 
 def read_ahead_bytes(settings: ConsumerSettings) -> int:
-    """Return the memory to use for downloading ahead: a fifth of what isn't reserved for payloads, up to a limit."""
+    """Return how many bytes of memory to use for downloading ahead of the handler.
+
+    This is a fifth of the memory budget that isn't reserved for payloads, up to `MAX_READ_AHEAD_BYTES`.
+    """
     promised = 0.0
     if settings.payload_access == "memory":
         promised = settings.concurrency * settings.max_payload_bytes * settings.expansion
@@ -93,7 +96,10 @@ class Permits:
             self.release(permit)
 
     def need(self, content_length: int) -> Amount:
-        """Return the space to reserve before calling the handler. Only access ``memory`` and ``file`` need any."""
+        """Return the memory or disk space to reserve before calling the handler.
+
+        The amount is zero unless the consumer's payload access is ``memory`` or ``file``.
+        """
         expanded = int(content_length * self.settings.expansion)
         if self.settings.payload_access == "memory":
             return Amount(memory=expanded).at_most(self.total)
@@ -102,7 +108,7 @@ class Permits:
         return _NOTHING
 
     def take(self, permit: Permit, need: Amount) -> bool:
-        """Change a permit's reservation to ``need`` if that's possible without waiting, and return whether it was."""
+        """Change a permit's reservation to ``need`` if that's possible without waiting. Return True on success."""
         with self._changed:
             if not self._is_free(permit, need):
                 return False
@@ -158,7 +164,10 @@ class Permits:
         )
 
     def _holders(self) -> dict[Permit, Amount]:
-        """Return the reservations, except those past their deadline: a hung handler must not block later messages."""
+        """Return the current reservations, by permit.
+
+        Permits that are past their deadline are left out, so that a hung handler can't block later messages.
+        """
         return {
             permit: amount
             for permit, amount in self._held.items()
@@ -192,7 +201,8 @@ class Permit(Room):
     def check(self, need: Amount) -> None:
         """Raise `PayloadTooLarge` if ``need`` exceeds the memory or disk budget.
 
-        Memory isn't checked with payload access ``memory``, because the user has already said what a payload needs.
+        Memory isn't checked if payload access is ``memory``, because the consumer's settings then already state how
+        much memory a payload needs.
         """
         settings = self._permits.settings
         if need.memory > settings.memory_budget_bytes and settings.payload_access != "memory":

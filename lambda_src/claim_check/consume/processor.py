@@ -1,8 +1,8 @@
 """Takes one message through the protocol: reject it, or take its lease, make an attempt, and record the result.
 
-The usual path is `Processor.process`, `_take_lease`, and `_attempt`. A duplicate leaves it at `_not_taken`, before its
-payload is read. A consumer that has lost its lease gets `LostLease` from its next inbox write, which `process` catches.
-`claim_check.consume.inbox` explains why neither can commit.
+The usual path is `Processor.process`, `_take_lease`, and `_attempt`. A duplicate goes to `_not_taken` instead, and its
+payload is never read. A consumer that has lost its lease gets `LostLease` from its next inbox write, and `process`
+catches that error. `claim_check.consume.inbox` explains why nothing can be committed in either case.
 
 An error in a message or a handler is never raised: every path returns an `Outcome`. `acceptance` decides whether a
 message is rejected, and `failures` decides whether it's retried.
@@ -139,7 +139,10 @@ class Processor:
         alone: bool,
         on_lease: Callable[[HeldLease], object] | None = None,
     ) -> Outcome:
-        """Dead-letter a rejected message, or wait for memory and process it. See `MessageProcessor.process`."""
+        """Dead-letter the message if it was rejected. Otherwise, wait for enough memory and process the message.
+
+        See `MessageProcessor.process` for the arguments.
+        """
         log = MessageLog(self._telemetry, reading.delivery, reading.content)
         log.step("received")
         task = _Task(
@@ -224,7 +227,11 @@ class Processor:
         return Outcome(Metric.DEFERRED, hide_seconds=1)
 
     def _after_crash(self, lease: Lease, task: _Task) -> Outcome | None:
-        """With ``retry_for``, delay or dead-letter a crashed message past ``max_attempts``. Otherwise, return None."""
+        """Handle a message whose previous attempt crashed, when ``retry_for`` is set.
+
+        If the message has used up ``max_attempts``, return an outcome that delays or dead-letters it. Return None if
+        the message should be processed as usual.
+        """
         retry_time = self._retry_time(lease, task)
         if retry_time is None:
             return None
@@ -257,7 +264,10 @@ class Processor:
         return outcome
 
     def _retry_time(self, lease: Lease, task: _Task) -> RetryTime | None:
-        """Return how much of ``retry_for`` is used up if the attempt fails now, or None if it isn't set."""
+        """Return the state of the retry period, assuming that the attempt fails now.
+
+        Return None if ``retry_for`` isn't set.
+        """
         if not self._settings.retry_for_seconds:
             return None
         now = self._runtime.now()
@@ -324,7 +334,11 @@ class Processor:
         return Outcome(Metric.DEFERRED, hide_seconds=1)
 
     def _is_last_receive_of_load(self, task: _Task, lease: Lease) -> bool:
-        """Whether SQS would move a load's message to the DLQ next, leaving a row that says the load is only paused."""
+        """Whether a load's message has reached the queue's ``maxReceiveCount``.
+
+        If the load paused now, SQS would move the message to the DLQ, while the inbox row would still show the load as
+        paused.
+        """
         is_last = 0 < self._settings.max_receive_count <= task.delivery.receive_count
         return is_last and lease.row.position.loops > 0 and self._dead_lettering is not None
 
@@ -367,7 +381,7 @@ class Processor:
     def _dead_letter(self, task: _Task, reason: Reason, start: Callable[..., InboxRow | None]) -> Outcome:
         """Mark the inbox row by calling ``start``, send a copy to the DLQ, and then mark the row as dead-lettered.
 
-        ``start`` returns None if the message is already settled.
+        ``start`` returns None if the message was already dead-lettered, skipped, or erased.
         """
         task.log.failure(reason)
         if self._dead_lettering is None:
@@ -395,7 +409,10 @@ class Processor:
         return record_of(task.delivery, self._translate)
 
     def _reject(self, task: _Task, envelope: Envelope | None, error: PermanentError) -> Outcome:
-        """Dead-letter a message without touching its event's row. Without a DLQ, record that it blocks its group."""
+        """Dead-letter a rejected message without changing its event's row.
+
+        If the consumer has no DLQ, record instead that the message blocks its FIFO group.
+        """
         if self._dead_lettering is None:
             with suppress(Unavailable):  # the group is blocked either way, and the next delivery records it
                 if self._inbox.rejections.record(

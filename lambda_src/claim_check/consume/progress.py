@@ -62,7 +62,7 @@ class Loader(Protocol):
         """Finish the loads after the handler has returned or raised ``error``."""
 
     def place_of_write(self, index: int) -> str | None:
-        """Name the item that made the write at ``index`` in the handler's final commit, or return None."""
+        """Describe the item that made write number ``index`` in the handler's final commit, or return None."""
 
 
 @dataclass(kw_only=True, slots=True)
@@ -117,14 +117,21 @@ class Progress:
 
     @property
     def repeats_completed_work(self) -> bool:
-        """Whether this is a rerun, or the handler is replaying work ahead of a partly done ``tx.resumable`` loop."""
+        """Whether the handler is repeating work that was already committed.
+
+        This is true in a rerun. It's also true while a resumed handler repeats the code that comes before its
+        unfinished ``tx.resumable`` loop.
+        """
         return self.is_rerun or (not is_of_load(self.start) and self._reached().loops < self.start.loops)
 
     def _reached(self) -> Position:
         return Position() if self._loader is None else self._loader.reached
 
     def call(self, handler: Callable[..., object], message: object, transaction: Any) -> None:
-        """Call a handler. If a load fails, the handler can raise a different error, but it can't succeed.
+        """Call a handler, and finish its loads.
+
+        If a load fails, this call fails too, even if the handler catches the error. The handler may raise a different
+        error in its place.
 
         Raises:
             InvalidSetting: The handler returned before reaching the position that was already committed.
@@ -165,9 +172,10 @@ class Progress:
         self.place = None if self._loader is None else self._loader.place_of_write(index)
 
     def other_items(self, text: str) -> Exception:
-        """Build the error for items that differ from the committed ones.
+        """Build the error to raise when a load's items differ from those that an earlier attempt committed.
 
-        Unless the file was replaced, the error is retried, because rolling back the handler's code can fix it.
+        If the file was replaced, the error is permanent. Otherwise, the message is retried, because rolling back the
+        handler's code can fix the mismatch.
         """
         self.place = None
         self.row_rules.have_failed = True
@@ -202,7 +210,10 @@ class Progress:
         return self.deadline.stopping or self.deadline.remaining() < PAUSE_SECONDS + 2 * slowest_seconds
 
     def pause(self) -> None:
-        """Raise `Paused` if this call has made progress. Otherwise, raise only on shutdown or at the deadline."""
+        """Stop the handler by raising `Paused`, if this handler call has committed any items.
+
+        Otherwise, raise an error only if the worker is stopping or the deadline has passed.
+        """
         if self.has_advanced:
             raise Paused(f"resumes after item {self.committed.items}")
         if self.deadline.stopping:

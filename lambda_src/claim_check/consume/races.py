@@ -23,12 +23,12 @@ _TORN_READS: Final = (
 
 
 class LostRace(Exception):
-    """Another writer may have got there first. Nothing was committed, and calling the handler again may succeed.
+    """Another writer may have changed the data first. Nothing was committed, and calling the handler again may succeed.
 
     Attributes:
         error: The error that fails the attempt if the handler isn't called again.
-        condition: The handler's own condition that failed. This counts as a race only if the next call uses a different
-            condition. None if an item read with ``tx.get`` changed, which is certainly a race.
+        condition: The handler's own condition that failed. The failure counts as a race only if the handler's next call
+            uses a different condition. None if an item read with ``tx.get`` changed, which is certainly a race.
     """
 
     def __init__(self, error: ConsumeError, *, condition: object = None) -> None:

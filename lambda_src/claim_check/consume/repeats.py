@@ -42,7 +42,10 @@ class Repeats:
         self._failed_condition: object = None
 
     def of_handler(self, call: Callable[[], _Result], permit: Permit, effect_token: str | None = None) -> _Result:
-        """Run ``call``, which opens the payload, calls the handler, and commits. Repeat it while that can help."""
+        """Run ``call``, which opens the payload, calls the handler, and commits.
+
+        ``call`` is run again after an error that a repeat may fix, such as a race with another writer.
+        """
         telemetry = self._runtime.telemetry
         duplicates = DuplicateEvents(telemetry, self._log_fields)
         has_differed = False
@@ -70,7 +73,10 @@ class Repeats:
                 permit.start_over()  # not in the except block, whose traceback keeps the handler's data in memory
 
     def wait_after(self, error: LostRace | TransactionConflict, began: float) -> None:
-        """Back off before the next call, or raise to give up. ``began`` is when the failed call began (monotonic)."""
+        """Wait before the next call, or raise an error if there should be no more calls.
+
+        ``began`` is the time at which the failed call began, on the monotonic clock.
+        """
         if isinstance(error, LostRace):
             self._wait_after_race(error, max(_SHORTEST_CALL_SECONDS, self._runtime.monotonic() - began))
         else:
@@ -96,6 +102,9 @@ class Repeats:
 
 
 def _delay(calls: int, call_seconds: float, fraction: float) -> float:
-    """Return a delay between zero and a growing ceiling, which spreads out the losers of a race."""
+    """Return a random delay, so that competing writers retry at different times.
+
+    The upper bound of the delay grows with the number of calls.
+    """
     cap = max(_LONGEST_DELAY_SECONDS, _LONGEST_DELAY_IN_CALLS * call_seconds)
     return fraction * Backoff(base=call_seconds, cap=cap).ceiling(calls)

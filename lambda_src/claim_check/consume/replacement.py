@@ -33,7 +33,9 @@ def replacement_note(delivery: Delivery) -> Mapping[str, Any] | None:
 
 
 def dropped_file(delivery: Delivery, envelope: Envelope, locations: Sequence[DropLocation]) -> PinnedClaim | None:
-    """Return the dropped file that a message replaces, if any, so that the handler still sees the original key.
+    """Return the claim of the original file, if a message replaces a file that was uploaded to a drop location.
+
+    The claim lets the handler still see the original object key. For any other message, return None.
 
     Raises:
         PermanentError: The message names a file that doesn't belong to its event.
@@ -54,7 +56,10 @@ def dropped_file(delivery: Delivery, envelope: Envelope, locations: Sequence[Dro
 
 
 def is_compared_file(delivery: Delivery, envelope: Envelope, locations: Sequence[DropLocation]) -> bool:
-    """Whether an event is for a file that's loaded once per name or content, even if its payload was replaced."""
+    """Whether an event is for a file whose drop location has ``once_per`` set to ``"name"`` or ``"content"``.
+
+    If the event's payload was replaced, the answer is based on the original file.
+    """
     try:
         return isinstance(dropped_file(delivery, envelope, locations) or envelope.payload, ComparedClaim)
     except PermanentError:  # the attempt will raise and report the same error

@@ -22,5 +22,5 @@ def is_rerun(delivery: Delivery) -> bool:
 
 
 def was_completed(delivery: Delivery) -> bool:
-    """Whether a message is the rerun of an event that its handler has completed before."""
+    """Whether a message is the rerun of an event that the handler completed, rather than one that was skipped."""
     return is_rerun(delivery) and delivery.noted(ATTRIBUTE_REDRIVE).get(REDRIVE_SKIPPED) is not True

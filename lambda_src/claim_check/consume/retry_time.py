@@ -40,7 +40,8 @@ class RetryTime:
     def is_over(self) -> bool:
         """Whether the current attempt began after the period ended.
 
-        The start is what counts, so that an outage that ends just in time is still followed by one more attempt.
+        Using the attempt's start guarantees one attempt after the period. So a message still succeeds if an outage ends
+        just before the period does.
         """
         return self.attempt_began > self.since + self.seconds
 
@@ -88,7 +89,10 @@ class ScheduleOver(PermanentError):
 
 
 def failing_since(lease: Lease, error: Exception | None, *, sent_at: float, now: float) -> float:
-    """Return when the current series of failures began. A redrive, a rerun, or a load's progress starts a new one."""
+    """Return when the current series of failures began.
+
+    A new series starts after a redrive or a rerun, and whenever a load makes progress.
+    """
     row = lease.row
     if row.first_seen_at < sent_at or row.last_code in {None, PAUSED}:
         return now

@@ -1,7 +1,7 @@
 """The keys and JSON format of the archive, which keeps dead-lettered messages beyond SQS's limit of 14 days.
 
-A message is archived before it's deleted from the dead-letter queue, so it can be in both places. Its SQS message ID in
-that queue identifies it in both.
+A message is archived before it's deleted from the dead-letter queue, so it can be in both places. The archive
+identifies each message by the SQS message ID that it had in the dead-letter queue.
 """
 
 from __future__ import annotations
@@ -96,7 +96,10 @@ class DeadLetterArchive(Protocol):
         """Return the archive's copy of a message, or None if it doesn't have one."""
 
     def remove(self, messages: Sequence[ArchivedMessage]) -> Sequence[ArchivedMessage]:
-        """Delete messages, and return those that couldn't be deleted. This never raises, and ignores missing ones."""
+        """Delete messages from the archive, and return those that couldn't be deleted.
+
+        Messages that aren't in the archive are ignored. This method never raises an error.
+        """
 
 
 # --- Keys -----------------------------------------------------------------------------------------------------------
@@ -138,7 +141,10 @@ def archive_key(delivery: Delivery) -> str:
 
 
 def encode_archived(message: ArchivedMessage) -> bytes:
-    """Encode a message as JSON. ``reason`` and ``firstMessageId`` repeat its attributes, for human readers."""
+    """Encode a message as JSON.
+
+    The ``reason`` and ``firstMessageId`` fields duplicate values from the message's attributes, for human readers.
+    """
     delivery = message.delivery
     dead_lettered = dead_letter_reason(delivery)
     fields: dict[str, Any] = {
@@ -162,7 +168,10 @@ def encode_archived(message: ArchivedMessage) -> bytes:
 
 
 def read_archived(key: str, content: bytes) -> ArchivedMessage:
-    """Decode an archived object. An invalid one becomes an `UnreadableDelivery`, so it doesn't block the others."""
+    """Decode an archived object.
+
+    An invalid object is returned as an `UnreadableDelivery`, so that the other messages can still be read.
+    """
     try:
         return decode_archived(content)
     except InvalidArchivedMessage as error:

@@ -100,7 +100,11 @@ class DeadLetterJob:
         runtime: Runtime = Runtime(),
         parallel: int = PARALLEL,
     ) -> None:
-        """Without ``archive`` or ``inbox``, that part of the job is skipped. ``parallel=1`` uses no threads."""
+        """Create the job.
+
+        If ``archive`` is None, nothing is archived. If ``inbox`` is None, no inbox rows are read. With ``parallel=1``,
+        the job uses no threads.
+        """
         self._queue = queue
         self._settings = settings
         self._archive = archive
@@ -243,7 +247,10 @@ class DeadLetterJob:
     # --- Metrics ----------------------------------------------------------------------------------------------------
 
     def _note(self, state: _Pass, staying: Sequence[Delivery]) -> None:
-        """Add the messages that remain in the queue to the statistics. Keeping the messages would fill the memory."""
+        """Add the messages that remain in the queue to the statistics.
+
+        Only statistics are kept, because the messages themselves could exhaust the memory.
+        """
         for delivery in staying:
             reason = dead_letter_reason(delivery)
             state.codes[OTHER_REASON if reason is None else reason.error_code] += 1
@@ -262,7 +269,10 @@ class DeadLetterJob:
                 return
 
     def _note_rows(self, state: _Pass) -> None:
-        """Lower the deadline to the earliest inbox row expiry. Rows from a shorter retention can expire first."""
+        """Bring the scan's redrive deadline forward if the inbox row of a remaining message expires sooner.
+
+        A row can expire first if it was written when the retention period was shorter.
+        """
         if self._inbox is None or not state.original_ids or self._late(state):
             return
         with suppress(ReadRefused, Unavailable):  # `_count_stuck` reports an inbox that can't be read

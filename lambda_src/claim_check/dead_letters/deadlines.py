@@ -23,7 +23,7 @@ class Retentions:
     def deadline(
         self, *, sent_at: float, archived_at: float | None, expires_at: float, in_s3: bool, now: float
     ) -> float:
-        """Return when a message is deleted or its `last_chance` passes, whichever comes first.
+        """Return the deadline for redriving a message: the earlier of its deletion time and its `last_chance`.
 
         The result is in seconds since the epoch, or infinite if neither time is known.
         """
@@ -32,7 +32,8 @@ class Retentions:
     def last_chance(self, expires_at: float, *, in_s3: bool) -> float:
         """Return the last time to redrive an event that expires at ``expires_at``.
 
-        A payload in S3 has to outlast the redriven copy, so its deadline is earlier by `queued` seconds.
+        A payload in S3 must exist for as long as the redriven copy can be in a queue. So if ``in_s3`` is true, the
+        result is `queued` seconds earlier.
         """
         return expires_at - self.queued if in_s3 else expires_at
 

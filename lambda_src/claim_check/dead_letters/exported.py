@@ -41,7 +41,7 @@ _VERSION: Final = 1
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ExportedEvent:
-    """An exported event, with the other details that its handler saw on the last attempt."""
+    """An exported event: its envelope, and details of its last attempt, such as the attempt number and effect token."""
 
     envelope: Envelope
     attempt: int
@@ -62,7 +62,10 @@ class ExportedEvent:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ExportedChange:
-    """An exported ingest change. ``has_content`` is false for a removal, or if the handler never opens objects."""
+    """An exported change to an S3 object, as an ingester received it.
+
+    ``has_content`` is false if the object was removed, or if the handler never opens objects.
+    """
 
     change: ObjectChange
     has_content: bool

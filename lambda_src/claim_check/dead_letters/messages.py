@@ -1,8 +1,8 @@
 """Reads the reason that a message was dead-lettered, and builds the copy that a redrive sends.
 
-The copy's deduplication ID comes from the ID that SQS assigned, because anyone who can send to the DLQ can forge
-everything else about a message. Given another message's deduplication ID, SQS would acknowledge the copy without
-delivering it, and the redrive would then delete the original.
+The copy's deduplication ID is derived from the message ID that SQS assigned, because anyone who can send to the DLQ can
+forge everything else about a message. If a copy had another message's deduplication ID, SQS would acknowledge the copy
+without delivering it, and the redrive would then delete the original.
 """
 
 from __future__ import annotations
@@ -45,7 +45,11 @@ class DeadLetterReason:
 
 
 def dead_letter_reason(delivery: Delivery) -> DeadLetterReason | None:
-    """Return why a message was dead-lettered, or None if SQS moved it there itself or the attribute is malformed."""
+    """Return why a message was dead-lettered.
+
+    Return None if SQS itself moved the message to the dead-letter queue, or if the `deadLettered` attribute is
+    malformed.
+    """
     noted = _noted_reason(delivery)
     code, queue, identity = (noted.get(name) for name in ("errorCode", "sourceQueue", ORIGINAL_MESSAGE_ID))
     if not (isinstance(code, str) and isinstance(queue, str) and _QUEUE_NAME.fullmatch(queue) and is_sqs_id(identity)):
@@ -84,8 +88,8 @@ def redriven_copy(
     """Build the copy of a dead-lettered message that a redrive sends.
 
     The body, attributes, trace header, and group come from the original. The `redrive` attribute replaces
-    `deadLettered`, so the copy stays within SQS's limit on attributes. It's shortened or left out if the copy would
-    exceed ``max_bytes``, the destination queue's size limit.
+    `deadLettered`, so the copy stays within SQS's limit on attributes. The new attribute is shortened or left out if
+    the copy would exceed ``max_bytes``, the destination queue's size limit.
     """
     number = delivery.redrive_round + 1
     redrive = {
@@ -110,9 +114,10 @@ def redriven_copy(
 
 
 def redrive_deduplication_id(sqs_message_id: str, number: int) -> str:
-    """Return a deduplication ID that differs from the original's and earlier copies', but is stable across retries.
+    """Return the deduplication ID for a redriven copy of a message.
 
-    It's based on the SQS message ID, which no sender can choose, so it can't make SQS discard a different message.
+    The ID differs from those of the original and of earlier copies, but stays the same if the send is retried. It's
+    based on the SQS message ID, which no sender can choose, so a sender can't make SQS discard a different message.
     """
     wanted = f"{sqs_message_id}#{number}"
     return wanted if is_sqs_id(wanted) else hashlib.sha256(wanted.encode()).hexdigest()

@@ -42,7 +42,10 @@ _SCHEMA: Final = """
 
 
 def _temporary_database(resources: ExitStack) -> sqlite3.Connection:
-    """Open a temporary SQLite database on disk, which keeps memory use to 2 MB, or in memory if the disk is full."""
+    """Open a temporary SQLite database.
+
+    The database is stored on disk, which limits its memory use to 2 MB. If the disk is full, it's kept in memory.
+    """
     path = ":memory:"
     with suppress(OSError):
         if shutil.disk_usage(tempfile.gettempdir()).free > _FILE_BYTES:
@@ -103,7 +106,7 @@ class DeadLetterReader:
         return []
 
     def keep(self) -> None:
-        """Extend the visibility timeout of held messages that have less than half of it left."""
+        """Extend the visibility timeout of each held message for which more than half of the timeout has passed."""
         now = self._runtime.now()
         if now < self._next_keep:  # rate-limited, because the query below scans all held messages
             return

@@ -90,7 +90,7 @@ def changed_attributes(update: str, names: Mapping[str, str]) -> set[str]:
 
 
 def parenthesized(condition: str) -> str:
-    """Wrap a valid condition in parentheses unless it already is, because DynamoDB rejects a redundant pair."""
+    """Wrap a valid condition in parentheses, unless it's already wrapped. DynamoDB rejects redundant parentheses."""
     condition = condition.strip()
     depths = accumulate((character == "(") - (character == ")") for character in condition[:-1])
     return condition if all(depths) else f"({condition})"

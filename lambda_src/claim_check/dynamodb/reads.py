@@ -4,8 +4,8 @@ A condition can only test attributes by name; it can't require that an item has 
 absent attributes the handler looked up, and turns a put into an update, which preserves attributes that another writer
 has added.
 
-That's why granting ``get`` and ``put`` also grants ``UpdateItem``, which allows nothing beyond what those two already
-do.
+Because a put can become an update, granting ``get`` and ``put`` also grants ``UpdateItem``. That permission allows
+nothing that reading and putting items don't already allow.
 
 A version attribute would alter the user's items, and would miss any writer that doesn't know about it. Comparing the
 attributes works with every table and every writer.
@@ -116,7 +116,10 @@ class Read:
         return _tracking(items.checked_item(self._item), self._looked_up)
 
     def copy_of(self, written: Mapping[str, Any] | None) -> dict[str, Any] | None:
-        """Return a tracked copy of the item that the handler has since put, or None if it deleted the item."""
+        """Return a copy of ``written``, the item that the handler put after this read, or None if it deleted the item.
+
+        The copy records which absent attributes are looked up in it.
+        """
         return None if written is None else _tracking(items.as_stored(written), self._looked_up)
 
     def check(self, written: Collection[str] = ()) -> TableWrite:
@@ -148,12 +151,15 @@ class Read:
         return _with_check(write, self.check(_written_by(write)))
 
     def check_that_fails(self, write: TableWrite) -> TableWrite:
-        """Build a check that the item is unchanged, and that the condition of ``write`` is false for it."""
+        """Build a check that the item is unchanged, and that the condition of ``write`` is false for the item."""
         negation = replace(condition_alone(write), condition=f"NOT {parenthesized(write.condition or '')}")
         return _with_check(negation, self.check(_written_by(write)))
 
     def _as_update(self, put: TableWrite, *, before: Mapping[str, Any], after: Mapping[str, Any]) -> TableWrite:
-        """Turn a put into an update. It sets unchanged attributes too, because Python treats True and 1 as equal."""
+        """Convert a put to an update.
+
+        The update also sets attributes that seem unchanged, because a comparison in Python can't tell True from 1.
+        """
         assigned = [name for name in after if name not in self._key]
         removed = [name for name in before if name not in after]
         names = {f"#put{index}": name for index, name in enumerate([*assigned, *removed])}

@@ -55,7 +55,11 @@ def _caller() -> object:
 
 
 def _check_is_list(argument: str, value: object) -> None:
-    """Catch a single value that `append` would split up. Raise for a multicharacter string, and otherwise warn."""
+    """Detect a string, bytes, or a mapping that was passed to `append` in place of a list.
+
+    `append` would split such a value into its elements. A string of several characters raises `TransactionLimit`, and
+    the other values cause a warning.
+    """
     if not isinstance(value, str | bytes | bytearray | memoryview | Mapping):
         return
     parts = "bytes"
@@ -390,7 +394,11 @@ class Transaction(BaseTransaction, RacingTransaction):
         return len(self._pending.reads) > 1 and not self._reads_hold()
 
     def _reads_hold(self, *, despite: TableWrite | None = None) -> bool:
-        """Return whether all read items are unchanged. If ``despite`` writes one, its condition must also be false."""
+        """Return whether all items that the handler read are unchanged.
+
+        If the write ``despite`` is to one of those items, the result is True only if the write's condition is also
+        false.
+        """
         assert self._reader is not None  # noqa: S101 - there are no reads without one
         checks = {identity: read.check() for identity, read in self._pending.reads.items()}
         if despite is not None and despite.identity in checks:  # the item may have changed and then changed back
@@ -407,9 +415,10 @@ class Transaction(BaseTransaction, RacingTransaction):
             raise
 
     def _own_version(self, identity: object) -> TableWrite | None:
-        """Return this transaction's put or delete of an item that it read first, or None.
+        """Return this transaction's put or delete of an item, if the transaction read the item first. Otherwise, None.
 
-        In a load's batch of several items, this always returns None, because splitting the batch is safer.
+        If the transaction is for a load's batch of several items, always return None, because splitting the batch is
+        safer.
         """
         if self._batch_items > 1 or identity not in self._pending.reads or identity not in self._pending.identities:
             return None
@@ -518,7 +527,11 @@ class Transaction(BaseTransaction, RacingTransaction):
         return min(items * _MAX_WRITES // count, items * _MAX_BYTES // self._pending.size)
 
     def _extend_append(self, index: int, write: TableWrite, if_full: ConsumeError | None) -> None:
-        """Merge an append into the one at ``index``. The lower ``most`` applies, with its ``if_full`` if it has one."""
+        """Merge an append into the earlier append at ``index``.
+
+        The lower of the two ``most`` limits applies. If both appends have an ``if_full`` error, the error that goes
+        with the lower limit is used.
+        """
         self._check_open()
         with self._left_out.watching(write.identity, is_write=True):
             self._grow(size_of(write))

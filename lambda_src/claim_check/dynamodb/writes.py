@@ -265,7 +265,7 @@ def check_expressions(write: TableWrite) -> None:
 
 
 def merged(first: Mapping[str, Any], second: Mapping[str, Any]) -> dict[str, Any]:
-    """Merge the placeholders of two expressions. Raise `TransactionLimit` if one has two different values."""
+    """Merge the placeholders of two expressions. Raise `TransactionLimit` if a placeholder has conflicting values."""
     clash = [name for name in first if name in second and plain(first[name]) != plain(second[name])]
     if clash:
         raise TransactionLimit(f"placeholder {clash[0]} has two meanings in one write. Fix: rename one of them")

@@ -1,4 +1,7 @@
-"""Decides whether a file *adopts* (continues) an event from before ``once_per`` was set. This module does no I/O."""
+"""Decides whether a file should *adopt* an earlier event. This module does no I/O.
+
+To adopt is to continue the event under which the file was received before ``once_per`` was set on its drop location.
+"""
 
 from __future__ import annotations
 
@@ -31,12 +34,16 @@ class History(Enum):
 
     @property
     def needs_search(self) -> bool:
-        """Whether the decision depends on the rows of earlier uploads."""
+        """Whether the rows of earlier uploads must be searched to decide which event to adopt."""
         return self in {History.UNKNOWN, History.NOTHING_COMMITTED, History.HALF_ADOPTED}
 
 
 def history_of(file: KnownFile, notified: Envelope) -> History:
-    """Classify a file's row. ``notified`` has the ID of the name or content, and ``file`` has followed any link."""
+    """Classify the inbox row of a file.
+
+    ``notified`` is the event from the notification, whose ID is derived from the file's name or content. ``file`` is
+    the result of looking up that ID, so it has a different ID if the inbox links to an earlier event.
+    """
     is_linked = file.event.message_id != notified.message_id
     if needs_adoption(file):
         return History.HALF_ADOPTED if is_linked else History.SAME_ID
@@ -48,7 +55,10 @@ def history_of(file: KnownFile, notified: Envelope) -> History:
 
 
 def event_to_adopt(history: History, file: KnownFile, found: KnownFile | None) -> KnownFile | None:
-    """Return the earlier event to continue, or None. ``found`` is the search result, if ``history`` needs a search."""
+    """Return the earlier event that a file should continue, or None.
+
+    If ``history.needs_search`` is true, ``found`` is the result of searching the file's earlier uploads.
+    """
     match history:
         case History.SETTLED:
             return None

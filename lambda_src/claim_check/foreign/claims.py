@@ -73,7 +73,9 @@ def read_claim(message: Fields, reference: Fields, foreign: ForeignMessages) -> 
 
 
 def read_reference(message: Fields, reference: Fields, foreign: ForeignMessages) -> dict[str, Any]:
-    """Build an envelope's ``payloadRef``. The size, type, and hash can also be in a summary or at the top level.
+    """Build an envelope's ``payloadRef`` from ``reference``, the part of a message that points to S3.
+
+    The size, content type, and hash can also come from the message's ``payloadSummary`` or its top-level fields.
 
     Raises:
         InvalidEnvelope: A field is missing.

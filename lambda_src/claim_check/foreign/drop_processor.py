@@ -1,4 +1,7 @@
-"""Handles S3 notifications that aren't exactly one event: those about no file, several files, or a repeated upload."""
+"""Handles S3 notifications that don't map to exactly one event.
+
+Such a notification is about no file, several files, or a repeated upload.
+"""
 
 from __future__ import annotations
 
@@ -69,7 +72,10 @@ class DropProcessor:
 
 
 def _parts(delivery: Delivery) -> Iterator[Delivery]:
-    """Yield one delivery for each file. Each has its own ID, because the inbox dead-letters an ID only once."""
+    """Yield one delivery for each file in a notification.
+
+    Each delivery gets its own SQS message ID, because the inbox dead-letters a given ID only once.
+    """
     for number, body in enumerate(files_in(delivery) or (), start=1):
         yield replace(delivery, body=body, sqs_message_id=f"{delivery.sqs_message_id}.{number}")
 

@@ -89,7 +89,10 @@ def claim_of(*, bucket: str, key: str, version_id: str | None, etag: str, size: 
 
 
 def claim_of_stored(bucket: str, key: str, stored: StoredObject) -> PinnedClaim:
-    """Return the claim that an object's notification would produce. S3 lists unversioned objects as ``null``."""
+    """Return the same claim for a stored object that its S3 notification would produce.
+
+    S3 listings give an unversioned object the version ID ``null``, which is treated as no version.
+    """
     version_id = None if stored.version_id == "null" else stored.version_id
     return claim_of(bucket=bucket, key=key, version_id=version_id, etag=stored.etag or "", size=stored.content_length)
 
@@ -97,7 +100,7 @@ def claim_of_stored(bucket: str, key: str, stored: StoredObject) -> PinnedClaim:
 def event_of(
     claim: PinnedClaim, locations: Sequence[DropLocation], *, dropped_at: datetime | None, published_at: datetime | None
 ) -> Envelope:
-    """Build the event for a dropped file.
+    """Build the event for a file that was uploaded to a drop location.
 
     Raises:
         UntrustedReference: The object is in none of the locations.
@@ -135,7 +138,11 @@ def is_folder(key: str, size: int | None) -> bool:
 
 
 def identity_of(claim: UnverifiedClaim, once_per: OncePer | None) -> str:
-    """Return a file's event ID, which is a hash because IDs are logged. Inbox rows use it, so it must never change."""
+    """Return a file's event ID.
+
+    The ID is a hash, so that logging it doesn't reveal the object key. Inbox rows are keyed by this ID, so the way it's
+    computed must never change.
+    """
     parts = [claim.bucket, claim.key]
     if once_per == "content" or (once_per != "name" and claim.version_id is None):
         parts += ["etag", str(claim.etag)]

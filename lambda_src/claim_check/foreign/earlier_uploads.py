@@ -36,7 +36,11 @@ class DropBucket(ObjectReader, Protocol):
 
 
 class EarlierUploads:
-    """Searches a file's other versions, and the inbox's unfinished loads of overwritten content, for earlier events."""
+    """Searches for the events of a file's earlier uploads.
+
+    The search covers the object's other versions in S3. It also covers unfinished loads in the inbox, whose content may
+    have been overwritten since.
+    """
 
     def __init__(
         self, consumer: str, inbox: Inbox, reader: InboxReader, objects: Callable[[str], DropBucket], runtime: Runtime
@@ -51,7 +55,10 @@ class EarlierUploads:
         self._read_at: float | None = None
 
     def find(self, file: KnownFile, *, by_name: bool) -> KnownFile | None:
-        """Return the latest earlier event for the file's name or content, preferring one that committed something."""
+        """Return the latest earlier event for the file's name or content, or None.
+
+        An event that has committed data takes precedence over one that hasn't.
+        """
         found = [(earlier, earlier.row) for earlier in self._candidates(file, by_name=by_name) if earlier.row]
         if file.claim.content_length:  # an empty placeholder that was loaded doesn't count as an event for this content
             found = [(earlier, row) for earlier, row in found if not _is_loaded_placeholder(row)]

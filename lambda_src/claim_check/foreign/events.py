@@ -125,7 +125,10 @@ def _is_json(content_type: str) -> bool:
 
 
 def _content(data: Inline, foreign: ForeignMessages) -> dict[str, Any]:
-    """Return the payload and tenant fields for an event's data. Follow a claim, and reject any other pointer."""
+    """Return the envelope's payload and tenant fields for an event's data.
+
+    If the data is a claim, the payload is the object that the claim points to. An Extended Client pointer is rejected.
+    """
     if quoted := _quoted_claim(data, foreign):
         return quoted
     document = parsed(data.body)

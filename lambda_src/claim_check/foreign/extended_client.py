@@ -297,7 +297,7 @@ def attribute_or_default(attributes: Mapping[str, MessageAttribute], name: str, 
     """Return the tenant or event type from a message attribute, or ``default`` if the attribute is missing.
 
     Raises:
-        InvalidEnvelope: The attribute is malformed, or there is neither an attribute nor a default.
+        InvalidEnvelope: The attribute is malformed, or it's missing and there is no default.
     """
     attribute = attributes.get(name)
     if attribute is None:

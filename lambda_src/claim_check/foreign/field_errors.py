@@ -49,7 +49,10 @@ _FIX: Final = "Fix: correct it in the producer, or read the message with Foreign
 
 
 def as_spelled(error: PermanentError, delivery: Delivery) -> PermanentError:
-    """Return the error with its field named as in the message, and with a suggested fix if the field is malformed."""
+    """Return the error, rewritten to use the name that the field has in the original message.
+
+    If the field is malformed, the new error also suggests a fix.
+    """
     field, _, problem = str(error).partition(": ")
     try:
         body = unwrapped(delivery).body

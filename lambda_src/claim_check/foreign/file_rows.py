@@ -1,12 +1,13 @@
-"""Finds the inbox row of a dropped file.
+"""Finds the inbox row of a file that was uploaded to a drop location.
 
 With ``once_per``, the row is normally keyed by the file's name or content. But a file that was received before the
-option was set has a row keyed by its upload. That event is *adopted*, so that its load resumes and its handler keeps
-seeing the same ID: its row stops expiring, and a link to it is stored under the key of the name or content.
+option was set has a row keyed by its upload. That earlier event is *adopted*, so that its load resumes and the handler
+keeps seeing the same ID. Adoption stops the old row from expiring, and stores a link to that row under the key for the
+name or content.
 
-To find the old row, the consumer tries the IDs of the object's 100 newest versions, and looks for the key among the
-unfinished rows. That costs a few requests the first time it sees each name. A finished upload whose content is gone
-can't be found this way, which is why ``catch-up --go`` makes those links in advance.
+To find the old row, the consumer tries the IDs of the object's 100 newest versions, and looks for the object key among
+the unfinished rows. That costs a few requests the first time it sees each name. A finished upload whose content is gone
+can't be found this way, which is why ``catch-up --go`` creates the links in advance.
 """
 
 from __future__ import annotations
@@ -40,7 +41,7 @@ class KnownFile(NamedTuple):
 
     @property
     def has_other_content(self) -> bool:
-        """Whether the row belongs to a different upload, or to a file from ``dlq replace``."""
+        """Whether the row is for other content, from either a different upload or ``dlq replace``."""
         return self.row is not None and self.row.event_fingerprint != self.event.fingerprint
 
     @property
@@ -55,7 +56,7 @@ class KnownFile(NamedTuple):
         return row is not None and (row.position.loops > 0 or (row.state == "COMPLETED" and row.payload_bytes != 0))
 
     def replacement_records(self) -> list[str]:
-        """Return the keys of the inbox rows that would show that ``dlq replace`` has replaced this content."""
+        """Return the inbox keys of the markers that would exist if ``dlq replace`` had replaced this file's content."""
         if self.row is None or not self.has_other_content:
             return []
         fingerprints = {self.event.fingerprint, *([PINNED_FINGERPRINT] if self.is_own_upload else [])}
@@ -78,7 +79,10 @@ def row_key(consumer: str, event: Envelope) -> str:
 
 
 def read_files(consumer: str, events: Sequence[Envelope], read: ReadRows) -> list[KnownFile]:
-    """Look up the inbox rows of several files for a CLI command, preferring an upload's own row if it has one."""
+    """Look up the inbox rows of several files, for a CLI command.
+
+    A row that is keyed by the individual upload is preferred to a row that is keyed by the file's name or content.
+    """
     uploads = [as_upload(event) for event in events]
     rows = dict(read(list({row_key(consumer, event) for event in (*events, *uploads)})))
     linked = [_following_link(event, rows.get(row_key(consumer, event))) for event in events]
@@ -120,10 +124,10 @@ def needs_adoption(file: KnownFile) -> bool:
 def adopt(
     inbox: Inbox, consumer: str, earlier: KnownFile, *, event: Envelope, replacing: InboxRow | None = None
 ) -> None:
-    """Make ``event`` continue the event of an earlier upload, whose row must have no lease. This is safe to repeat.
+    """Make ``event`` continue the event of an earlier upload. This is safe to repeat.
 
-    ``replacing`` is the unleased row that ``event`` has so far, if any. A link replaces it, unless it's the row being
-    adopted.
+    The row of ``earlier`` must not be leased. If ``event`` already has a row, pass that row as ``replacing``. It must
+    not be leased either, and is overwritten with a link unless it's the row being adopted.
 
     Raises:
         LostLease: One of the rows changed concurrently.

@@ -23,11 +23,11 @@ class Fields:
         self._members = {_plain(name): (name, value) for name, value in members if value not in (None, "")}
 
     def first(self, *names: str) -> Any:
-        """Return the value of the first name that is present, or None."""
+        """Return the value for the first of ``names`` that the object has, or None."""
         return self._member(names)[1]
 
     def spelling(self, *names: str) -> str | None:
-        """Return the first name that is present, spelled as it is in the JSON object, or None."""
+        """Return the first of ``names`` that the object has, spelled as it is in the JSON, or None."""
         return self._member(names)[0]
 
     def identifier(self, *names: str) -> Any:

@@ -50,7 +50,10 @@ def recorded_translator(delivery: Delivery) -> Translate | None:
 
 
 def without_record(delivery: Delivery) -> Delivery:
-    """Return the message without the decoder's record, which can contain an object key or a payload, for display."""
+    """Return a message for display, without the decoder's recorded result.
+
+    The result is removed because it can contain an object key or a payload.
+    """
     reason = dict(delivery.noted(ATTRIBUTE_DEAD_LETTERED))
     if reason.pop(DECODED, None) is None:
         return delivery

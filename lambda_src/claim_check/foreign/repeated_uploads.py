@@ -1,12 +1,12 @@
 """Decides how to handle a repeated upload, when ``load_from`` has ``once_per="name"`` or ``"content"``.
 
-The inbox row is read before the bucket, and updated only if it hasn't changed since. So a slow consumer never replaces
-newer content with older.
+The inbox row is read before the bucket, and updated only if the row hasn't changed since. So a slow consumer never
+replaces newer content with older content.
 
 Notifications arrive in any order, so with ``once_per="name"`` the bucket determines which upload is the latest. A
-notification for overwritten content is acknowledged, because the newer upload has its own. If an upload's version has
-been deleted by the time its notification arrives, that notification continues the name's event with the version that
-has become current again.
+notification for overwritten content is acknowledged, because the newer upload has its own notification. An upload's
+version may also have been deleted by the time its notification arrives. The event for that name then continues with the
+version that has become current again.
 """
 
 from __future__ import annotations
@@ -84,14 +84,20 @@ _DUPLICATE: Final = Outcome(Metric.DUPLICATE, acknowledged=True)
 
 
 def why_not_replaced(row: InboxRow) -> str | None:
-    """Return why an upload with different content can't continue a row's event, or None if the current upload can."""
+    """Return the reason that an upload with different content can't continue a row's event.
+
+    Return None if the row allows it. The caller must still check that the upload is the object's current version.
+    """
     if row.state == "COMPLETED":
         return COMPLETED
     return _NOT_VERIFIABLE if row.position.loops and not is_of_load(row.position) else None
 
 
 def _is_for_the_gate(file: KnownFile, delivery: Delivery) -> bool:
-    """Return whether the gate can decide without the bucket: for a duplicate, a rerun, or a newer release's row."""
+    """Return whether a message can go straight to the gate, without checking the bucket first.
+
+    This is true for a duplicate, for a rerun, and if the file's row was written by a newer release.
+    """
     row = file.row
     if row is None or unknown_state_of(row):
         return row is not None
@@ -100,7 +106,7 @@ def _is_for_the_gate(file: KnownFile, delivery: Delivery) -> bool:
 
 
 def _has_begun(file: KnownFile) -> bool:
-    """Return whether a file's row has committed something, or already belongs to this content."""
+    """Return whether a file's inbox row shows committed data, or is already for this file's content."""
     return file.has_committed or (file.row is not None and not file.has_other_content)
 
 
@@ -155,7 +161,11 @@ class RepeatedUploads:
         self._earlier = EarlierUploads(settings.consumer, inbox, reader, objects, runtime)
 
     def judge(self, reading: Reading[Envelope], event: Envelope) -> Reading[Envelope] | Outcome:
-        """Return the message to process or reject, with its event's ID, or an outcome if it needs no processing now."""
+        """Decide what to do with a file's message.
+
+        Return a `Reading`, with the event ID that the inbox uses, if the message should be processed or rejected.
+        Return an `Outcome` if the message needs no processing now.
+        """
         delivery = reading.delivery
         log = MessageLog(self._runtime.telemetry, delivery, event)
         try:
@@ -206,7 +216,7 @@ class RepeatedUploads:
     def _continue(
         self, reading: Reading[Envelope], file: KnownFile, row: InboxRow, *, is_current: bool
     ) -> Reading[Envelope] | Outcome:
-        """Let an upload continue a row's event, or attach a `Conflict` error if that isn't known to be safe."""
+        """Let an upload continue a row's event. If that might be unsafe, return the reading with a `Conflict` error."""
         problem = None
         if any(self._inbox.look(key) for key in file.replacement_records()):
             if row.state == "COMPLETED":
@@ -224,7 +234,10 @@ class RepeatedUploads:
         return reading
 
     def _after_adoption(self, file: KnownFile, notified: Envelope) -> KnownFile:
-        """Adopt the event that the file had before ``once_per``, if any, and return the file with its resulting row."""
+        """Adopt the event that the file had before ``once_per`` was set, if there is such an event.
+
+        Return the file with the inbox row that it has afterward.
+        """
         history = history_of(file, notified)
         found = None
         if history.needs_search:
@@ -241,10 +254,10 @@ class RepeatedUploads:
     def _denied(
         self, reading: Reading[Envelope], file: KnownFile, error: AccessDenied, log: MessageLog
     ) -> Reading[Envelope] | Outcome:
-        """Fail the message as for any denied payload. The handler mustn't run, because the file may already be loaded.
+        """Fail a message with `AccessDenied` because the bucket couldn't be checked.
 
-        If the row has different content or belongs to an abandoned load, it can't count this message's attempts, so the
-        receive count is used instead.
+        The handler must not run, because the file may already be loaded. Attempts are normally counted in the file's
+        inbox row. If that row is for different content or for an abandoned load, the SQS receive count is used instead.
         """
         row = file.row
         if row is None or not (file.has_other_content or is_abandoned_load(row)):

@@ -1,4 +1,7 @@
-"""Normalizes values from other languages and libraries. Unrecognized values are left for the envelope to reject."""
+"""Normalizes field values that producers write with other languages and libraries.
+
+Unrecognized values are left unchanged, so that envelope validation rejects them.
+"""
 
 from __future__ import annotations
 
@@ -34,7 +37,10 @@ def event_type(value: Any) -> Any:
 
 
 def type_of_standard_event(value: Any) -> Any:
-    """Normalize a CloudEvents or EventBridge event type. Stored fingerprints depend on this exact replacement."""
+    """Normalize a CloudEvents or EventBridge event type, by replacing disallowed characters with hyphens.
+
+    Stored fingerprints depend on the result, so this replacement must not change.
+    """
     return _NOT_IN_NAMES.sub("-", value) if isinstance(value, str) else value
 
 

@@ -39,7 +39,10 @@ _LIBRARIES: Final = frozenset({"django", "sqlalchemy", "contextlib", ""})
 
 
 class _Handling:
-    """The message being handled. Once a statement uses its effect token, the handler is assumed to be idempotent."""
+    """The state of the message that is being handled.
+
+    Once an SQL statement uses the message's effect token, the handler is assumed to be idempotent.
+    """
 
     def __init__(self, effect_token: str) -> None:
         self.effect_token = effect_token
@@ -56,7 +59,10 @@ _lock: Final = PerProcess(threading.Lock)
 
 @contextmanager
 def watching_orms(effect_token: str | None = None) -> Iterator[None]:
-    """Manage ORM connections around one message. With ``effect_token``, also warn of writes outside the transaction."""
+    """Manage ORM connections while one message is handled.
+
+    If ``effect_token`` is given, also warn about ORM writes that are made outside the handler's transaction.
+    """
     if "sqlalchemy.engine" in sys.modules:
         with _lock.get():  # SQLAlchemy can't add a listener while another thread is calling the listeners
             _listen_to_sqlalchemy()

@@ -1,10 +1,10 @@
-"""Confines the keys that a handler appends to a Powertools logger to the message that it's handling.
+"""Makes the keys that a handler appends to a Powertools logger apply only to the current message.
 
-Powertools expects one event at a time, and stores these keys in its formatter. Handlers run in threads, so each
-message gets its own copy of the formatter's ``log_format``.
+Powertools expects one event at a time, and stores these keys in its formatter. Handlers run in threads, so each message
+gets its own copy of the formatter's ``log_format``.
 
-To do that, the library patches the formatter class. Only warning about the problem would have left the logs wrong. Code
-outside handlers isn't affected.
+To do that, this module patches the formatter class, since a mere warning would leave the logs wrong. Code outside
+handlers isn't affected.
 """
 
 from __future__ import annotations

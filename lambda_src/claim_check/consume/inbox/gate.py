@@ -71,8 +71,9 @@ def may_take(  # noqa: PLR0911 - one return for each case of the protocol
 
 
 def taken(wanted: InboxRow, before: InboxRow | None) -> Taken:
-    """Return the row after its lease is taken. This adds an attempt, and keeps its history and load position.
+    """Return the row as it's stored once the lease is taken.
 
+    The attempt count goes up by one. The history and load position come from ``before``, the previously stored row.
     Once a row is marked as redriven, it stays marked, whichever delivery takes it later.
     """
     if before is None:

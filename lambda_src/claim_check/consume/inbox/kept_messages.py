@@ -1,4 +1,4 @@
-"""The message that a completed row keeps, so that its event can be processed again."""
+"""Encodes and decodes the message that is stored in a completed inbox row, so that the event can be rerun."""
 
 from __future__ import annotations
 
@@ -27,10 +27,11 @@ _NO_ATTRIBUTES: Final = " "
 
 
 def kept_message(envelope: Envelope, row: InboxRow, delivery: Delivery | None = None) -> str | None:
-    """Return the parts of a message that its row doesn't already hold, or None if they're too long or unverified.
+    """Encode a message for storage in its inbox row. Return None if it's too long, or its payload is unverified.
 
-    Nothing is stored twice, so that a claim's row fits in one write unit. The attributes of ``delivery`` are kept if
-    they fit. If they don't, the event can still be rerun by a handler that doesn't read them.
+    Fields that the row already holds are left out, so that the row for an S3 payload fits in one DynamoDB write unit.
+    The attributes of ``delivery`` are included if they fit. Without the attributes, the event can still be rerun by a
+    handler that doesn't read them.
     """
     payload = envelope.payload
     if not payload.verified or (isinstance(payload, Inline) and payload.content_length > KEPT_MESSAGE_BYTES):
@@ -47,7 +48,10 @@ def kept_message(envelope: Envelope, row: InboxRow, delivery: Delivery | None = 
 
 
 def shortened(document: Mapping[str, Any], row: InboxRow) -> str | None:
-    """Encode a message without the fields that its row holds, or return None if it's too long. See `message_of`."""
+    """Encode a message without the fields that its row already holds, or return None if the result is too long.
+
+    `message_of` reverses this encoding.
+    """
     fields, reference = _known(row)
     rest = _without(document, fields)
     if "payloadRef" in rest:
@@ -64,7 +68,10 @@ def _if_it_fits(document: Mapping[str, Any], *, end: str = "") -> str | None:
 
 
 def message_of(row: InboxRow) -> str:
-    """Rebuild the body of the message that a row kept. It's empty if there's none that this version can read."""
+    """Rebuild the body of the message that is stored in a row.
+
+    Return an empty string if the row has no message, or if this version can't read the message.
+    """
     fields, reference = _known(row)
     try:
         document = fields | json.loads(row.message or "")
@@ -80,12 +87,12 @@ def message_of(row: InboxRow) -> str:
 
 
 def has_message(row: InboxRow) -> bool:
-    """Whether a row keeps its message, in the short form or as a copy."""
+    """Whether a row stores its message, either in the form that `shortened` returns or as a full copy."""
     return copy_in(row) is not None or bool(message_of(row))
 
 
 def why_not_kept(row: InboxRow) -> str:  # noqa: PLR0911 - one return for each reason
-    """Explain why `message_of` is empty for a row, as far as the row can tell."""
+    """Explain why `message_of` returns an empty string for a row, as far as the row's fields show."""
     limit = f"{KEPT_MESSAGE_BYTES // KIB} KiB"
     if row.message == TOO_LARGE:
         return f"its message is larger than {COPY_BYTES // KIB} KiB even when compressed"

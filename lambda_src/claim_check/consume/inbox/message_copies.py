@@ -1,8 +1,10 @@
 """Stores a whole message in the row of an event that blocks its FIFO group, or was dead-lettered or skipped.
 
-An operator can't receive a blocking message without using up its receives and racing the consumer for the group, and
-SQS deletes a dead letter weeks before its payload expires. The copy takes the place of the short form from
-`kept_messages`. Version 0.3 treats it as a message that it can't read.
+Operators need this copy for two reasons. Receiving a blocking message from SQS would increase its receive count, and
+compete with the consumer for the group. And SQS deletes a dead-lettered message weeks before its payload expires.
+
+The copy is stored in the same field as the shortened message from `kept_messages`. Version 0.3 treats a copy as an
+unreadable message.
 """
 
 from __future__ import annotations
@@ -58,7 +60,7 @@ def encode_copy(envelope: Envelope | None, delivery: Delivery) -> str:
 
 
 def copy_in(row: InboxRow) -> MessageCopy | None:
-    """Decode a row's copy, or return None if there's none that this version can read."""
+    """Decode the copy of the message in a row. Return None if there is no copy, or if this version can't read it."""
     if not row.message or not row.message.startswith(_MARK):
         return None
     try:
@@ -74,7 +76,7 @@ def copy_in(row: InboxRow) -> MessageCopy | None:
 
 
 def without_copy(row: InboxRow) -> InboxRow:
-    """Remove a row's copy, if it has one."""
+    """Return the row without its copy of the message."""
     return replace(row, message=None) if row.message and row.message.startswith(_MARK) else row
 
 

@@ -1,8 +1,8 @@
 """Records a rejected message that blocks its FIFO group, so that an operator can see, export, and skip it.
 
-Either the message has no event row, or that row belongs to another message, so the record is keyed by the SQS message
-ID instead. It stays ``FAILED`` until an operator skips or erases it, or the consumer withdraws it to try the message
-again. Each of these is one conditional write, so only one of them can win.
+The record is keyed by the SQS message ID, because the event either has no inbox row, or has a row that belongs to
+another message. The record stays ``FAILED`` until an operator skips or erases it, or the consumer withdraws it to try
+the message again. Each of these actions is one conditional write, so only one of them can succeed.
 
 See docs/internals/protocol.md#before-the-gate.
 """
@@ -32,7 +32,7 @@ _OWNER: Final = "rejected"
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Rejections:
-    """The rejected messages of a consumer that has no dead-letter queue. Both methods can raise `Unavailable`."""
+    """Records rejected messages for a consumer that has no dead-letter queue. Both methods can raise `Unavailable`."""
 
     table: InboxTable
     consumer: str
@@ -41,7 +41,10 @@ class Rejections:
     runtime: Runtime
 
     def record(self, delivery: Delivery, envelope: Envelope | None, error: PermanentError, *, by_decoder: bool) -> bool:
-        """Record that a message was rejected. Return True if it's already settled, and so can be deleted."""
+        """Record that a message was rejected.
+
+        Return True if the message was already skipped, erased, or dead-lettered, and so can be deleted from the queue.
+        """
         row = self._failed_row(delivery, envelope, error, by_decoder=by_decoder)
         refused = self.table.replace(row, guard=None)
         present = None if refused is None else refused.row
@@ -56,7 +59,10 @@ class Rejections:
         return True
 
     def withdraw(self, delivery: Delivery) -> bool:
-        """Withdraw the record of an earlier rejection, if any. Return True if the message is already settled."""
+        """Withdraw the record of a message's earlier rejection, if there is one.
+
+        Return True if the message was already skipped, erased, or dead-lettered.
+        """
         withdrawn = replace(self._row(delivery), state="COMPLETED", last_code=WITHDRAWN)
         refused = self.table.replace(withdrawn, guard=Guard(owner=_OWNER, state="FAILED"))
         return refused is not None and refused.row is not None and is_settled(refused.row)

@@ -1,7 +1,8 @@
-"""Updates the claim and publish time of a completed row's stored message when a newer duplicate arrives.
+"""Updates the message that is stored in a completed inbox row when a newer duplicate arrives.
 
-The duplicate's payload outlives the original's, so a rerun should read that one. All other fields stay as the handler
-first saw them, because the fingerprint doesn't cover them, and any sender can set them.
+The claim and publish time are taken from the duplicate. Its payload expires later than the original's, so a rerun
+should read the newer payload. All other fields stay as the handler first saw them, because the fingerprint doesn't
+cover them, and any sender can set them.
 """
 
 from __future__ import annotations
@@ -31,7 +32,10 @@ def with_claim_of(row: InboxRow, envelope: Envelope) -> InboxRow:
 
 
 def renewed(row: InboxRow, duplicate: Envelope) -> InboxRow:
-    """Update a row's message from a duplicate, unless the result wouldn't fit or the message is in another format."""
+    """Return the row with its stored message updated from a duplicate.
+
+    The row is returned unchanged if the updated message wouldn't fit, or if the stored message is in another format.
+    """
     try:
         return _renewed(row, duplicate)
     except (ConsumeError, ValueError, RecursionError):

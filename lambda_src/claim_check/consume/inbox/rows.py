@@ -168,7 +168,7 @@ def unknown_state_of(row: InboxRow) -> UnsupportedVersion | None:
 
 
 def can_be_rerun(row: InboxRow) -> bool:
-    """Whether a row is completed, or was reopened and is still waiting for its message."""
+    """Whether a row is completed, or was reopened for a rerun whose message hasn't arrived yet."""
     return row.state == "COMPLETED" or (row.state == "FAILED" and row.last_code == RERUN)
 
 
@@ -204,7 +204,11 @@ def is_withdrawn(row: InboxRow) -> bool:
 
 
 def event_key(row: InboxRow) -> str:
-    """Return the key of the event that a row concerns. For a rejection, it's derived from the fingerprint."""
+    """Return the inbox key of the event that a row is about.
+
+    This is normally the row's own key. For the row of a rejected message, the event's key is derived from
+    ``fingerprint``.
+    """
     if is_rejection(row) and row.tenant_id and row.fingerprint:
         return tables.inbox_key_of_hash(consumer=row.consumer, tenant_id=row.tenant_id, id_hash=row.fingerprint)
     return row.key
@@ -216,35 +220,47 @@ def is_paused(row: InboxRow) -> bool:
 
 
 def awaits_replacement(row: InboxRow) -> bool:
-    """Whether an event's payload was replaced, and the new message hasn't arrived. It may never have been sent."""
+    """Whether an event's payload was replaced, but the message with the new payload hasn't arrived.
+
+    That message may never have been sent.
+    """
     return row.state == "DEAD_LETTERED" and row.owner.startswith(REPLACING)
 
 
 def is_replaced_record(row: InboxRow) -> bool:
-    """Whether a row is a marker rather than an event. See `replaced_key` and `linked_id`."""
+    """Whether a row is a marker, which records a replaced payload or links to another event.
+
+    See `replaced_key` and `linked_id`.
+    """
     return row.state == "COMPLETED" and row.owner == REPLACING
 
 
 def linked_id(row: InboxRow) -> str | None:
-    """Return the event ID that a marker links to, if any. Links lead to files received before ``once_per`` was set."""
+    """Return the event ID that a row links to, or None if the row isn't a link.
+
+    A link points to the event of a file that was received before ``once_per`` was set.
+    """
     return row.message_id if is_replaced_record(row) else None
 
 
 def is_of_file(row: InboxRow) -> bool:
-    """Whether a row belongs to a dropped file."""
+    """Whether a row belongs to a file that was uploaded to a drop location."""
     return re.fullmatch(f"{FILE_ID_PREFIX}[0-9a-f]{{32}}", row.message_id or "") is not None
 
 
 def is_abandoned_load(row: InboxRow) -> bool:
-    """Whether an operator has deleted the message of a partial load, and so may have undone its committed items."""
+    """Whether an operator has deleted the message of a partly committed load.
+
+    If so, the operator may also have undone the writes that the load committed.
+    """
     return is_deleted(row) and row.position.loops > 0
 
 
 def replaced_key(row_key: str, fingerprint: str) -> str:
-    """Return the key of the marker that exists if this payload of an event was replaced.
+    """Return the key of the marker row that records the replacement of the payload with this ``fingerprint``.
 
-    The key depends only on the content part of ``fingerprint``, so the payload's object key is enough to find the
-    marker.
+    The marker exists only if the payload was replaced. Its key uses only the part of ``fingerprint`` that identifies
+    the content, so a caller that knows only the payload's object key can still find the marker.
     """
     consumer, tenant_id, _ = row_key.split("#")
     content = fingerprint.partition(":")[0]

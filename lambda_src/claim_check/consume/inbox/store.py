@@ -35,11 +35,11 @@ class Taken:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Guard:
-    """The condition for a write after the gate: the stored row must still have these values. None matches any value.
+    """The values that the stored row must still have for a write to succeed. A field that is None matches any value.
 
-    Comparing ``owner`` is what stops a consumer that has lost its lease, because the next lease has a different token.
-    That alone isn't enough, since a delayed gate request can restore an earlier token. So the guard also compares
-    ``fingerprint``, which includes the position of a load.
+    Every write after the gate uses a guard. Comparing ``owner`` stops a consumer that has lost its lease, because the
+    next lease has a different token. The token alone isn't enough, since a delayed gate request can restore an earlier
+    token. So the guard also compares ``fingerprint``, which includes the position of a load.
     """
 
     owner: str
@@ -57,7 +57,7 @@ class Refused:
 
 @dataclass(frozen=True, slots=True)
 class WriteRefused:
-    """The transaction was rejected because of one of the handler's own writes. ``index`` counts them from 0."""
+    """The transaction was rejected because of one of the handler's writes. ``index`` is its position, from 0."""
 
     index: int
 
@@ -143,7 +143,8 @@ class InboxReader(Protocol):
     def open_rows(self, consumer: str, *, state: InboxState | None = None) -> Iterator[InboxRow]:
         """Yield a consumer's rows that aren't completed. Within each shard, the least recently changed come first.
 
-        A busy process's first attempts can be missing until they fail or their leases are extended.
+        Under steady load, a process doesn't index the row of a first attempt. Such a row is missing from the results
+        until the attempt fails or its lease is extended.
         """
 
     def completed_rows(self, consumer: str, *, after: float, before: float) -> Iterator[InboxRow]:

@@ -5,8 +5,8 @@ owner token, so a consumer that has been taken over can't change it. The conditi
 so a delayed write can't move the position back.
 
 A row in ``DEAD_LETTERING`` has a lease too. A consumer can stop before it sends the copy to the DLQ, and SQS may later
-move the original there itself. Once redriven, that message has a new ID, and without a lease that expires, it could
-never take over the row. At worst, the DLQ ends up with two copies.
+move the original there itself. When that message is redriven, it has a new SQS message ID, so it can take over the row
+only because the lease has expired. At worst, the DLQ ends up with two copies.
 
 See docs/internals/protocol.md#consuming-a-message.
 """
@@ -113,9 +113,10 @@ class HeldLease:
         return self._lease
 
     def advance(self, writes: Any, position: Position, *, receive_count: int = 0) -> int | None:
-        """Commit one batch of a load, while holding off the heartbeat. Returns and raises like `Inbox.complete`.
+        """Commit one batch of a load. The result and errors are the same as for `Inbox.complete`.
 
-        If the lease was closed, a successful commit allows extensions again.
+        Heartbeats wait until the commit has finished. If `close` had stopped extensions of the lease, a successful
+        commit allows them again.
         """
         with self._lock:
             answer = self._inbox.advance(self._lease, writes, position, receive_count=receive_count)
@@ -138,7 +139,7 @@ class HeldLease:
             return self._lease
 
     def give_back(self, error: ConsumeError) -> bool:
-        """Release the lease without counting the attempt. Returns and raises like `Inbox.fail`."""
+        """Release the lease without counting the attempt. The result and errors are the same as for `Inbox.fail`."""
         return self._inbox.fail(self.close(), code=error.code, message=str(error), refund=True)
 
 
@@ -330,8 +331,8 @@ class Inbox:
     def advance(self, lease: Lease, writes: Any, position: Position, *, receive_count: int = 0) -> Lease | int:
         """Commit one batch of a load with its position. Return the new lease, or the index of a rejected write.
 
-        The attempts and receives so far stop counting as failures. The commit also changes the owner token, so
-        repeating it can't apply the batch twice.
+        Because the load has made progress, earlier attempts and receives no longer count as failures. The commit also
+        changes the owner token, so repeating the commit can't apply the batch twice.
         """
         row = self._changed(
             lease.row,
@@ -361,7 +362,8 @@ class Inbox:
         """Mark a row as ``DEAD_LETTERING``, and reset its attempts so that a redrive starts from zero.
 
         Call this if you hold the row's lease, if its attempts are used up, or to resume an unfinished dead-lettering.
-        With ``envelope``, the row keeps a copy of the message, which can be sent after the DLQ has deleted its own.
+        If ``envelope`` is given, the row stores a copy of the message, so that the message can be resent even after it
+        has expired from the DLQ.
         """
         spent = row.attempts_spent if row.state == "DEAD_LETTERING" else max(1, row.attempts)
         dead_lettering = self._changed(
@@ -383,9 +385,10 @@ class Inbox:
     def start_dead_lettering_unclaimed(
         self, delivery: Delivery, *, code: str, message: str, lease_seconds: float
     ) -> InboxRow | None:
-        """Start dead-lettering a message that can't use its event's row, in a row keyed by its SQS message ID.
+        """Start dead-lettering a message that can't use its event's row, and return the row that tracks the message.
 
-        Returns None if the message was already dead-lettered, skipped, or erased.
+        That row is keyed by the SQS message ID. Return None if the message was already dead-lettered, skipped, or
+        erased.
         """
         now = self._runtime.now()
         dead_lettering = self._changed(
@@ -415,9 +418,10 @@ class Inbox:
         return dead_lettering
 
     def _under_former_key(self, row: InboxRow) -> InboxRow:
-        """Return the row under the key that version 0.1 used, if that version began to dead-letter the message.
+        """Return the row with the key that version 0.1 used, if that version began to dead-letter the message.
 
-        This uses the same trick as `look`. The write is always rejected, because no stored row has the new token.
+        Otherwise, return the row unchanged. Like `look`, this checks for the old row by making a write that is always
+        rejected: no stored row has the new owner token.
         """
         former = dataclasses.replace(row, key=tables.former_dead_letter_key(row.sqs_message_id))
         refused = self._table.replace(former, guard=_guard(row, row.state))
@@ -466,13 +470,16 @@ class Inbox:
         self._replace(skipped, _guard(row, row.state))
 
     def unreceived_row(self, envelope: Envelope, delivery: Delivery) -> InboxRow:
-        """Build a row for a dead-lettered event that doesn't have one. The row isn't stored."""
+        """Build a row for a dead-lettered event that has no inbox row, without storing it."""
         expires = not isinstance(envelope.payload, ComparedClaim)
         row = self._wanted(envelope, delivery, now=self._runtime.now(), lease_until=0.0, expires=expires)
         return dataclasses.replace(row, state="DEAD_LETTERED")
 
     def record_replaced(self, row: InboxRow) -> None:
-        """Store a marker, so that the row's current payload counts as a duplicate once its replacement is completed."""
+        """Store a marker row, which records that the row's current payload has been replaced.
+
+        Once the event is completed, a message with the old payload counts as a duplicate.
+        """
         record = self._record_of(row, row.event_fingerprint)
         if self._table.replace(record, guard=None) is not None:
             self._table.replace(record, guard=Guard(owner=REPLACING, state="COMPLETED"))  # renews its time to live
@@ -480,10 +487,10 @@ class Inbox:
     def replace_payload(
         self, row: InboxRow, envelope: Envelope, *, exists: bool, state: InboxState = "DEAD_LETTERED"
     ) -> InboxRow:
-        """Bind a row to a different payload of the same event, keeping the position and digest of a load.
+        """Point a row at a different payload of the same event, keeping the position and digest of a load.
 
-        The consumer also calls this, for a new upload of a dropped file. It already has the new message, so it passes
-        the state ``FAILED``.
+        Besides the CLI, the consumer calls this when a file is uploaded to a drop location again. The consumer already
+        has the new message, so it passes ``state="FAILED"``.
         """
         replaced = self._changed(
             with_claim_of(row, envelope),
@@ -555,7 +562,10 @@ class Inbox:
         return None if refused is None else refused.row
 
     def keep_forever(self, row: InboxRow, *, fingerprint: str) -> None:
-        """Stop an idle row from expiring, and give it the fingerprint that ``once_per`` uses for its event."""
+        """Stop a row from expiring, and set its fingerprint to the one that its event has with ``once_per``.
+
+        The row must not be leased.
+        """
         position = row.fingerprint.removeprefix(row.event_fingerprint)
         kept = dataclasses.replace(row, ttl=NEVER, fingerprint=fingerprint + position)
         if self._table.replace(kept, guard=_guard(row, row.state, with_lease=True)) is not None:
@@ -564,7 +574,7 @@ class Inbox:
     def link(self, key: str, row: InboxRow, *, message_id: str, replacing: InboxRow | None = None) -> None:
         """Store a marker under ``key`` that links to the event ``message_id``. See `linked_id`.
 
-        The key must have no row yet, unless you pass its idle row as ``replacing``.
+        If a row already exists under ``key``, pass that row as ``replacing``. It must not be leased.
         """
         link = dataclasses.replace(self._record_of(row, REPLACING), key=key, message_id=message_id, ttl=NEVER)
         guard = None if replacing is None else _guard(replacing, replacing.state, with_lease=True)
@@ -581,8 +591,8 @@ class Inbox:
     def _with_copy(self, lease: Lease, envelope: Envelope, delivery: Delivery) -> Lease:
         """Arrange for the row to keep a copy of a message that could block its FIFO group.
 
-        A first attempt stores the copy only if it fails, so success costs nothing extra. A retry stores it up front,
-        because the gate has removed the earlier copy and the attempt might crash.
+        A first attempt stores the copy only if the attempt fails, so success costs nothing extra. A retry stores the
+        copy before the handler runs, because the gate has removed the earlier copy and the attempt might crash.
         """
         if self.max_attempts != UNLIMITED_ATTEMPTS or not self._keep_messages:
             return lease
@@ -597,13 +607,16 @@ class Inbox:
     def _was_replaced(self, row: InboxRow, fingerprint: str) -> bool:
         """Whether a message can be deleted because its payload was replaced and the event is completed.
 
-        Until then, this may be the event's only message: the replacement may never have been sent, or may have been
-        deleted.
+        Until the event is completed, the old message may be the only one it has: the replacement may never have been
+        sent, or may have been deleted.
         """
         return row.state == "COMPLETED" and self.look(replaced_key(row.key, fingerprint)) is not None
 
     def _remember_longer(self, row: InboxRow, newest: InboxRow, envelope: Envelope, delivery: Delivery) -> None:
-        """Keep a completed row for as long as its newest message can be redelivered, and point it at that payload."""
+        """Postpone a completed row's expiry when a newer duplicate arrives, and point the row at the newer payload.
+
+        The row has to exist for as long as the duplicate can be redelivered.
+        """
         if is_erased(row):
             changed = row
         elif self._keep_messages and has_message(row):
@@ -615,7 +628,7 @@ class Inbox:
             raise Unavailable("the inbox row changed while the gate was checking it")
 
     def _with_first_message(self, row: InboxRow, envelope: Envelope, delivery: Delivery) -> InboxRow:
-        """Store a duplicate's message in a completed row that doesn't have one."""
+        """Add a duplicate's message to a completed row that has no stored message."""
         changed = dataclasses.replace(
             with_claim_of(row, envelope), group_id=delivery.group_id, correlation_id=envelope.correlation_id
         )
@@ -640,7 +653,10 @@ class Inbox:
         return self._changed(record)
 
     def _replace(self, row: InboxRow, guard: Guard | None) -> None:
-        """Write a row, or raise `LostLease`. It also counts as success if an earlier request already wrote it."""
+        """Write a row, or raise `LostLease` if the write is rejected.
+
+        A rejection is ignored if an earlier request has already written the same row.
+        """
         reply = self._table.replace(row, guard=guard)
         if reply is not None and not _is(reply.row, row.owner, row.state):
             raise LostLease("another worker has taken this message over")

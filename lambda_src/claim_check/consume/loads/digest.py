@@ -25,7 +25,13 @@ _PRINTED_MODULES: Final = ("ipaddress", "pandas", "pydantic", "pydantic_core")
 
 
 class Encoded(NamedTuple):
-    """The encoding of the first ``count`` items, each followed by a comma, and the error for the next item, if any."""
+    """The result of `encode`.
+
+    Attributes:
+        text: The encoded items, each followed by a comma.
+        count: The number of items that were encoded.
+        error: Why the next item couldn't be encoded, or None if all items were encoded.
+    """
 
     text: bytes
     count: int  # type: ignore[assignment]  # shadows tuple.count

@@ -120,7 +120,11 @@ class ItemSource:
     """
 
     def __init__(self, items: Iterable[Any], monotonic: Callable[[], float]) -> None:
-        """Raise `InvalidSetting` for a set, whose order varies, or a data frame, which yields its column names."""
+        """Wrap the items of a load.
+
+        Raises:
+            InvalidSetting: ``items`` is a set, whose order varies, or a data frame, which yields its column names.
+        """
         if isinstance(items, set | frozenset):
             raise InvalidSetting("items: a set's order differs between processes. Fix: pass sorted(items)")
         if hasattr(items, "itertuples"):
@@ -162,7 +166,7 @@ class ItemSource:
         return batch
 
     def preserve(self, batch: Batch) -> Callable[[], None]:
-        """Snapshot a batch, and return a function that puts its original items back to be taken again.
+        """Snapshot a batch, and return a function that puts the original items back, so that `take` returns them again.
 
         A snapshot is needed because ``apply`` may modify the items. Rows are rebuilt from their cells instead of being
         copied, so they cost nothing unless the batch is retried.
@@ -185,7 +189,7 @@ class ItemSource:
                 self._error = error
 
     def _add_items(self, items: Iterator[Any], batch: Batch) -> bytes:
-        """Add items to a batch, and return their encoding. Each is encoded before the iterator can change it."""
+        """Add items to a batch, and return their encoding. Each item is encoded before the iterator can modify it."""
         texts = []
         parts = ([item] for item in items) if self._may_reuse_items else [list(items)]
         for part in filter(None, parts):

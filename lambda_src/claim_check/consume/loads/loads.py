@@ -100,7 +100,8 @@ class _Digest(NamedTuple):
         readings: A hash of the values that the items' ambiguous dates and numbers were parsed as.
         file: A hash of the payload that the last committed item came from.
         formats: A hash of the formats passed to ``message.rows()``. It's omitted if there were none.
-        staged_only: See `StagedOnly`. It's appended to ``formats``, because release 0.5 rejects a fifth part.
+        staged_only: The encoded `StagedOnly` state. It's appended to ``formats``, because release 0.5 rejects a digest
+            that has five parts.
     """
 
     items: str
@@ -120,7 +121,7 @@ class _Digest(NamedTuple):
 
 
 class Loads:
-    """Runs the ``tx.load`` calls of one handler call, one after another."""
+    """Runs, in order, the ``tx.load`` calls that a handler makes during a single call of that handler."""
 
     def __init__(self, progress: Progress, transaction: BaseTransaction) -> None:
         self._progress = progress
@@ -195,7 +196,7 @@ class Loads:
         return self._items - self._items_before
 
     def _skip_committed(self, source: ItemSource, apply: Callable[..., object], *, are_lines: bool) -> None:
-        """Skip the items that earlier attempts committed, and check the digest after the last of them."""
+        """Skip the items that earlier attempts committed, and then check that they match the stored digest."""
         start = self._progress.start
         if self._loads > start.loops:
             return
@@ -227,7 +228,11 @@ class Loads:
                 raise InvalidSetting(_OTHER_FORMAT.format(start.items))
 
     def _forget_duplicates_now_caught(self, skipped: Batch, apply: Callable[..., object]) -> None:
-        """Reapply, without committing, items that staged a duplicate, to see if a fixed handler now catches it."""
+        """Check whether the handler has been fixed to catch `AlreadyStaged`, and if so, clear the recorded duplicates.
+
+        To find out, this applies each item that staged a duplicate event again, in a transaction that is never
+        committed.
+        """
         if self._staged_only is None or not self._progress.has_failed_before:
             return
         indexes = {duplicate.item_index for duplicate in self._staged_only.duplicates}
@@ -267,7 +272,11 @@ class Loads:
     def _commit_or_put_back(
         self, batch: Batch, source: ItemSource, apply: Callable[..., object], size: BatchSize, *, began: float
     ) -> bool:
-        """Commit a batch, or put it back to be split and return False. A race or conflict puts it back and raises."""
+        """Commit a batch and return True, or return its items to ``source`` for a smaller batch and return False.
+
+        After a race with another writer or a transaction conflict, the items are also returned to ``source``, but the
+        error is raised.
+        """
         progress = self._progress
         put_back = source.preserve(batch)
         try:
@@ -352,7 +361,11 @@ def _short_hash(text: str) -> str:
 
 
 def _is_race(error: Exception, *, items: int) -> bool:
-    """Whether to retry a batch as a race. A failed condition may be one item's fault, so that batch is split first."""
+    """Whether an error shows that another writer won a race, so that the batch should be retried.
+
+    A failed condition counts as a race only in a batch of one item. A larger batch is split first, because one of its
+    items may be at fault.
+    """
     return isinstance(error, LostRace) and (error.condition is None or items == 1)
 
 

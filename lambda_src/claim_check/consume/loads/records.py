@@ -1,6 +1,7 @@
 """Checks whether a load's items contain their own data, so that equal items from two files produce equal writes.
 
-Offsets and keys don't: ``apply`` looks up their data elsewhere, so the digest doesn't cover it.
+Items such as offsets and keys only refer to data. ``apply`` looks that data up elsewhere, so the load's digest doesn't
+cover it.
 """
 
 from __future__ import annotations
@@ -18,7 +19,7 @@ def are_lines_of_payload(items: Iterable[object]) -> bool:
 
 
 def carries_data(item: object) -> bool:
-    """Whether an item is a record, a list of cells, or a group that contains one of these."""
+    """Whether an item is a record or a list of cells, or is a list or tuple that contains either."""
     if isinstance(item, Mapping) or is_dataclass(item):
         return True
     if any(hasattr(type(item), name) for name in ("model_dump", "_fields", "to_csv")):  # pydantic, NamedTuple, pandas

@@ -1,8 +1,9 @@
-"""Lets a load that only stages outbox events skip those that were already staged, since nothing is applied twice.
+"""Lets a load skip outbox events that were already staged, provided that the load writes nothing but events.
 
-That's safe only if the handler writes nothing else, in any batch or after the last one. A load can span several
-attempts, so this state is stored with its position. It's stored only from the first event on, so that the positions of
-other loads keep their format. A load that is interrupted before its first event is assumed to have other writes.
+Skipping is safe only if the handler writes nothing else, in any batch or after the last batch, because then nothing is
+applied twice. A load can span several attempts, so whether it has written only events is stored with its position. This
+state is stored only once an event has been committed, so that the positions of other loads keep their format. A load
+that is interrupted before its first event is assumed to have other writes.
 """
 
 from __future__ import annotations
@@ -28,7 +29,9 @@ class Duplicate(NamedTuple):
 
 
 class StagedOnly(NamedTuple):
-    """The state of loads that have committed only outbox events with explicit IDs. Other loads have the state None.
+    """The state of a handler's loads while they have committed nothing but outbox events with explicit IDs.
+
+    For loads that have other writes, None is used in place of this state.
 
     Attributes:
         has_events: Whether the loads have committed any events.
@@ -60,11 +63,12 @@ def without_state(stored: str) -> tuple[str, StagedOnly | None]:
 
 
 def state_after(state: StagedOnly | None, batch: BaseTransaction, *, first_index: int, items: int) -> StagedOnly | None:
-    """Return the state that the loads will have once a batch is committed.
+    """Return the state that the loads will have once a batch is committed, or None if they have other writes.
 
     Raises:
-        AlreadyStaged: The loads would have both a duplicate and other writes. Or the batch contains the first duplicate
-            of an event type, and must be split to find which item staged it.
+        AlreadyStaged: The loads would have both a duplicate event and other writes. Also raised if a batch of several
+            items contains the first duplicate of an event type, so that the batch is split to find the item
+            responsible.
     """
     event_types = sorted(batch._uncaught_duplicates)  # noqa: SLF001 - private to hide it from handlers
     if state is None or batch._writes_more_than_events():  # noqa: SLF001 - private to hide it from handlers
@@ -80,7 +84,10 @@ def state_after(state: StagedOnly | None, batch: BaseTransaction, *, first_index
 
 
 def state_after_trial(state: StagedOnly, trial: BaseTransaction, item_index: int) -> StagedOnly:
-    """Return the state after reapplying a committed item. Its duplicates are cleared if the handler catches them."""
+    """Return the state after a committed item was applied again in the uncommitted transaction ``trial``.
+
+    If the handler caught `AlreadyStaged` this time, the duplicates recorded for the item are removed.
+    """
     if trial._uncaught_duplicates or not trial._has_done_work:  # noqa: SLF001 - private to hide it from handlers
         return state
     return state._replace(duplicates=tuple(one for one in state.duplicates if one.item_index != item_index))

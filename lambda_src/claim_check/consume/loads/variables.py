@@ -1,6 +1,7 @@
 """Warns about an ``apply`` function that keeps state in a variable, such as a running total.
 
-Such a variable misses the items of earlier attempts, and counts batches that were split or rolled back.
+Such a total is unreliable. It leaves out the items that earlier attempts committed, and includes batches that were
+split or rolled back.
 """
 
 from __future__ import annotations
