@@ -58,6 +58,9 @@ def _complete(line: str) -> str:
 
 
 def _delimiter_of(sample: str) -> str:
-    """Return the delimiter that the most lines have outside quotes. Commas lose ties, because of ``tea;2,50``."""
+    """Guess the delimiter: tab, semicolon, or comma, whichever appears outside quotes on the most lines.
+
+    A comma loses a tie, because it may be a decimal separator, as in ``tea;2,50``.
+    """
     lines = re.sub(r'"[^"]*"', "", sample).splitlines()
     return max("\t;,", key=lambda delimiter: sum(delimiter in line for line in lines))

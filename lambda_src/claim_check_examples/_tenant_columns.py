@@ -1,4 +1,4 @@
-"""Migrates the sales tables from before version 0.7, which had no tenant. A new application doesn't need this."""
+"""Adds ``tenant`` columns to sales tables created before version 0.7. A new application doesn't need this module."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The *evidence* example fans each case file out to several consumers, which each write their own row about it."""
+"""The *evidence* example fans each case file out to several consumers. Each consumer writes a row about the file."""
 
 from __future__ import annotations
 
@@ -61,7 +61,7 @@ def scan(message: Message, tx: Transaction) -> None:
 
 
 def extract_text(message: Message, _: Transaction) -> None:
-    """Publish a PDF's text as a separate event, so that its consumers don't need permission to read the PDF."""
+    """Publish a PDF's text as a separate event, so that consumers of the text don't need permission to read the PDF."""
     if media_type(message.content_type) != "application/pdf":
         return
     from pypdf import PdfReader  # bundled only with this function

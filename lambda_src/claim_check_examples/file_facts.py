@@ -62,7 +62,10 @@ def detect(head: bytes) -> str:
 
 
 def _count_rows(stream: VerifiedStream) -> int:
-    """Count the rows below the header. Rows that don't match it count too, because the file isn't being loaded."""
+    """Count the rows below the header.
+
+    Rows that don't match the header are counted too, because the file is only being described, not loaded.
+    """
     if not stream.peek(1):
         return 0
     rows = stream.rows(max_rejects=_MAX_IRREGULAR_ROWS)

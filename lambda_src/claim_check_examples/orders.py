@@ -1,7 +1,7 @@
 """The *orders* example uses an outbox to save an order and its event atomically. A consumer then writes the invoice.
 
-`place` writes the order's row and stages its message in one transaction. `invoice` is the queue's handler. It's called
-only if the message's claim matches the one recorded in the order's row.
+`place` writes the order's row and stages its message in one transaction. `invoice` is the queue's handler, and is
+called only if the message's claim matches the claim recorded in the order's row.
 """
 
 from __future__ import annotations
@@ -145,7 +145,7 @@ def recorded(envelope: Envelope) -> Claim | None:
 
 @expecting(recorded)
 def invoice(message: Message, tx: Transaction) -> None:
-    """Write an order's invoice. The inbox ensures that this is committed only once."""
+    """Write an order's invoice. The inbox ensures that the invoice is committed only once."""
     order: Order = message.json()
     tx.put(
         _orders(),

@@ -1,7 +1,7 @@
 """The *sales* example commits a report, its lines, and the message's inbox row to PostgreSQL in one transaction.
 
-A shop can also drop its sales history into a bucket. That file can be too long for one transaction, so it's loaded in
-batches.
+A shop can also upload its sales history to a drop location. A history file can be too long for one transaction, so it's
+loaded in batches.
 """
 
 from __future__ import annotations
@@ -147,7 +147,10 @@ def load_history(message: Message, tx: Transaction) -> None:
 
 
 def _is_headerless(message: Message) -> bool:
-    """Return whether this is a headerless version 0.3 file, which may still be queued. Dropped files never are."""
+    """Return whether the payload is a sales file in the headerless format of version 0.3.
+
+    Messages with such files may still be in the queue. A file uploaded to a drop location must always have a header.
+    """
     return not isinstance(message.payload, UnverifiedClaim) and _headerless.begins_with_a_sale(message)
 
 

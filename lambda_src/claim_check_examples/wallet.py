@@ -56,7 +56,8 @@ class Balance:
 
     Attributes:
         cents: The amount, which is never negative.
-        movements: The number of movements so far, including overdrafts. It's also the last one's sequence number.
+        movements: The number of movements so far, including overdrafts. This is also the sequence number of the latest
+            movement.
     """
 
     cents: int = 0

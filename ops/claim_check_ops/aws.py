@@ -32,8 +32,8 @@ def location() -> str:
 def explained(error: BaseException) -> str:
     """Return an error's message, with a hint added if AWS caused it.
 
-    For a missing resource, the hint is the account and Region. For a problem with the shell's AWS configuration, such
-    as missing credentials, it's the fix.
+    For a missing resource, the hint names the account and Region. For a problem with the shell's AWS configuration,
+    such as missing credentials, the hint says how to fix the problem.
     """
     text = str(error)
     cause: BaseException | None = error

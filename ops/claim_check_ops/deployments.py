@@ -89,7 +89,8 @@ class _Kind:
             option: The CLI option that selects a deployment of this kind.
             settings: The settings class that defines the fields.
             *fields: The settings that together identify a deployment. The first one is its name.
-            most_complete: A setting that marks the function with the most complete settings, which is preferred.
+            most_complete: A setting that only the most fully configured function has. If a deployment has several
+                functions, the function with this setting is preferred.
             service: The variable that holds the name shown by `claim-check status`, if ``settings`` has no such field.
             short_name: Another variable whose value also selects the deployment.
         """
@@ -118,7 +119,10 @@ class _Kind:
         return self.describes(variables) and (name is None or name in map(variables.get, self._names))
 
     def choices(self, candidates: Iterable[Deployment]) -> list[str]:
-        """Return a unique label for each deployment: its name, with a function in parentheses if that's ambiguous."""
+        """Return a unique label for each deployment.
+
+        The label is the deployment's name. If the name is ambiguous, a function's name follows in parentheses.
+        """
         groups = _by_identity(self, candidates)
         services = [self._service_of(members) for members in groups]
         choices = []
@@ -130,7 +134,10 @@ class _Kind:
         return sorted(choices)
 
     def _service_of(self, members: Iterable[Deployment]) -> str | None:
-        """Return the shortest service name, because a producer's name is its pipeline's name plus a suffix."""
+        """Return the shortest service name among a deployment's functions.
+
+        The shortest name is the pipeline's, because a producer's name is the pipeline's name plus a suffix.
+        """
         services = (member.variables.get(self.service) for member in members)
         return min(filter(None, services), key=len, default=None)
 
@@ -194,7 +201,10 @@ def producer_settings(
 
 
 def _with_before_send(inventory: Inventory, variables: dict[str, str]) -> dict[str, str]:
-    """Add ``before_send`` from the stack's outputs if it's missing, as it is in a consumer's variables."""
+    """Return the variables, with ``before_send`` added from the stack's outputs if that setting is missing.
+
+    A consumer's variables don't include ``before_send``.
+    """
     before_send = ProducerSettings.variable("before_send_seconds")
     queue_url = ProducerSettings.variable("queue_url")
     stack, separator, _ = variables.get(_SERVICE, "").partition("/")
@@ -232,7 +242,10 @@ def dead_letter_source(
     consumer: str | None,
     ingest: str | None,
 ) -> Deployment:
-    """Return the function whose DLQ to use: a consumer's, or an ingest's if one is named or no consumer matches."""
+    """Return the function whose dead-letter queue a command should use.
+
+    The function is a consumer by default. It's an ingest if ``ingest`` is given, or if no consumer matches.
+    """
     name = _one_name(consumer=consumer, ingest=ingest)
     if ingest is not None:
         return _only(_INGESTER, _find(inventory, _INGESTER, environment, function=function, name=name))
@@ -248,8 +261,8 @@ def dead_letter_source(
 def selector(settings: type[ComponentSettings], function: Deployment) -> str:
     """Return the shell-quoted option that selects a deployment in a suggested command, or "" if none is needed.
 
-    Only the service name, which includes the stack, is unique. A function that wasn't configured by the constructs may
-    not have one, and is then selected with ``--function``.
+    The option uses the service name, which includes the stack and so is the only unique name. A function that wasn't
+    configured by the constructs may have no service name, and is then selected with ``--function``.
     """
     kind = COMPONENT_KINDS[settings]
     if service := function.variables.get(kind.service):
@@ -275,8 +288,9 @@ def deployed(
 ) -> list[tuple[type[ComponentSettings], list[Deployment]]]:
     """Return the matching deployments, each as its settings class and its functions.
 
-    Without a name, this returns everything that's deployed, unless this process has a consumer's variables. With a
-    name, it returns the matching consumers, or the other components with that name if no consumer matches.
+    If neither ``function`` nor ``consumer`` is given, the result is everything that's deployed, unless this process has
+    a consumer's environment variables. Otherwise, the result is the matching consumers. If no consumer matches, the
+    result is the other components with the given name.
     """
     if function is None and consumer is None and not _CONSUMER.describes(environment):
         if deployments := _deployments(inventory.functions_and_workers()):
@@ -334,7 +348,8 @@ def every_function(
 def consumers_of(inventory: Inventory, queue_url: str, environment: Mapping[str, str]) -> list[ConsumerSettings]:
     """Return the settings of a queue's consumers.
 
-    If this process has a consumer's variables, only those are checked. Otherwise, functions take priority over workers.
+    If this process has a consumer's environment variables, only that consumer is considered. Otherwise, workers are
+    considered only if no Lambda function consumes the queue.
     """
 
     def among(candidates: Iterable[Deployment]) -> list[ConsumerSettings]:

@@ -1,6 +1,6 @@
 """Checks that files dropped in a ``load_from`` location reach the consumer's queue through an EventBridge rule.
 
-Rules are looked up by their target, so it doesn't matter how many there are or which release deployed them.
+Rules are looked up by their target, so it doesn't matter how many rules there are or which release deployed them.
 """
 
 from __future__ import annotations
@@ -25,7 +25,10 @@ _NAMED_TENANTS: Final = 3
 
 @dataclass(frozen=True, slots=True)
 class RouteFault:
-    """A reason why files don't reach the queue or, if ``is_certain`` is false, why the route couldn't be checked."""
+    """A reason why files don't reach the queue.
+
+    If ``is_certain`` is false, the reason instead explains why the route couldn't be checked.
+    """
 
     text: str
     command: str | None = None

@@ -21,16 +21,17 @@ DEFAULT_PLAN_SECONDS: Final = 39 * DAY_SECONDS
 
 
 def former_retention(queued_seconds: float) -> float:
-    """Return a pipeline's assumed original retention: what its queues alone need, but at most the default.
+    """Estimate the inbox retention that a pipeline had before any archive or topic was added, in seconds.
 
-    ``queued_seconds`` is the retention of its queue plus that of its dead-letter queue.
+    The estimate is the retention that the pipeline's queues alone require, capped at the default inbox retention.
+    ``queued_seconds`` is the retention of the queue plus the retention of its dead-letter queue.
     """
     two_passes = 2 * queued_seconds // DAY_SECONDS * DAY_SECONDS
     return min(SHORTEST_PLAN_SECONDS + two_passes, DEFAULT_PLAN_SECONDS)
 
 
 def former_retention_of(settings: ConsumerSettings) -> float:
-    """Return the `former_retention` for a consumer's queues, or its current retention if that is shorter."""
+    """Return the `former_retention` estimate for a consumer, or the inbox's current retention if that is shorter."""
     urls = filter(None, (settings.queue_url, settings.dlq_url))
     try:
         former = former_retention(sum(get_queue(shared().sqs, url).retention_seconds for url in urls))

@@ -60,8 +60,8 @@ class Schedule:
 
     No message can delay other groups for long. A group whose message may crash the process is *set aside*. Such groups
     run one at a time, and nothing else is started or received meanwhile, for up to `ISOLATION_SECONDS`. A handler that
-    overruns its time limit stops counting toward the concurrency. If `Demand` allows it, more groups are prefetched
-    than there are threads.
+    overruns its time limit stops counting toward the concurrency limit. If `Demand` allows prefetching, the schedule
+    can hold more groups than there are threads.
     """
 
     def __init__(self, concurrency: int, monotonic: Callable[[], float], *, fifo: bool) -> None:
@@ -89,7 +89,10 @@ class Schedule:
         return self._demand.pollers
 
     def begin_poll(self) -> Poll | None:
-        """Wait until there's capacity for more messages, and reserve it until `end_poll`. Return None once closed."""
+        """Wait until there's capacity for more messages, and reserve that capacity until `end_poll` is called.
+
+        Returns None once the schedule is closed.
+        """
         with self._changed:
             while not self._closed:
                 poll = self._possible_poll()
@@ -136,7 +139,10 @@ class Schedule:
         return refused
 
     def drop_prefetched(self) -> list[Record]:
-        """Remove and return the prefetched messages if any has waited too long for a thread. Call this periodically."""
+        """Remove and return all prefetched messages if any message has waited too long for a thread.
+
+        Call this method periodically.
+        """
         with self._changed:
             surplus = min(len(self._ready), len(self._groups) - self._concurrency)
             if surplus <= 0:
@@ -182,10 +188,10 @@ class Schedule:
             self._demand.processed()
 
     def give_up_overdue(self) -> list[tuple[Record, list[Record]]]:
-        """Stop waiting for handlers that overran their time limit. The caller must start a new thread for each.
+        """Stop waiting for handlers that overran their time limit. The caller must replace each handler's thread.
 
-        Returns each overdue message, paired with the messages waiting after it in its group. After `close`, this does
-        nothing, because the shutdown releases every message.
+        Returns each overdue message, paired with the messages waiting after it in its group. After `close`, this method
+        does nothing, because the shutdown releases every message.
         """
         with self._changed:
             if self._closed:
@@ -203,8 +209,8 @@ class Schedule:
     def set_aside(self, group: OrderingGroup) -> tuple[bool, list[Record]]:
         """Requeue a group so that its current message runs again, this time alone.
 
-        Returns whether the group was requeued. If it wasn't, because its handler is overdue or the schedule is closed,
-        the second value lists the messages to release.
+        Returns a pair: whether the group was requeued, and the messages to release if it wasn't. A group isn't requeued
+        if its handler is overdue or the schedule is closed.
         """
         with self._changed:
             if group.current is not None:
@@ -305,7 +311,10 @@ class Schedule:
         return poll is None or poll.count >= min(self._concurrency, SQS_MAX_BATCH_ENTRIES)
 
     def _enqueue(self, group: OrderingGroup, first: Record) -> None:
-        """Queue a group. A redelivered message goes ahead of prefetched ones, so that it isn't returned again."""
+        """Add a group to the queue of groups that wait for a thread.
+
+        A redelivered message goes ahead of prefetched messages, so that it doesn't time out and go back to SQS again.
+        """
         if len(self._groups) > self._concurrency and first.reading.delivery.receive_count > 1:
             self._ready.appendleft(group)
         else:
@@ -328,7 +337,7 @@ class Schedule:
         return any(group.alone for group in self._running)
 
     def _has_returned(self, group: OrderingGroup) -> bool:
-        """Record that a group's handler has returned, and return whether it had been given up as overdue."""
+        """Record that a group's handler has returned. Return whether the handler had been abandoned as overdue."""
         if group.given_up:
             self._overdue.remove(group)
         return group.given_up

@@ -154,7 +154,10 @@ class QueueUpdates:
             self._changed.notify_all()
 
     def send_now(self) -> None:
-        """Send the pending deletes right away, because SQS holds back the rest of a FIFO group until they arrive."""
+        """Send the pending deletes right away.
+
+        SQS delivers no more messages from a FIFO group until the group's in-flight messages are deleted.
+        """
         with self._changed:
             self._awaited = bool(self._deletes)
             self._changed.notify_all()

@@ -1,4 +1,4 @@
-"""A worker's receiving threads, which wait for free capacity one at a time, and then poll the queue concurrently."""
+"""A worker's receiving threads. They take turns waiting for free capacity, but poll the queue concurrently."""
 
 from __future__ import annotations
 
@@ -34,7 +34,11 @@ class Receiver:
         stopping: threading.Event,
         pause: Callable[[float], object],
     ) -> None:
-        """``admit`` is called with each response, even an empty one. ``pause`` is called to back off after failures."""
+        """Create a receiver.
+
+        ``admit`` is called with the messages of each SQS response, even if there are none. ``pause`` is called to back
+        off after failures.
+        """
         self._poller = poller
         self._schedule = schedule
         self._updates = updates
@@ -70,7 +74,10 @@ class Receiver:
             return None if self._stopping.is_set() else poll
 
     def _note_groups(self, deliveries: Sequence[Delivery]) -> None:
-        """Detect two receives in a row from a single FIFO group. It's then read in full batches, on one thread."""
+        """Detect when two receives in a row return messages from only one FIFO group, the same group both times.
+
+        The receiver then asks for full batches, and only one thread polls.
+        """
         if self._fifo and deliveries:
             groups = {delivery.group_id for delivery in deliveries}
             self._same_group_again = len(groups) == 1 and groups == self._last_groups

@@ -18,7 +18,8 @@ class Batch:
     """Tracks the messages from one receive call, to detect when an outage has failed all of them.
 
     Attributes:
-        failures_before: How many batches in a row had failed that way when this one was received.
+        failures_before: How many batches in a row had failed entirely because of an outage when this batch was
+            received.
     """
 
     def __init__(self, size: int, *, failures_before: int) -> None:
@@ -28,7 +29,11 @@ class Batch:
         self._lock = threading.Lock()
 
     def add(self, outcome: Outcome) -> bool | None:
-        """Record a message's outcome. After the last, return whether an outage failed them all; until then, None."""
+        """Record the outcome of one message in the batch.
+
+        Returns None while any message has no outcome yet. After the last outcome, returns whether all of the messages
+        failed because of an outage.
+        """
         with self._lock:
             self._left -= 1
             self._infrastructure &= outcome.infrastructure
@@ -79,7 +84,11 @@ class Record:
         return self.lease is not None and self.lease.lease.row.attempts == 0
 
     def begin(self, lease: HeldLease) -> None:
-        """Keep the attempt's lease for the heartbeat. Raise `DeadlineExceeded` if the message was already abandoned."""
+        """Store the attempt's lease, so that the heartbeat can extend it.
+
+        Raises:
+            DeadlineExceeded: The worker has already abandoned the message.
+        """
         self.lease = lease
         self.deadline.check()
 

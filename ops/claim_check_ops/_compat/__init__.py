@@ -1,1 +1,1 @@
-"""Support for the commands, options, JSON keys, and variables of earlier releases. They're hidden from the help."""
+"""Support for the commands, options, JSON keys, and variables of earlier releases. ``--help`` doesn't list them."""

@@ -82,10 +82,11 @@ def _at(value: Any, path: str) -> Iterator[Document]:
 
 
 def _groups(document: Document, call: Call) -> None:
-    """Add the 0.1 fields to the groups of ``dlq list``.
+    """Add the fields of release 0.1 to the message groups in the JSON of ``dlq list``.
 
-    Release 0.1 grouped messages by reason, tenant, type, and source. Compatibility mode restores that grouping.
-    Otherwise, each of these fields is null unless the group has a single value for it.
+    Release 0.1 grouped messages by reason, tenant, type, and source. Compatibility mode restores that grouping. Outside
+    compatibility mode, a group's tenant, type, or source field is null unless the group has a single value for that
+    field.
     """
     messages = document["messages"]
     if call.former_meanings:

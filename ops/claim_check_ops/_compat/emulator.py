@@ -12,10 +12,10 @@ _PYTHON: Final = "CLAIM_CHECK_LOCAL_PYTHON"
 
 
 def check_former_arguments(names: Iterable[str]) -> None:
-    """Warn about the 0.1 arguments and environment variable that tuned the emulator and no longer have any effect.
+    """Warn about emulator settings from release 0.1 (arguments and an environment variable) that now have no effect.
 
     Raises:
-        TypeError: `EmbeddedAws` never had an argument with one of these names.
+        TypeError: One of the names was never an argument of `EmbeddedAws`.
     """
     for name in names:
         if name not in _TIMEOUTS:

@@ -79,7 +79,7 @@ def _with_state(words: list[str], former: str, today: str) -> list[str]:
 
 
 def _spelled(command: Any, former: str, today: str) -> Any:
-    """Return a hidden copy of the option ``today``, under its old spelling ``former``."""
+    """Return a hidden alias of an option. ``today`` is the current flag, and ``former`` is the deprecated flag."""
     parameter = copy.copy(next(parameter for parameter in command.params if today in parameter.opts))
     parameter.opts = [former]
     parameter.hidden = True

@@ -1,4 +1,4 @@
-"""Compatibility mode: an environment variable that restores release 0.1's behavior where it has since changed."""
+"""Compatibility mode, which restores the behavior of release 0.1. An environment variable turns the mode on."""
 
 import os
 from contextvars import ContextVar

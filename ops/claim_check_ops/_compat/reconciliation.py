@@ -24,7 +24,10 @@ _NOT_COUNTED: Final = ("lists", "reads")
 
 
 def add_payload_keys(document: Document, call: Call) -> None:
-    """Add the 0.1 keys to the JSON of ``reconcile``. ``unpublished`` is always 0, as it's no longer detected."""
+    """Add the keys of release 0.1 to the JSON of ``reconcile``.
+
+    ``unpublished`` is always 0, because the command doesn't detect unpublished payloads.
+    """
     document["status"] = "finished"
     document["classes"] = {name: document[name] for name in CLASSES} | {"unpublished": 0}
     document["bytes"] = {name: document[f"{name}_bytes"] for name in CLASSES} | {"unpublished": 0}
@@ -56,7 +59,10 @@ def add_ledger_keys(document: Document, *, resumed: bool | None) -> None:
 
 
 def will_resume(call: Call) -> bool | None:
-    """Return whether ``ingest reconcile`` will resume an unfinished run, or None if that's unknown or not needed."""
+    """Return whether ``ingest reconcile`` will resume an unfinished run.
+
+    Returns None if the checkpoint can't be read, or if ``--json`` wasn't passed, since only the JSON needs the answer.
+    """
     arguments = call.arguments
     if not arguments["as_json"]:
         return None

@@ -12,7 +12,10 @@ _OF_THE_FUNCTION: Final = ("PIPELINE", "TRACING", "RECONCILER_DELETE", *RECONCIL
 
 
 def current_variables(variables: Mapping[str, str]) -> dict[str, str]:
-    """Translate 0.1 variables to their current names. A malformed one is kept, so that parsing reports it."""
+    """Translate the environment variables of release 0.1 to their current names.
+
+    A malformed variable is kept, so that the settings parser reports the error.
+    """
     current = translated(variables)
     replaced = {
         SETTING_PREFIX + former for former, today in _replacements(current) if SETTING_PREFIX + today in current

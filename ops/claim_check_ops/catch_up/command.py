@@ -52,18 +52,24 @@ def catch_up(
 ) -> None:
     """Enqueue files in a `load_from` location that the consumer never received. Without --go, only count them.
 
-    The command compares the current version of each file with the inbox. A file older than the inbox's retention may
-    already have been loaded, so it's reported but not enqueued. The same goes for a file whose row may have expired
-    before the retention was extended, unless --prefix is its whole key. You can safely interrupt and repeat the
-    command.
+    The command compares the current version of each file with the inbox. You can safely interrupt and repeat it.
 
-    It also reports, but doesn't enqueue, a version that was overwritten or deleted before it was received, a partly
-    loaded file that was skipped or deleted, and new content under a name that is already loaded. With --go, the rows of
-    files that were loaded before you added `once_per` stop expiring, which needs write access to the inbox.
+    A file older than the inbox's retention may already have been loaded, so it's reported but not enqueued. If the
+    retention was extended, the same goes for a file whose inbox row may have expired under the earlier retention. To
+    enqueue a file of that second kind, pass its whole key as --prefix.
 
-    Exits with 0 on success; 1 if it reports such files, if some are too old to check, or on an AWS error; 2 on a usage
-    error; and 130 if interrupted. A version doesn't count if it was overwritten before the pipeline loaded from
-    its location.
+    The command also reports these files without enqueuing them:
+
+    - A version that was overwritten or deleted before the consumer received it.
+    - A partly loaded file that was skipped or deleted.
+    - New content under a file name that is already loaded.
+
+    With --go, the command also removes the expiry from the inbox rows of files that were loaded before you added
+    `once_per`. Changing those rows needs write access to the inbox.
+
+    Exits with 0 on success; 1 if it reports a file without enqueuing it, including a file too old to check, or on an
+    AWS error; 2 on a usage error; and 130 if interrupted. A version that was overwritten before the pipeline started
+    loading from the location doesn't affect the exit code.
     """
     if prefix is not None and not prefix.strip():  # an unset variable must not select every file
         raise typer.BadParameter("must not be empty. Fix: give a value, or leave it out", param_hint="--prefix")

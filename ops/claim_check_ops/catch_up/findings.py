@@ -30,7 +30,7 @@ class Findings:
     """Counts files by their state.
 
     Attributes:
-        needs_attention: Whether the user's tables may lack data that enqueuing the missed files won't add.
+        needs_attention: Whether the user's tables may still lack data after the missed files are enqueued.
     """
 
     def __init__(self) -> None:

@@ -18,7 +18,8 @@ class LocationRows:
     Attributes:
         first_seen_at: When the oldest row was first written, or None if there are no rows.
         shortest_retention: The shortest retention that a row was given, in seconds.
-        current_retention_since: When a row was first given the current retention, or infinity if none was.
+        current_retention_since: When a row was first given the current retention, or infinity if no row has that
+            retention.
     """
 
     def __init__(self, rows: Iterable[InboxRow], *, retention: float) -> None:

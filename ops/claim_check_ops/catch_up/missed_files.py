@@ -65,12 +65,14 @@ class File:
     """One version of an S3 object, together with its state in the inbox.
 
     Attributes:
-        notified: The event that an S3 notification would produce. The event in ``known`` can differ, by having the ID
-            of an earlier upload.
+        notified: The event that an S3 notification for this version would produce. The event in ``known`` may have the
+            ID of an earlier upload instead.
         written_at: When the version was uploaded, in epoch seconds.
         replaced_at: When the next version or a delete marker was written, or None for the current version.
-        is_counted: False for an older version that is listed only because it is expiring.
-        is_expiring: Whether it was loaded before its location got ``once_per``, so that its row would expire.
+        is_counted: Whether the version counts in the report. False for a noncurrent version that is listed only because
+            ``is_expiring`` is true.
+        is_expiring: Whether the version was loaded before ``once_per`` was set on its location. Its inbox row then has
+            an expiry, which must be removed.
     """
 
     location: DropLocation
@@ -102,7 +104,11 @@ class _VersionsOfKey:
         self._has_committed: dict[str, bool] = {}
 
     def add(self, file: File) -> tuple[bool, bool]:
-        """Record a version. Return whether it's its event's newest, and whether it's the newest with a commit."""
+        """Record a version, and return two flags that compare it with the other versions that have the same event ID.
+
+        The first flag says whether this is the newest of those versions. The second says whether this is the newest of
+        them to have committed any data.
+        """
         if file.claim.key != self._key:
             self._key = file.claim.key
             self._has_committed.clear()
@@ -137,9 +143,9 @@ class CatchUp:
         prefix: Selects only the keys that begin with this prefix.
         after: Selects only the files that were written at or after this time.
         loading_since: A time before which no file was loaded, according to the operator.
-        queue_created_at: Returns when the pipeline's queue was created, or 0 if that is unknown.
-        former_retention: Returns the retention that the pipeline may have started with. If this is None, only the
-            current retention is considered, which avoids reading the rows of a whole location.
+        queue_created_at: A function that returns when the pipeline's queue was created, or 0 if that is unknown.
+        former_retention: A function that returns the inbox retention that the pipeline may have had originally. If
+            None, only the current retention is considered, which avoids reading the rows of a whole location.
     """
 
     settings: ConsumerSettings
@@ -164,9 +170,9 @@ class CatchUp:
         yield from self._pages()
 
     def repair(self, inbox: Inbox) -> Iterator[int]:
-        """Compare again, enqueue the missed files, and make expiring rows permanent.
+        """Compare the files with the inbox again, enqueue the missed files, and make expiring inbox rows permanent.
 
-        Call this after `pages`. It yields the number of files that it enqueued from each page.
+        Call this method after `pages`. It yields the number of files that it enqueued from each page.
         """
         for files in self._pages():
             missed = [file for file in files if file.state == "missed"]
@@ -189,7 +195,10 @@ class CatchUp:
                 yield files
 
     def first_row_at(self, location: DropLocation) -> float | None:
-        """Return when a location's oldest row was written, ignoring the selection, or None if it has no rows."""
+        """Return when the oldest inbox row of a location's files was written, or None if there are no rows.
+
+        All files in the location count, whatever ``prefix`` and ``after`` select.
+        """
         return self._rows_of(location).first_seen_at
 
     def _rows_of(self, location: DropLocation) -> LocationRows:
@@ -214,13 +223,19 @@ class CatchUp:
         return file.replaced_at < first_row_at - _NOTIFICATION_SECONDS or file.replaced_at < self.queue_created_at()
 
     def may_have_been_loaded(self, file: File) -> bool:
-        """Return whether a missed file predates its location's oldest row, and ``--loading-since`` wasn't given."""
+        """Return whether a missed file predates its location's oldest inbox row, and so may have been loaded.
+
+        The result is always False if the operator passed ``--loading-since``.
+        """
         if file.state != "missed" or file.known.row is not None or self.loading_since is not None:
             return False
         return file.written_at < (self.first_row_at(file.location) or 0)
 
     def keep_forever(self, files: Sequence[File], inbox: Inbox) -> None:
-        """Make the rows from before ``once_per`` was set permanent, as the next upload of each file would."""
+        """Remove the expiry from the inbox rows of files that were loaded before ``once_per`` was set.
+
+        The consumer would make the same change at the next upload of each file.
+        """
         for file in files:
             of_name = look_up(inbox, self.settings.consumer, file.notified)
             has_failed = history_of(of_name, file.notified) is History.NOTHING_COMMITTED
@@ -243,7 +258,7 @@ class CatchUp:
                     raise Unavailable(f"the queue rejected a file's event: {result.error_code}")
 
     def remembered_since(self) -> float:
-        """Return the time since which every received file is sure to still have its inbox row."""
+        """Return the time since which every received file is guaranteed to still have its inbox row."""
         return self.runtime.now() - self.settings.inbox_ttl_seconds + _MARGIN_SECONDS
 
     def _check_loading_since(self, locations: Sequence[DropLocation]) -> None:
@@ -343,7 +358,10 @@ class CatchUp:
         return max(file.written_at, self.loading_since or 0)
 
     def _may_have_lost_row(self, file: File) -> bool:
-        """Return whether a file's row may have expired under a shorter retention. Naming its key overrides this."""
+        """Return whether a file's inbox row may have expired under an earlier, shorter retention.
+
+        The result is always False if the operator passed the file's whole key as ``--prefix``.
+        """
         now = self.runtime.now()
         earliest_load = self._earliest_load(file)
         if (
@@ -362,7 +380,10 @@ class CatchUp:
         return earliest_load >= self.remembered_since()
 
     def _is_worth_reporting(self, file: File) -> bool:
-        """Return whether a noncurrent version's data is missing. An empty version counts as a placeholder."""
+        """Return whether to report a noncurrent version, because its data was never fully loaded.
+
+        An empty version that was overwritten is taken to be a placeholder, and isn't reported.
+        """
         if file.state != "overwritten":
             return file.state == "skipped"
         is_recent = self._would_have_row(file.written_at) and file.written_at >= (self.loading_since or 0)
@@ -382,7 +403,10 @@ def _event(version: Mapping[str, Any], location: DropLocation, published_at: dat
 
 
 def _with_other_options(file: File) -> list[Envelope]:
-    """Return the events that a file would have under the other ``once_per`` values, "name" and "content"."""
+    """Return the events that a file would produce if its location had a different ``once_per`` value.
+
+    Only the values "name" and "content" are tried.
+    """
     options: list[OncePer] = ["name", "content"]
     locations = [file.location._replace(once_per=option) for option in options if option != file.location.once_per]
     return [event_of(file.claim, [location], dropped_at=None, published_at=None) for location in locations]

@@ -95,7 +95,7 @@ class Announcement:
             raise Stopped(f"requested by {self.stopped_by}")
 
     def close(self) -> None:
-        """Remove this redrive's tags, and any that killed processes left behind."""
+        """Remove this redrive's queue tags, and any tags that killed redrives left behind."""
         sqs = self._dlq.sqs
         url = self._dlq.url
         with self._warning():

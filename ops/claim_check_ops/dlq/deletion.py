@@ -35,7 +35,10 @@ LEFT_IN_INBOX: Final = (
 
 
 def only_in_inbox(dlq: DeadLetterQueue, selection: Selection, sample: Sample) -> list[DeadLetteredMessage]:
-    """Return the inbox's copies of the messages named by ``--id`` that have left both the queue and the archive."""
+    """Find the messages named by ``--id`` that survive only as copies in the inbox, and return those copies.
+
+    These messages are no longer in the dead-letter queue or its archive.
+    """
     now = dlq.runtime.now()
     found = {identity for message in sample.messages if selection.matches(message, now=now) for identity in message.ids}
     named = Selection(ids=selection.ids_not_among(found))
@@ -110,7 +113,10 @@ class Deletion:
                 os.fsync(file.fileno())
 
     def _close_rows(self, messages: Sequence[DeadLetteredMessage]) -> None:
-        """Mark the rows of these messages as deleted, so that they expire. Rows of other deliveries are left alone."""
+        """Mark the inbox rows of these messages as deleted, so that the rows expire.
+
+        A row is left alone if it records a different SQS message.
+        """
         settings = self._dlq.settings
         ids = {original_message_id(message.delivery) for message in messages}
         rows = [message.row for message in messages if message.row]
@@ -122,7 +128,10 @@ class Deletion:
             pool.start(self._keep_loaded_content, messages, wait=True)()
 
     def _keep_loaded_content(self, message: DeadLetteredMessage) -> None:
-        """Record that the operator turned down a conflicting upload of a file name that is already fully loaded."""
+        """Record that the operator rejected an upload by deleting its message.
+
+        This applies only to an upload that conflicts with a fully loaded file of the same name.
+        """
         row = message.row
         if row is None or row.state != "COMPLETED" or message.envelope is None or message.reason != ErrorCode.CONFLICT:
             return

@@ -54,7 +54,7 @@ class NotExported(ClaimCheckError):
 
 
 class _NotOneChange(PermanentError):
-    """A notification wouldn't result in exactly one handler call."""
+    """An S3 notification can't be exported, because the ingest would call a handler for it more than once, or never."""
 
     code = "NotOneChange"
 
@@ -115,7 +115,10 @@ def export_message(dlq: DeadLetterQueue, message: DeadLetteredMessage, folder: P
 
 
 def _event(settings: ConsumerSettings, message: DeadLetteredMessage) -> ExportedEvent:
-    """Return the event as its handler saw it. If the message has no envelope, raise the consumer's error for it."""
+    """Return the event as its handler saw it.
+
+    If the message has no envelope, raise the error with which the consumer would reject the message.
+    """
     if message.envelope is None or message.inbox_key is None:
         raise message.refusal or InvalidEnvelope("body: no envelope")
     attempt = message.attempts or 1
@@ -170,7 +173,10 @@ def _save_payload(dlq: DeadLetterQueue, message: DeadLetteredMessage, event: Exp
 def _save_object(
     dlq: DeadLetterQueue, ingest: IngestSettings, message: DeadLetteredNotification, folder: Path
 ) -> ExportedChange:
-    """Save a notification's object by running the ingest's logic with an empty ledger and recording handlers."""
+    """Save the S3 object that a notification refers to.
+
+    This runs the ingest's own logic with an empty ledger, and with stand-in handlers that record what they receive.
+    """
     if message.refusal is not None:
         raise message.refusal
     if len(message.events) != 1:
@@ -196,7 +202,7 @@ def _save_object(
 
 
 def _permit(dlq: DeadLetterQueue, settings: ConsumerSettings | IngestSettings) -> Permit:
-    """Return a permit with no memory reservation and no deadline, since a streamed copy needs neither."""
+    """Return a permit with no memory reservation and no deadline, since streaming a payload to disk needs no limits."""
     return Permit(Permits(settings), Deadline(dlq.runtime, math.inf), Amount())
 
 
@@ -224,7 +230,7 @@ def _private_file(path: Path) -> BinaryIO:
 
 
 def _save(stream: VerifiedStream, path: Path) -> None:
-    """Copy a payload to a file, which gets its final name only after the last read has verified the content."""
+    """Copy a payload to a file, which gets its final name only after the whole payload has been read and verified."""
     incomplete = path.with_name(_INCOMPLETE_FILE)
     try:
         with _private_file(incomplete) as file:

@@ -1,4 +1,4 @@
-"""Finds the files that dead-lettered messages refer to. Like all object keys, show them only on request."""
+"""Finds the S3 files that dead-lettered messages refer to. Callers must show the object keys only on request."""
 
 from __future__ import annotations
 

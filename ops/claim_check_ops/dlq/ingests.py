@@ -27,7 +27,7 @@ class DeadLetteredNotification(DeadLetteredMessage):
 
     @property
     def reason(self) -> str:
-        """The error code that the message carries or, failing that, the code with which the ingest would reject it."""
+        """The error code recorded in the message. If there is none, the code with which the ingest would reject it."""
         if self.dead_lettered is not None:
             return self.dead_lettered.error_code
         return UNTRACED if self.refusal is None else self.refusal.code

@@ -92,18 +92,20 @@ def list_(
 
     The filters are the same as for `redrive`, and apply only to the messages that were read (see --all).
 
-    Whether a group can be redriven is judged from its first ten messages; `redrive` without --go checks every message.
-    If SQS itself moved a message, its reason comes from the inbox, and is `Untraced` if the inbox has no record of it.
+    The command judges whether a group can be redriven from the group's first ten messages. To check every message, run
+    `redrive` without --go. If SQS itself dead-lettered a message, the reason comes from the inbox, and is `Untraced` if
+    the inbox has no record of the message.
 
-    Redrive a message before its retention ends. At that point, it's deleted from the dead-letter queue or the archive,
-    or becomes too old for a redrive. In the JSON, that deadline is `redriveLeftDays`, whereas `retentionLeftDays` is
-    how long the payload and the inbox row are kept.
+    Redrive a message before its deadline, which is when it's deleted from the dead-letter queue or the archive, or
+    becomes too old for a redrive. In the JSON, `redriveLeftDays` counts down to that deadline, whereas
+    `retentionLeftDays` is how long the payload and the inbox row are kept.
 
     Your handler's errors are grouped by type and line, and other errors by their message. An ingest has no inbox, so
     its groups show only error codes.
 
-    With --reveal, each group names its first ten files, and --messages has the file of every message. That applies to
-    dropped files, an ingest's objects, and other producers' objects, but not to payloads that the library has stored.
+    With --reveal, each group names its first ten files, and --messages names the file of every message. Names are shown
+    for files uploaded to a drop location, an ingest's objects, and other producers' objects, but not for payloads that
+    the library has stored.
 
     For a large archive, the oldest messages are read, and the count is a minimum (`countedAll` is false in the JSON).
     Pass --all to count everything.
@@ -241,8 +243,8 @@ def export(
 ) -> None:
     """Write a failed message and its payload to private files, so that you can run your handler on it.
 
-    The message can be dead-lettered, blocking its FIFO group, or skipped with `inbox skip`. The last two are read from
-    the inbox, so the order of the group and the message's receive count are not affected.
+    The message can be dead-lettered, blocking its FIFO group, or skipped with `inbox skip`. A blocking or skipped
+    message is read from the inbox, so the order of the group and the message's receive count are not affected.
 
     The message stays where it is. The payload is read with your credentials, from locations that the consumer trusts,
     and is saved only if it matches its claim. Pass the folder to `claim_check.testing.run_exported`.
@@ -254,9 +256,9 @@ def export(
     - `payload`: the payload. It's named `unverified-payload` if the producer recorded no SHA-256, as with an Extended
       Client or an ingest.
 
-    Only the two JSON files are written if the consumer can't parse the body, if the payload is missing or doesn't
-    match its claim, or if the claim points to a location that the consumer may not read. The same goes for an
-    ingest's notification whose object has been replaced or removed, or that isn't about exactly one object. If S3
+    The payload file is left out if the consumer can't parse the body, if the payload is missing or doesn't match its
+    claim, or if the claim points to a location that the consumer may not read. For an ingest, the payload file is also
+    left out if the object has been replaced or removed, or if the notification isn't about exactly one object. If S3
     denies access or doesn't respond, nothing is written.
 
     From a FIFO dead-letter queue, you can export only the first ten messages of each group.
@@ -292,7 +294,10 @@ def export(
 
 
 def _filters(selection: Selection) -> list[str]:
-    """Return the options that reproduce a selection, apart from the ones that a group's reason and cause imply."""
+    """Return the CLI options that reproduce a selection, for use in a group's suggested command.
+
+    ``--reason`` and ``--cause`` are left out, because each group has its own values for them.
+    """
     values = {
         "--tenant": selection.tenants,
         "--type": selection.types,

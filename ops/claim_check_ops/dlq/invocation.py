@@ -108,10 +108,10 @@ def unambiguous(
     *,
     further: Callable[[Sample], Iterable[DeadLetteredMessage]] = lambda _: (),
 ) -> Selection:
-    """Resolve ``--id`` values that have no ``--tenant`` before anything is changed.
+    """Before anything is changed, check that ``--id`` values given without ``--tenant`` aren't ambiguous.
 
-    The returned selection is narrowed to the messages that were found and checked. ``further`` returns more messages to
-    consider, in addition to the received ones.
+    The returned selection is narrowed to the messages that were found and checked. ``further`` is a function that
+    returns more messages to consider, in addition to the messages received from the queue.
     """
     if not selection.can_be_ambiguous:
         return selection

@@ -89,8 +89,8 @@ class DeadLetteredMessage:
         dead_lettered: The reason that the consumer wrote into the message, or None if SQS moved it.
         by_decoder: Whether the consumer passes the message to a custom decoder. If so, ``envelope`` and ``refusal``
             come from what the consumer recorded, and both are None if it recorded nothing.
-        of_files: Whether the message is a notification about dropped files. Unless it names exactly one file,
-            ``envelope`` and ``refusal`` are None.
+        of_files: Whether the message is an S3 notification about files uploaded to a drop location. Unless it names
+            exactly one file, ``envelope`` and ``refusal`` are None.
         replaced: Whether ``dlq replace`` has given the message's event another payload.
     """
 
@@ -294,7 +294,10 @@ class MessageInspector:
         return [replace(message, replaced=True) if message.id in replaced else message for message in messages]
 
     def _with_ids_of_files(self, messages: Sequence[DeadLetteredMessage]) -> list[DeadLetteredMessage]:
-        """Give each file the event ID that its inbox row has, which may date from before ``once_per`` was set."""
+        """Return the messages, with the event ID of each dropped file replaced by the ID in the file's inbox row.
+
+        The two IDs can differ if the row was written before ``once_per`` was set.
+        """
         events = {
             message.id: message.envelope
             for message in messages

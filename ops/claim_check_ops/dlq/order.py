@@ -17,7 +17,10 @@ GROUP_WAITS: Final = ("GroupWaits", "an earlier message in its group was not sen
 
 
 def with_waiting_groups(planned: Iterable[Planned], *, fifo: bool) -> list[Planned]:
-    """Adjust a plan to match the real redrive, which sends nothing after a message that blocks its FIFO group."""
+    """Mark each planned message that is behind a blocking message in its FIFO group as staying.
+
+    This makes the plan match the real redrive, which doesn't send those messages.
+    """
     code, text = GROUP_WAITS
     blocked = set[str | None]()
     steps = []
@@ -31,9 +34,10 @@ def with_waiting_groups(planned: Iterable[Planned], *, fifo: bool) -> list[Plann
 
 
 def out_of_order(messages: Iterable[DeadLetteredMessage], planned: Sequence[Planned]) -> list[str]:
-    """Return the IDs of messages that a plan sends while an earlier one in their FIFO group stays dead-lettered.
+    """Return the IDs of the messages that a plan would send out of order.
 
-    ``messages`` must be every message that was read, whether selected or not, in queue order.
+    A message is out of order if an earlier message in its FIFO group stays dead-lettered. ``messages`` must be every
+    message that was read, whether selected or not, in queue order.
     """
     steps = {step.message.id: step for step in planned}
     left_behind = set[str | None]()

@@ -35,8 +35,8 @@ class Origins:
     Attributes:
         own: The name of the consumer's queue.
         named: The queue that the operator selected instead, with ``--source-queue``.
-        all_named: Whether the operator named a dead-letter queue other than the consumer's, which makes all of its
-            messages selectable.
+        all_named: Whether the operator named a dead-letter queue other than the consumer's. All messages in that queue
+            can then be selected.
     """
 
     own: str

@@ -93,12 +93,12 @@ class Planned:
 
     @property
     def stays_for_good(self) -> bool:
-        """Whether the consumer rejects the message itself, so that it may have to be deleted."""
+        """Whether the consumer would reject the message in every redrive, so the operator may have to delete it."""
         return self.action == "stay" and (self.code == ErrorCode.CONFLICT or self.message.refusal is not None)
 
     @property
     def blocks_group(self) -> bool:
-        """Whether later messages in the group must wait, because this one may be sendable in the next redrive."""
+        """Whether later messages in the FIFO group must wait, because this message stays for a temporary reason."""
         return self.action == "stay" and self.code in _TEMPORARY
 
 
@@ -153,7 +153,11 @@ class RedrivePlanner:
         )
 
     def last_chance(self, message: DeadLetteredMessage, payload: PayloadCheck) -> float | None:
-        """Return when a message becomes ``Stale`` or ``ShortLived``, in epoch seconds, or None if that is unknown."""
+        """Return the last time at which a message can be redriven, in epoch seconds, or None if that time is unknown.
+
+        After that time, a redrive refuses the message as ``Stale`` (too old) or ``ShortLived`` (its payload expires too
+        soon).
+        """
         in_s3 = message.claim is not None
         if message.envelope is None or (in_s3 and self._destination(message) is None):
             return None
@@ -188,7 +192,10 @@ class RedrivePlanner:
         return (message.expires_at(retention) or math.inf) < self._dlq.runtime.now()
 
     def _as_consumer(self, message: DeadLetteredMessage, payload: PayloadCheck) -> PayloadCheck:
-        """Adjust a payload check to the consumer's permissions, if they are known, instead of the operator's."""
+        """Adjust a payload check, which ran with the operator's permissions, to what the consumer's role may read.
+
+        The check is returned unchanged if the role's permissions are unknown.
+        """
         if message.claim is None or payload.state not in {"readable", "denied"}:
             return payload
         allowed = self._dlq.role.may_read(message.claim)
@@ -287,7 +294,8 @@ class RedrivePlanner:
     def _source_queue(self, message: DeadLetteredMessage) -> Queue | None:
         """Return the queue that a message came from, according to its dead-letter reason or to SQS.
 
-        The queue must use this dead-letter queue, because anyone who can send a message can put any queue name in it.
+        The named queue is accepted only if it uses this dead-letter queue, because a sender can put any queue name in a
+        message.
         """
         name = message.source_queue
         account = (message.delivery.dead_letter_source or "").rpartition(":")[0]
@@ -300,7 +308,10 @@ class RedrivePlanner:
 
 
 def _settled_by_inbox(message: DeadLetteredMessage, destination: Queue | None) -> Planned | None:
-    """Return the plan for a message whose event is completed or has a new payload, and otherwise None."""
+    """Return the plan for a message if the inbox shows that its event is completed or its payload was replaced.
+
+    Returns None for any other message.
+    """
     row = message.row
     if row is None or message.origin != "own":
         return None
@@ -316,7 +327,11 @@ def _settled_by_inbox(message: DeadLetteredMessage, destination: Queue | None) -
 
 
 def _depends_on_decoder(message: DeadLetteredMessage) -> bool:
-    """Return whether a custom decoder's result is unknown or was rejected. The decoder may have been fixed since."""
+    """Return whether the outcome of redriving a message depends on what the consumer's custom decoder does.
+
+    That's the case if the decoder's earlier result is unknown, or if the consumer rejected that result, because the
+    decoder may have been fixed since.
+    """
     if not message.by_decoder or isinstance(message.refusal, Stale):
         return False
     return message.envelope is None or message.refusal is not None or message.is_conflict

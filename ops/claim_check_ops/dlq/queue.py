@@ -115,7 +115,8 @@ class Sample:
     """The messages that one pass over a dead-letter queue has read, with counts of the rest.
 
     Attributes:
-        seen: The number of distinct messages read, even if they weren't kept, apart from other queues' messages.
+        seen: The number of distinct messages read, whether or not they were kept in the sample. Messages that came from
+            other queues aren't counted.
         received: The number of messages read. A message that is in both the queue and the archive counts twice.
         totals: The approximate total number of messages in each source.
         counted_all: False if the archive wasn't counted to its end, so that its total is a lower bound.
@@ -201,7 +202,10 @@ class DeadLetterQueue:
 
     @property
     def is_missing(self) -> bool:
-        """Whether the consumer has no dead-letter queue. ``url`` is then its own queue, so never receive from it."""
+        """Whether the consumer has no dead-letter queue.
+
+        If so, ``url`` is the URL of the consumer's main queue, and callers must never receive from that URL.
+        """
         return self.settings.dlq_url is None and self.url == self.settings.queue_url
 
     @cached_property
@@ -226,7 +230,10 @@ class DeadLetterQueue:
         return get_queue(self.sqs, self.url)
 
     def count(self, source: Source, limit: int | None = None) -> int:
-        """Return a source's approximate message count, including hidden ones. ``limit`` applies only to an archive."""
+        """Return a source's approximate message count, including hidden messages.
+
+        ``limit`` applies only to an archive.
+        """
         if source.name == ArchiveSource.name and self.archive is not None:
             return self.archive.count(queue_name(self.url), limit)
         return self.describe().total
@@ -250,7 +257,10 @@ class DeadLetterQueue:
                 raise
 
     def ahead(self, source: Source, windows: Generator[_Window, None, None]) -> Generator[_Window, None, None]:
-        """Prefetch the next window, except from a FIFO source, whose groups advance only as messages are deleted."""
+        """Wrap an iterator of message batches (``windows``) so that the next batch is prefetched.
+
+        A FIFO source isn't prefetched, because a group yields more messages only after earlier ones are deleted.
+        """
         return one_ahead(windows) if self.parallel > 1 and not source.ordered else windows
 
     def sample(
@@ -265,7 +275,7 @@ class DeadLetterQueue:
 
         Args:
             limit: The maximum number of messages to read, or None for all of them.
-            visit: Called with each window of messages, which it may delete. If it returns true, reading stops.
+            visit: Called with each batch of messages, and may delete them. If it returns true, reading stops.
             keep: Called once for each message. It returns whether to include the message in the sample.
             on_progress: Called with the number of messages read so far, and the approximate total.
         """
@@ -324,7 +334,7 @@ def _windows(source: Source, most: int) -> Generator[Sequence[Delivery], None, N
 
 
 def one_ahead(windows: Generator[_Window, None, None]) -> Generator[_Window, None, None]:
-    """Yield the windows, and read the next one in a thread while the caller works on the current one."""
+    """Yield each batch in ``windows``, reading the next batch in a thread while the caller works on the current one."""
     with ThreadPoolExecutor(1, thread_name_prefix="ahead") as pool:
         coming = pool.submit(next, windows, None)
         while (window := coming.result()) is not None:

@@ -233,9 +233,10 @@ class Redrive:
         return True
 
     def _keep_position(self, step: Planned) -> bool:
-        """Renew the row of a partial load if it could expire before the copy arrives. Return False if it's gone.
+        """Keep a partial load's position, by renewing its inbox row if the row could expire before the copy arrives.
 
-        A PostgreSQL consumer deletes expired rows just before its gate, so the load would start from its first item.
+        Returns False if the row is already gone. A PostgreSQL consumer deletes expired rows just before its gate, so
+        without the renewal, the load would restart from its first item.
         """
         row = step.message.row
         now = self._runtime.now()
@@ -267,8 +268,8 @@ class Redrive:
     def _send_canary(self, step: Planned) -> None:
         """Send one copy, and wait until the consumer has completed it.
 
-        If the event's inbox key is unknown, only a rejection can be observed, so the wait is shorter and a timeout
-        isn't an error.
+        If the event's inbox key is unknown, the redrive can see the consumer reject the copy, but not complete it. The
+        wait is then shorter, and a timeout isn't an error.
         """
         self._canary_due = False
         self._show("canary")
@@ -327,7 +328,7 @@ class Redrive:
         return False
 
     def _is_first_completion(self, message: DeadLetteredMessage) -> bool:
-        """Return whether the consumer must treat a rerun as a first delivery, because the event was never processed."""
+        """Return whether the event was skipped. Such an event was never processed, so its rerun is a first delivery."""
         return message.row is not None and was_skipped(message.row)
 
     def _send(self, steps: Sequence[Planned]) -> list[Moved]:

@@ -115,19 +115,19 @@ def redrive(
     With --ingest, there is no canary, and the command does not wait for outcomes.
 
     If several consumers share a dead-letter queue, the `dlq` commands select only the messages from your consumer's
-    queue, and count the rest. If --dlq-url names a dead-letter queue other than the consumer's, all of its messages
-    can be selected. A message has no known source if it was sent straight to the dead-letter queue or was too large
-    to carry its reason, and any of the consumers can select it.
+    queue, and count the rest. If --dlq-url names a dead-letter queue other than the consumer's, all of its messages can
+    be selected. A message has no known source queue if it was sent straight to the dead-letter queue, or was too large
+    to carry its dead-letter reason. Such a message can be selected for any of the consumers.
 
     Archived messages are sent first, in order within each FIFO group. Each is removed from the archive once SQS has
     accepted its copy.
 
-    A running redrive announces itself with a tag on the dead-letter queue. If its process is killed, `status` lists
-    it for five more minutes, and the messages that it was holding stay hidden for as long. Another redrive can't
-    receive them until then.
+    A running redrive announces itself with a tag on the dead-letter queue. If the process is killed, `status` lists the
+    redrive for five more minutes. The messages that it was holding also stay hidden for five minutes, during which
+    another redrive can't receive them.
 
-    If the filters match nothing, the command lists the values that do exist. That counts as a usage error, and so
-    does an --id that several tenants use, unless you add --tenant.
+    If the filters match nothing, the command lists the values that do exist, and exits with a usage error. An --id that
+    several tenants use is also a usage error, unless you add --tenant.
 
     Exits with 0 if all selected messages were handled; 1 if some were left, failed, or could not be received, an --id
     matches nothing, or the redrive stopped; 2 on a usage error, before anything is changed; and 130 if interrupted.
@@ -184,9 +184,10 @@ def stop(
     dlq_url: DlqUrl = None,
     as_json: AsJson = False,
 ) -> None:
-    """Stop all redrives from a dead-letter queue, including other operators'. `claim-check status` lists them.
+    """Stop all redrives from a dead-letter queue, including those that other operators started.
 
-    They stop within seconds, release the messages that they hold, and print their reports.
+    The redrives stop within seconds, release the messages that they hold, and print their reports. To list the running
+    redrives, use `claim-check status`.
 
     Exits with 0 on success, 1 if an AWS request fails, and 2 on a usage error.
     """

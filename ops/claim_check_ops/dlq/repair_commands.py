@@ -91,9 +91,9 @@ def replace_(
     token. On a FIFO queue, it runs after the messages that are already in its group. Other consumers are not
     affected, so repeat the command for each one that needs the new file.
 
-    The old message is deleted, along with an inline payload. An old object stays in S3 until it expires. A copy of
-    the old message is dead-lettered as `Conflict` if it arrives before the event is completed. After that, it counts
-    as a duplicate, and a redrive deletes it.
+    The old message is deleted, along with its payload if the payload is inline. An old payload in S3 stays until it
+    expires. A copy of the old message is dead-lettered as `Conflict` if it arrives before the event is completed. Once
+    the event is completed, such a copy counts as a duplicate, and a redrive deletes it.
 
     A partial load resumes after its committed items. The file must begin with those items, in the same order, and you
     can change anything after them. Otherwise, the consumer writes nothing and dead-letters the event as
@@ -109,9 +109,9 @@ def replace_(
     - Data that `apply` takes from outside its items, such as a document's header, isn't compared. If you change it,
       only the remaining items get the new value.
 
-    For a dropped file, the partner's bucket isn't changed. The handler reads the new content, but `message.payload`
-    still names the dropped object, so a handler that fetches that object itself gets the old content. `find` and
-    `erase` still report the partner's object, unless the consumer has `keep_messages=False`.
+    For a file uploaded to a drop location, the partner's bucket isn't changed. The handler reads the new content, but
+    `message.payload` still names the partner's object, so a handler that fetches that object itself gets the old
+    content. `find` and `erase` still report the partner's object, unless the consumer has `keep_messages=False`.
 
     You can't replace the file of:
 
@@ -127,8 +127,8 @@ def replace_(
     Event IDs are unique only within a tenant. Without --tenant, the command searches the inbox, and stops unless it
     can rule out other tenants. An SQS message ID never needs --tenant.
 
-    If the command is interrupted, run it again. If two operators replace a file at once, the later one wins until the
-    consumer has received a replacement, and the other sees "overtaken" or an error.
+    If the command is interrupted, run it again. If two operators replace the same file at once, the later replacement
+    wins, unless the consumer has already received the earlier one. The operator who loses sees "overtaken" or an error.
 
     The command needs the permissions of `redrive`, those of a publisher, and write access to the inbox.
 
@@ -185,9 +185,9 @@ def delete(
 
     If a message has expired or was purged, name it with --id to delete the copy in its inbox row.
 
-    Items that tx.load has committed stay, and sending the file again as a new event would load them twice. Use
-    `replace` to correct the file instead. To start a dropped file over, undo its items, and upload it under another
-    name.
+    Deleting a message doesn't undo the items that tx.load has committed, so sending the file again as a new event would
+    load those items twice. Use `replace` to correct the file instead. To load a dropped file again from the start, undo
+    its committed items, and upload the file under another name.
 
     Exits with 0 on success; 1 if some messages could not be received or deleted, an --id matches nothing, or an AWS
     request fails; 2 on a usage error, before anything is deleted; and 130 if interrupted.

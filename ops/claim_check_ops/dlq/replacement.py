@@ -208,14 +208,20 @@ class Replacement:
     # --- The new payload --------------------------------------------------------------------------------------------
 
     def _inline(self, content_type: str) -> Inline | None:
-        """Return the file as an inline payload if it fits and the old one was inline. Sensitive data stays in S3."""
+        """Return the new file as an inline payload, or None if the file must go to S3.
+
+        The file is inline only if it fits and the old payload was inline too, so that sensitive data stays in S3.
+        """
         if not isinstance(self.old.payload, Inline):
             return None
         text = json_text(self._source, content_type, min(SMALL_BYTES, self._queue.max_message_bytes // 4))
         return None if text is None else Inline(content_type=content_type, body=text)
 
     def _generation(self) -> int:
-        """Return a key generation above the old object's, which may be damaged even if the SHA-256 is the same."""
+        """Return the generation number for the new object's key, which is higher than the old object's generation.
+
+        The old key can't be reused even if the SHA-256 is the same, because the old object may be damaged.
+        """
         claim = self.message.claim
         parts = None if claim is None else object_keys.parse_object_key(claim.key)
         return max(_DERIVED_GENERATION, parts.generation if parts else 0) + 1

@@ -33,7 +33,7 @@ def cannot(problem: str, fix: str) -> InvalidSetting:
 
 
 def messages_of_one_event(named: Sequence[DeadLetteredMessage]) -> list[DeadLetteredMessage]:
-    """Return the messages that a replacement supersedes, starting with the one whose metadata it keeps.
+    """Return the messages that a replacement supersedes. The new message takes its metadata from the first of them.
 
     A message that was rejected as a conflict is left out, because it may be a different event with the same ID.
     """
@@ -91,7 +91,10 @@ def checked_event(dlq: DeadLetterQueue, message: DeadLetteredMessage) -> Envelop
 
 
 def is_in_the_queue(row: InboxRow, now: float) -> bool:
-    """Return whether a row's message is still in the consumer's queue. If it's long idle, SQS must have moved it."""
+    """Return whether an inbox row's message is still in the consumer's queue.
+
+    If the row has been idle for longer than the maximum visibility timeout, SQS must have dead-lettered the message.
+    """
     return row.state != "DEAD_LETTERED" and not is_stuck(row, now, after_seconds=SQS_MAX_VISIBILITY_SECONDS)
 
 

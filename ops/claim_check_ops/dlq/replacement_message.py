@@ -34,7 +34,10 @@ def content_type_for(name: str, old_type: str) -> str:
 
 
 def dropped_original(delivery: Delivery, old: Envelope, settings: ConsumerSettings) -> PinnedClaim | None:
-    """Return the dropped file that an event came from, even if its payload has since been replaced, or None."""
+    """Return the claim for the file in a drop location that an event came from, or None for any other event.
+
+    The claim points to the original upload, even if the event's payload has since been replaced.
+    """
     if isinstance(old.payload, PinnedClaim):
         return old.payload
     try:
@@ -66,7 +69,10 @@ def with_envelope(delivery: Delivery, old: Envelope, new: Envelope, *, bucket: s
 
 
 def outgoing(delivery: Delivery, queue: Queue, *, reason: str, token: str, now: float) -> OutgoingMessage:
-    """Return the message to send. ``token`` must be unique per replacement, so that FIFO deduplication keeps it."""
+    """Return the replacement message to send.
+
+    ``token`` must be unique to each replacement, or else FIFO deduplication would discard the message.
+    """
     unique = hashlib.sha256(token.encode()).hexdigest()
     copy = redriven_copy(
         delivery, reason=reason, run=unique[:12], now=now, fifo=queue.fifo, max_bytes=queue.max_message_bytes

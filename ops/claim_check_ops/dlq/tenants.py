@@ -1,7 +1,7 @@
 """Checks whether an event ID that was given without ``--tenant`` could refer to another tenant's event.
 
-Event IDs are unique only within a tenant. The received messages alone can't settle the question, because the intended
-event may have completed by now, or SQS may not have returned its message.
+Event IDs are unique only within a tenant. Checking the received messages isn't enough, because the event that the
+operator means may have completed by now, or SQS may not have returned its message.
 """
 
 from __future__ import annotations
@@ -67,7 +67,10 @@ def check_other_tenants(
 
 
 def _tenants_in_doubt(dlq: DeadLetterQueue, identity: str, named: Sequence[DeadLetteredMessage]) -> set[str]:
-    """Return the messages' tenants, or an empty set if the ID is unique, as an SQS ID or a dropped file's ID is."""
+    """Return the tenants of the messages that an ID matches, if another tenant could be using the same ID.
+
+    The set is empty if the ID is unique across tenants. SQS message IDs and the IDs of dropped files always are.
+    """
     if len(dlq.settings.tenants) == 1 or dlq.ingest is not None:
         return set()
     return {

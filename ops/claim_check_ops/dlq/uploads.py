@@ -25,10 +25,13 @@ LOAD_GIVEN_UP: Final = "LoadGivenUp"
 
 
 class Verdict(NamedTuple):
-    """The action for a dropped file's message. With ``send``, the redrive's other checks still apply.
+    """What a redrive should do with a dropped file's message, given the other uploads of that file.
+
+    If the action is ``send``, the redrive's other checks still apply.
 
     Attributes:
-        if_named: The consequence of sending a message that stays unless the operator names it with ``--id``.
+        if_named: Set if the message is sent only when the operator names it with ``--id``. The text describes the
+            consequence of sending the message.
     """
 
     action: Literal["send", "stay", "done"]
@@ -99,7 +102,10 @@ def described(newer: KnownFile) -> str:
 
 
 def verdict_on(dlq: DeadLetterQueue, message: DeadLetteredMessage) -> Verdict | None:
-    """Return the action that other uploads call for, or None if they don't matter or the message isn't a file's."""
+    """Decide what a redrive should do with a dropped file's message, given the other uploads of that file.
+
+    Returns None if the other uploads make no difference, or if the message isn't about a dropped file.
+    """
     dropped = dropped_in(dlq.settings, message)
     if dropped is None or message.origin != "own":
         return None
@@ -119,7 +125,10 @@ def verdict_on(dlq: DeadLetterQueue, message: DeadLetteredMessage) -> Verdict | 
 
 
 def _if_unstated(message: DeadLetteredMessage, current: KnownFile | None) -> Verdict | None:
-    """Decide for a location without ``once_per``, where a newer upload may be a correction or the next day's data."""
+    """Return the verdict for a file whose location has no ``once_per`` setting.
+
+    In such a location, a newer upload with the same key may be either a correction or the next day's data.
+    """
     if current is None or current.event.message_id == message.event_id:
         return None
     text = f"a {described(current)}. If that is a correction of this file, a redrive applies its rows twice"
@@ -143,7 +152,11 @@ def _if_unstated(message: DeadLetteredMessage, current: KnownFile | None) -> Ver
 
 
 def _already_doubled(message: DeadLetteredMessage, newer: KnownFile) -> str:
-    """Return the start of an instruction to undo items if both uploads have committed some, and otherwise ""."""
+    """Return a phrase that tells the operator to undo duplicate items, or "" if there can't be any.
+
+    Items may be duplicated if the message's upload and the newer upload have both committed items. The caller completes
+    the sentence.
+    """
     row = message.row
     if row is None or not row.position.items or not newer.has_committed or newer.event.message_id == message.event_id:
         return ""

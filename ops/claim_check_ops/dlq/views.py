@@ -132,7 +132,7 @@ class Groups:
         group.deadline = self._next_deadline(group.deadline, self.planner.deadline(message))
 
     def _next_deadline(self, *deadlines: float | None) -> float | None:
-        """Return the earliest future deadline, so that a past one doesn't hide deadlines that can still be met."""
+        """Return the earliest deadline that hasn't passed, so that a missed deadline doesn't hide the later ones."""
         now = self._dlq.runtime.now()
         return _earliest(*(deadline for deadline in deadlines if deadline and deadline > now))
 
@@ -409,7 +409,10 @@ def _cell(key: str, value: Any) -> object:
 def details(
     message: DeadLetteredMessage, *, now: float, retention_seconds: float, reveal: bool, deadline: float | None = None
 ) -> Document:
-    """Return all of a message's details as JSON. The body has a payload or an object key, so it needs ``reveal``."""
+    """Return all of a message's details as JSON.
+
+    The body is included only with ``reveal``, because it contains a payload or an object key.
+    """
     delivery = message.delivery
     return {
         **message_document(message, now=now, retention_seconds=retention_seconds, deadline=deadline),

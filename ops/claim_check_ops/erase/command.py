@@ -48,7 +48,7 @@ def erase(
     tells you if any of these were left behind:
 
     - Objects under a legal hold or an Object Lock retention period. Each version is listed with a hash of its key.
-      Release it, and run the command again.
+      Remove the hold or wait for the retention period to end, and then run the command again.
     - Payloads in another producer's bucket, and files that partners dropped. List their keys with --reveal, and
       delete them yourself. Save the list, because the inbox no longer has the keys after --go.
     - Dead-lettered messages that aren't valid envelopes, but contain the tenant or, with --id, the event ID. Delete
@@ -57,13 +57,13 @@ def erase(
       group. Wait, or redrive the messages ahead of them. Then run the command again.
     - Another consumer's rows and dead-lettered messages in a shared table, database, or dead-letter queue. Run the
       command for that consumer's stack, or with its environment variables set.
-    - Payloads in a shared bucket that such a consumer also has events for. They're deleted when you erase that
-      consumer's data. With --id, these other consumers are detected only if they're deployed with the constructs and
+    - Payloads in a shared bucket that another consumer's events also use. These payloads are deleted when you erase
+      that consumer's data. With --id, other consumers are detected only if they're deployed with the constructs and
       you use --stack.
 
-    Erasing a whole tenant scans the inbox and outbox tables, and the command prints how many read request units that
-    takes. For a pipeline with `on_poison="block"`, it scans the inbox once more, even with --id, to find the copies
-    of rejected messages.
+    Erasing a whole tenant scans the inbox and outbox tables, and the command prints how many read request units the
+    scans take. For a pipeline with `on_poison="block"`, the command scans the inbox once more, even with --id, to find
+    the copies of rejected messages.
 
     Each --id that matches nothing is named on standard error. This doesn't change the exit code.
 

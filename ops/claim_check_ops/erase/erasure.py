@@ -116,7 +116,10 @@ class Erasure:
         return True
 
     def _webhooks(self) -> Iterator[Store]:
-        """Yield the tenant's endpoint stores. With ``--id``, add the events' deliveries to the selection instead."""
+        """Yield the stores that hold the tenant's webhook endpoints.
+
+        With ``--id``, yield nothing, and instead add the IDs of the events' webhook deliveries to the selection.
+        """
         tenant = self._report.tenant_id
         keys = [key for identity in self._selection.ids for key in idempotency_keys(identity)]
         for table in {webhooks.table for webhooks in settings_of(WebhookSettings, self._functions)}:
@@ -178,7 +181,7 @@ class Erasure:
             yield row
 
     def _known_rows(self, rows: Iterable[InboxRow]) -> Iterator[InboxRow]:
-        """Yield the rows whose state this version knows, and report the others as not deleted."""
+        """Yield the rows whose state this version of the CLI recognizes, and report the other rows as not deleted."""
         for row in rows:
             if error := unknown_state_of(row):
                 self._report.not_deleted.append(f"{row.key}: {error}")
@@ -281,7 +284,10 @@ class Erasure:
 
 
 def _key_with_owner(row: InboxRow | OutboxRow) -> str:
-    """Return a row's key, or ``consumer#tenant#`` for a rejected message, whose key contains neither name."""
+    """Return a row key that begins with the row's owner and tenant.
+
+    A rejected message's key contains no consumer or tenant, so for such a row the result is ``consumer#tenant#``.
+    """
     if isinstance(row, InboxRow) and is_rejection(row):
         return f"{row.consumer}#{row.tenant_id}#"
     return row.key

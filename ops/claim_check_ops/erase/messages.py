@@ -36,7 +36,8 @@ def erase_messages(
         dlqs: One view of the same dead-letter queue for each consumer that shares it.
         selection: The tenant and events to erase.
         report: The report to which undeleted messages are added.
-        left_to_others: A list that gets one line for each other consumer's queue that has selected messages.
+        left_to_others: A list to append report lines to. A line is added for each queue that has selected messages but
+            belongs to another consumer.
         on_found: Called with the inbox key of each selected message that has one.
     """
     dlq = dlqs[0]
@@ -91,7 +92,10 @@ def erase_messages(
 
 
 def _check_and_delete(message: DeadLetteredMessage, dlqs: Sequence[DeadLetterQueue]) -> str:
-    """Return the commands that show and delete a message. They name its consumer, since no other can select it."""
+    """Return the commands that show and delete a message.
+
+    The commands name the message's consumer, because they wouldn't find the message under any other consumer.
+    """
     dlq = next((dlq for dlq in dlqs if queue_name(dlq.settings.queue_url) == message.source_queue), dlqs[0])
     show = for_consumer(f"dlq show {message.id} --reveal", dlq.settings)
     return f"check it with `{show}`. To erase it, {_delete(dlq, '--id', message.id)}"
@@ -120,9 +124,10 @@ def _note_payloads(
 
 
 def _may_have_tenant(message: DeadLetteredMessage, selection: Selection, foreign: ForeignMessages | None) -> bool:
-    """Return whether an unparsed message might belong to the tenant, although its body has no selected name.
+    """Return whether an unparsed message might belong to the tenant, although its body doesn't say so.
 
-    The consumer can assign a tenant through its decoder, a drop location, or its default for foreign messages.
+    The body mentions no selected tenant or event ID, but the consumer can still assign a tenant through its decoder, a
+    drop location, or its default tenant for foreign messages.
     """
     if message.envelope is not None or message.origin == "other":
         return False
@@ -145,7 +150,10 @@ def _is_named(message: DeadLetteredMessage, selection: Selection) -> bool:
 
 
 def _may_be_selected(message: DeadLetteredMessage, selection: Selection) -> bool:
-    """Return whether an unparsed message mentions a selected ID or tenant, and isn't known to be another's."""
+    """Return whether an unparsed message mentions a selected ID or tenant, and so may need to be erased.
+
+    A message that is known to belong to another tenant or another queue is excluded.
+    """
     if message.envelope is not None or message.origin == "other" or _is_named(message, selection):
         return False
     if message.known_tenant not in {None, *selection.tenants}:

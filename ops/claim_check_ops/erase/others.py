@@ -1,4 +1,4 @@
-"""Protects the data of other consumers and outboxes that share a table or bucket with the ones being erased."""
+"""Protects the data of other consumers and outboxes when an erasure touches a table or bucket that they share."""
 
 from __future__ import annotations
 
@@ -61,7 +61,10 @@ def needed_payloads(others: Mapping[Owner, Collection[str]], bucket: str, keys: 
 
 
 def _needs_payload(row: InboxRow | OutboxRow | None) -> bool:
-    """Return whether a row needs its payload. Even a completed event does, for reruns and for derived data."""
+    """Return whether a row's event still needs its payload.
+
+    Even a completed event needs its payload, for reruns and for derived data.
+    """
     if isinstance(row, InboxRow):
         return not is_erased(row)
     return row is not None and row.state != "DISCARDED"

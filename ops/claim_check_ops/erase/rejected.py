@@ -1,4 +1,4 @@
-"""Finds the copies of rejected messages that a consumer without a dead-letter queue keeps in its inbox."""
+"""Finds rejected messages in the inbox. A consumer that has no dead-letter queue keeps copies of them there."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 def rejected_rows(
     inbox: InboxReader, settings: ConsumerSettings, selection: Selection, report: ErasureReport
 ) -> Iterator[InboxRow]:
-    """Yield the selected rows of rejected messages that a search by tenant would miss.
+    """Yield the selected inbox rows that hold copies of rejected messages. A search by tenant would miss these rows.
 
     A copy whose tenant or event ID is unknown is added to the report instead. The keys of these rows can't be computed
     from an event ID, so this function reads the whole table.

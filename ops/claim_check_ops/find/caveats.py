@@ -14,7 +14,10 @@ if TYPE_CHECKING:
 
 
 def caveats_among(gaps: Sequence[Gap], events: Sequence[FoundEvent], selection: Selection) -> list[Gap]:
-    """Return the gaps that could hide or explain a match, or all gaps if something that was asked for wasn't found."""
+    """Return the gaps that could hide or explain a match.
+
+    All gaps are returned if the search found no events, or if any requested ID has no match.
+    """
     matches = [[event for event in events if _has_id(event, identity)] for identity in selection.ids]
     if not events or not all(matches):
         return list(gaps)
@@ -31,8 +34,8 @@ def _has_id(event: FoundEvent, identity: str) -> bool:
 def _matters_to_id(gap: Gap, matches: Sequence[FoundEvent]) -> bool:
     """Return whether a gap matters for an ID that already has matches.
 
-    The same event can also be in another consumer or outbox. That doesn't apply to dropped files, which are listed from
-    their bucket whether or not they were received.
+    A gap can still matter, because the same event may also be in another consumer or outbox. A dropped file can't be
+    missed in that way, because files are listed from their bucket whether or not they were received.
     """
     here = [event for event in matches if event.place == gap.place]
     could_be_missing = not here and not all(event.file for event in matches)
@@ -44,7 +47,11 @@ def _matters_to_id(gap: Gap, matches: Sequence[FoundEvent]) -> bool:
 
 
 def _matters_to_list(gap: Gap, selection: Selection) -> bool:
-    """Return whether a gap matters in a search without IDs. A tenant's missing file may be in the wrong folder."""
+    """Return whether a gap matters in a search without IDs.
+
+    One kind of gap only says which S3 location a tenant's files are loaded from. That gap matters only in a search by
+    tenant, because the tenant's missing file may be in the wrong folder.
+    """
     if gap.hint == "location":
         return bool(selection.tenants)
     return gap.hint != "ingest"

@@ -73,9 +73,9 @@ def find(
     type, size, state, and domainRef. The totals count every match, even beyond --limit. After the list, it suggests
     commands for unfinished events, and names anything that wasn't searched but could change the result.
 
-    Files in a load_from location that the consumer never received are listed too. To look up a file, pass its name,
-    its full key, or `s3://BUCKET/KEY` as --id. Case matters. That searches the whole bucket, and is the only way to
-    list a file that is OVERWRITTEN, TOO_OLD, or outside every load_from prefix. With --consumer, a file in another
+    Files in a load_from location that the consumer never received are listed too. To look up a file, pass its name, its
+    full key, or `s3://BUCKET/KEY` as --id. Case matters. Such a lookup searches the whole bucket, and is the only way
+    to list a file that is OVERWRITTEN, TOO_OLD, or outside every load_from prefix. With --consumer, a file in another
     consumer's location is listed as IGNORED.
 
     DynamoDB tables have no index by tenant or time, so each search scans the inbox and outbox tables, whatever
@@ -141,9 +141,9 @@ def _document(event: FoundEvent, *, reveal: bool) -> dict[str, Any]:
 
 
 def _listing(events: Sequence[FoundEvent], *, reveal: bool) -> Sequence[Table | str]:
-    """Format events as a table or, if that's too wide, as one line each.
+    """Format events as a table or, if the table is too wide, as one line per event.
 
-    The usual fallback of one line per value would fill the screen after five events.
+    Other commands fall back to one line per value, but here that layout would fill the screen after five events.
     """
     columns: dict[str, list[object]] = {
         "!time": [iso(event.time) for event in events],
@@ -198,7 +198,10 @@ def _summary(result: SearchResult, shown: Sequence[FoundEvent], *, reveal: bool)
 
 
 def partial_loads(events: Sequence[FoundEvent]) -> Iterator[str]:
-    """Yield advice for partly loaded events. It depends on whether uploading a file again resumes the same event."""
+    """Yield advice for partly loaded events.
+
+    The advice depends on whether uploading the file again resumes the same event or starts a new event.
+    """
     for by_name, warning, remedy in ((False, SENT_AGAIN, LOADED_TWICE), (True, OTHER_NAME, UPLOAD_AGAIN)):
         if partial := [event for event in events if event.committed_items and event.once_per_name == by_name]:
             is_in_dlq = any(event.state == "DEAD_LETTERED" and not event.has_left_dlq for event in partial)

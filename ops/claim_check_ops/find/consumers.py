@@ -89,7 +89,10 @@ class ConsumerSearch:
             self._events[row.key] = self._of_row(row)
 
     def add_file(self, file: KnownFile, event: FoundEvent) -> None:
-        """Add a dropped file that has no inbox row for its content, unless its message was found in the DLQ."""
+        """Add a dropped file to the results, unless its message was already found in the dead-letter queue.
+
+        Call this method for a file whose content has no inbox row.
+        """
         key = row_key(self.settings.consumer, file.event)
         if (key, file.event.fingerprint) not in self._dead_contents:
             self._events.setdefault(f"{key} {file.event.fingerprint}", event)
@@ -100,7 +103,10 @@ class ConsumerSearch:
         self._events[row.key] = self._with_file(event, bucket, key)
 
     def count_waiting(self) -> None:
-        """Record the number of queued messages as a gap. Receiving them would delay them and use up their attempts."""
+        """Record the number of messages in the consumer's queue as a gap in the search.
+
+        The search doesn't receive those messages, because that would delay them and use up their attempts.
+        """
         with self.reading.part(self.name, "the queue"):
             if waiting := get_queue(shared().sqs, self.settings.queue_url).total:
                 text = (
@@ -159,7 +165,10 @@ class ConsumerSearch:
         return self.reading.in_range(self.name, list(events), command=self.command(*self.reading.any_time))
 
     def _with_fate_of_message(self, event: FoundEvent) -> FoundEvent:
-        """If a dead-lettered event's message has left the DLQ, add a command to rerun it, or say why it can't be."""
+        """Return the event, with advice added if it's dead-lettered but its message has left the dead-letter queue.
+
+        The advice is a command that reruns the event from the inbox's copy, or the reason why the inbox has no copy.
+        """
         key = event.row_key or ""
         if event.dlq_message_id or key not in self._why_no_copy or not self._has_read_all_dead_letters:
             return event

@@ -17,7 +17,10 @@ def is_named(address: str | None, names: Collection[str]) -> bool:
 
 
 def prefixes_to_list(bucket: str, names: Collection[str]) -> list[str]:
-    """Return the S3 prefixes to list to find these names. The whole bucket comes last, as it may hit the row limit."""
+    """Return the S3 prefixes under which to look for files with these names.
+
+    The empty prefix, which lists the whole bucket, comes last because that listing may hit the row limit.
+    """
     own = f"{_SCHEME}{bucket}/"
     keys = [name.removeprefix(own) for name in names if name.startswith(own)]
     without_bucket = [name for name in names if not name.startswith(_SCHEME)]

@@ -1,4 +1,4 @@
-"""Searches all deployed components for events. It writes nothing, and only receives from dead-letter queues."""
+"""Searches all deployed components for events. The search writes nothing, and receives only from dead-letter queues."""
 
 from __future__ import annotations
 
@@ -97,7 +97,7 @@ def search(
 
 
 def _possible_names(ids: Collection[str], events: Iterable[FoundEvent]) -> list[str]:
-    """Return the IDs that matched no event, and so may be file names. Only those justify listing a whole bucket."""
+    """Return the IDs that matched no event, and so may be file names. Only such IDs justify listing a whole bucket."""
     known = {identity for event in events for identity in event.ids}
     return [identity for identity in ids if identity not in known]
 
@@ -118,7 +118,10 @@ def _check_workers(reading: Reading, inventory: Inventory) -> None:
 def _search_consumers(
     reading: Reading, consumers: Sequence[ConsumerSearch], inventory: Inventory, environment: Mapping[str, str]
 ) -> list[FoundEvent]:
-    """Search each consumer's queue, inbox, and DLQ. Messages move in that order, so none is missed in transit."""
+    """Search each consumer's queue, then its inbox, and then its dead-letter queue.
+
+    Messages move through the stores in the same order, so a message that moves during the search isn't missed.
+    """
     by_table = defaultdict[str, list[ConsumerSearch]](list)
     for consumer in consumers:
         consumer.count_waiting()
@@ -168,7 +171,7 @@ def _with_domain_refs(events: Sequence[FoundEvent]) -> Iterable[FoundEvent]:
 
 
 def _other_tenants(reading: Reading, consumers: Sequence[ConsumerSearch]) -> list[str]:
-    """Return similar known tenants if a requested tenant wasn't seen, and so may be misspelled."""
+    """Return known tenants with similar names, to suggest if a requested tenant wasn't seen and may be misspelled."""
     wanted = set(reading.selection.tenants)
     seen = set(reading.tenants_seen)
     if wanted <= seen or any(gap.kind == "failed" for gap in reading.gaps):

@@ -185,17 +185,17 @@ def skip(
 
     The inbox records the event as completed. At its next attempt the message is deleted, and the group continues.
 
-    The inbox row keeps a copy of the message for `dlq export` and `inbox rerun --id`. The command says how long each
-    of them works, or warns you if it will not, so run it without --go first.
+    The inbox row keeps a copy of the message for `dlq export` and `inbox rerun --id`. Run this command without --go
+    first. It tells you how long an export and a rerun will remain possible, or warns you if they won't be possible.
 
-    Items that tx.load has committed stay, and sending the file again as a new event would load them twice. A rerun
-    resumes after them.
+    Skipping doesn't undo the items that tx.load has committed, so sending the file again as a new event would load
+    those items twice. A rerun resumes after the committed items.
 
-    The deadline for a rerun counts from when the event was published, not from the skip. For an inline payload, it's
-    the inbox TTL. For a payload in S3, subtract the retention of the queue and of its dead-letter queue, if it has
-    one. To work out the date, the command reads the queue's attributes and checks the payload. Without those
-    permissions, it can't give you a date. --go skips the event even then, and even if there is no copy or it's too
-    late for a rerun.
+    The time allowed for a rerun counts from when the event was published, not from the skip. For an inline payload,
+    that time is the inbox TTL. For a payload in S3, it's the inbox TTL minus the retention of the queue and of its
+    dead-letter queue, if there is one. To work out the deadline, the command needs permission to read the queue's
+    attributes and check the payload. --go skips the event even if the deadline is unknown or has passed, or if the row
+    has no copy of the message.
 
     Exits with 0 on success, 1 on an AWS error, and 2 if there is no such event.
     """

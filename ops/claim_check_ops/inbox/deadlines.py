@@ -29,7 +29,7 @@ class Deadlines:
     Attributes:
         copy: When the copy of the message expires, or when its payload does if that is earlier.
         rerun: The last moment at which ``inbox rerun`` will send the message, or None if it's unknown.
-        no_rerun: The reason why the event can't be rerun, if it can't.
+        no_rerun: The reason why the event can't be rerun, if a rerun is impossible.
     """
 
     copy: float

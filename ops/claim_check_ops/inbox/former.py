@@ -1,8 +1,8 @@
-"""Finds the events that a database restore has undone, by comparing the former inbox with the live one.
+"""Finds the events that a database restore has undone, by comparing the former (pre-restore) inbox with the live inbox.
 
-The former inbox is the one that the consumer used before the restore, and it's never changed. Its completed rows are a
-journal of what was committed. The payload bucket can't serve as that journal, because it also has the payloads of
-events whose senders rolled back.
+The former inbox is the one that the consumer used before the restore, and this module never changes it. Its completed
+rows are a journal of what was committed. The payload bucket can't serve as that journal, because the bucket also has
+the payloads of events whose senders rolled back.
 """
 
 from __future__ import annotations
@@ -135,7 +135,8 @@ class InboxComparison:
     def _note_erasure(self, row: InboxRow, present: InboxRow | None) -> None:
         """Collect evidence of whether the row's tenant was erased after the restore.
 
-        Erasing leaves no trace of an event that has no live row, so only the tenant's other rows can show it.
+        An erasure leaves no trace for an event that has no row in the live inbox, so only the tenant's other rows can
+        show that the erasure happened.
         """
         if present is None or is_erased(row):
             return
@@ -154,7 +155,10 @@ class InboxComparison:
         return can_be_rerun(row) or was_given_up or is_named
 
     def _seems_erased(self, row: InboxRow) -> bool:
-        """Return whether the row's tenant seems to have been erased since the restore. ``--id`` overrides this."""
+        """Return whether the row's tenant seems to have been erased since the restore.
+
+        The result is always False if the operator named events with ``--id``.
+        """
         tenant = tenant_of(row)
         return (
             not self._selection.ids and tenant in self._tenants_with_erasure and tenant not in self._tenants_with_data

@@ -54,7 +54,10 @@ def committed_items(row: InboxRow | None) -> int | None:
 
 
 def what_stays(rows: Iterable[InboxRow | None], *, replaceable: bool = True, by_name: bool = False) -> str:
-    """Return a warning that giving up on these events leaves their committed items, or "" if they have none."""
+    """Return a warning that the committed items of these events stay even if the events are skipped or deleted.
+
+    Returns "" if the events have no committed items.
+    """
     loads = [row for row in rows if row is not None and row.position.items]
     items = {row.key: row.position.items for row in loads}
     if not items:

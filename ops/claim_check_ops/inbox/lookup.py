@@ -83,8 +83,8 @@ def find(
 ) -> list[InboxRow]:
     """Find a consumer's rows for an ID by key lookup or, failing that, by searching its unfinished rows.
 
-    With ``with_rejections``, the result also includes a rejected message that has the same ID and blocks its group,
-    even if the event's own row was found.
+    With ``with_rejections``, the result also includes the row of any rejected message that has the same ID and blocks
+    its FIFO group. That row is included even if the event's own row was found.
     """
     ids = EventIds([identity])
 
