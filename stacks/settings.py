@@ -7,6 +7,7 @@ import re
 from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import dataclass, replace
+from difflib import get_close_matches
 from typing import Any, Final, TypeVar
 
 from aws_cdk import Annotations, Duration, RemovalPolicy
@@ -190,11 +191,13 @@ def _json_object(name: str, value: object) -> Mapping[str, object]:
 
 
 def _warn_of_ignored_choice(node: Node, chosen: str, environments: Mapping[str, object]) -> None:
-    """Warn if a context key that other CDK apps use, such as ``env``, names a different environment."""
-    for key in ("env", "environment", "stage"):
-        meant = str(node.try_get_context(key))
-        if meant != chosen and meant in environments:
-            fix = f"pass --context {ENVIRONMENT_CONTEXT}={meant}"
+    """Warn if the user tried to choose another environment as other CDK apps do, for example with ``env=prod``."""
+    for key, value in node.get_all_context().items():
+        if not get_close_matches(key.lower(), ("env", "environment", "stage"), cutoff=0.8):
+            continue
+        meant = [name for name in environments if name.startswith(str(value))]
+        if meant and chosen not in meant:
+            fix = f"pass --context {ENVIRONMENT_CONTEXT}={meant[0]}"
             _warn(node, f"The context key {key!r} doesn't choose the environment, which is {chosen!r}. Fix: {fix}.")
 
 

@@ -92,6 +92,8 @@ def test_environments_must_be_a_json_object(given):
     "given, context, expected",
     [
         ({}, {"env": "production"}, f"{ENVIRONMENT_CONTEXT}=production"),
+        ({}, {"env": "prod"}, f"{ENVIRONMENT_CONTEXT}=production"),
+        ({}, {"enviroment": "production"}, f"{ENVIRONMENT_CONTEXT}=production"),
         ({"alarmEmail": "a@x.test, oncall"}, {}, "oncall"),
     ],
 )
@@ -100,3 +102,10 @@ def test_an_ignored_value_causes_a_warning(given, context, expected):
     Settings.from_context(app.node)
     (warning,) = (entry.data for entry in app.node.metadata if entry.type == "aws:cdk:warning")
     assert expected in warning
+
+
+@pytest.mark.parametrize("context", [{"env": "dev"}, {"stage": "blue"}, {"team": "production"}])
+def test_context_that_names_no_other_environment_causes_no_warning(context):
+    app = cdk.App(context=context_of({}) | context)
+    Settings.from_context(app.node)
+    assert [entry.data for entry in app.node.metadata if entry.type == "aws:cdk:warning"] == []
