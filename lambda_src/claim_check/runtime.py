@@ -71,7 +71,8 @@ class PerProcess(Generic[_Value]):
 class Deadline:
     """A point in time after which a handler's streams and transaction reject further work.
 
-    Python can't stop a thread, so this is what keeps a handler that returns late from committing.
+    Python can't stop a thread, so a handler can keep running past its deadline. This class keeps such a handler from
+    committing.
     """
 
     def __init__(self, runtime: Runtime, seconds: float) -> None:

@@ -1,4 +1,7 @@
-"""The session policy that limits the payload role to one tenant. The constructs check its length at synthesis."""
+"""The IAM session policy that limits the payload role to one tenant.
+
+The CDK constructs check the policy's length at synthesis.
+"""
 
 from __future__ import annotations
 
@@ -24,7 +27,10 @@ SHORTEN_POLICY: Final = (
 def session_policy(
     tenant_id: str, *, partition: str, bucket: str, foreign: ForeignMessages | None, load_from: Sequence[DropLocation]
 ) -> str:
-    """Return a tenant's session policy as JSON. It restricts the resources, while the role restricts the actions."""
+    """Return a tenant's session policy as JSON.
+
+    The session policy restricts only the resources. The role's own policy restricts the actions.
+    """
     folders = foreign.locations(tenant_id, own_only=True) if foreign else []
     locations = [(name, f"{prefix}*") for name, prefix in folders]
     locations += [(drop.bucket, _key_pattern(drop, load_from)) for drop in load_from if drop.tenant_id == tenant_id]

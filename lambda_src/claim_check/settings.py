@@ -145,7 +145,7 @@ class UploadSettings(ProducerSettings):
         upload_tenant_claim: The claim in the caller's token that holds the tenant. If unset, any tenant is accepted.
         upload_event_types: The event types that callers can publish. Default: any.
         upload_quota: The maximum number of requests per tenant per hour. Default: no limit.
-        upload_quota_table: The table that counts requests for the quota, which is the inbox table.
+        upload_quota_table: The table in which requests are counted for the quota. This is the inbox table.
     """
 
     upload_grant_seconds: Annotated[int, Range(1, UPLOAD_GRANT_MAX_SECONDS)] = UPLOAD_GRANT_SECONDS
@@ -171,7 +171,11 @@ TENANT_PLACEHOLDER: Final = "{tenant}"
 
 
 def is_foreign_prefix(prefix: str) -> bool:
-    """Return whether a prefix has no wildcard, and a slash after each ``{tenant}``, so t-1 can't read t-10's keys."""
+    """Return whether a key prefix is valid in `ForeignMessages.buckets`.
+
+    The prefix must have no wildcard. Each ``{tenant}`` must be followed by a slash, so that tenant ``t-1`` can't read
+    the keys of tenant ``t-10``.
+    """
     return "*" not in prefix and TENANT_PLACEHOLDER not in prefix.replace(f"{TENANT_PLACEHOLDER}/", "")
 
 
@@ -185,9 +189,9 @@ class ForeignMessages:
         event_type: The event type to assume for messages that don't name one. By default, those messages are rejected.
         event_version: The schema version to assume for messages that don't name one.
         buckets: The only locations that payloads are read from, each as ``bucket`` or ``bucket/prefix``. In a prefix,
-            ``{tenant}/`` stands for the message's tenant. A prefix without it is for claims that belong to
-            ``tenant_id``.
-        any_tenant: Whether any tenant's claims may point under a prefix that doesn't contain ``{tenant}``.
+            ``{tenant}/`` stands for the message's tenant. A location without ``{tenant}/`` can be used only by messages
+            of the tenant ``tenant_id``, unless ``any_tenant`` is set.
+        any_tenant: Whether messages of every tenant may use a location that doesn't contain ``{tenant}``.
         content_type: The media type to assume for messages that don't name one.
         decode: Your decoder for any other message format, as ``package.module:function``. See
             `claim_check.foreign.Decoder`.
@@ -245,7 +249,10 @@ class ForeignMessages:
         return self.detect_formats
 
     def locations(self, tenant_id: str, *, own_only: bool = False) -> list[tuple[str, str]]:
-        """List the (bucket, prefix) pairs for a tenant. ``own_only`` keeps just those that its claims may point to."""
+        """List the locations in ``buckets`` as (bucket, prefix) pairs, with ``{tenant}`` replaced by ``tenant_id``.
+
+        With ``own_only``, leave out the locations that this tenant's claims aren't allowed to point to.
+        """
         owns_all = self.any_tenant or tenant_id == self.tenant_id
         locations = []
         for entry in self.buckets:
@@ -343,8 +350,8 @@ class ConsumerSettings(TelemetrySettings):
         inbox_table: Where the inbox is: a DynamoDB table name or a PostgreSQL database URL.
         inbox_ttl_seconds: How long inbox rows are kept, and therefore how long duplicates are detected.
         handler: The handler, as ``package.module:function``. Default: the function that your code passes in.
-        payload_access: ``stream`` allows every way of reading. ``memory`` and ``file`` reserve memory or disk space for
-            each payload up front. ``none`` never opens payloads.
+        payload_access: How the handler reads payloads. ``stream`` allows every read method. ``memory`` and ``file``
+            reserve memory or disk space for each payload up front. ``none`` never opens payloads.
         memory_budget_bytes: The memory available for payloads. Default: the function's memory minus 192 MiB in Lambda,
             and 320 MiB elsewhere.
         temp_budget_bytes: The temporary storage available for payloads.
@@ -368,8 +375,8 @@ class ConsumerSettings(TelemetrySettings):
         tracebacks: Whether to log errors with their messages and tracebacks, which can quote payloads.
         keep_messages: Whether inbox rows keep their message, so that ``inbox rerun`` can send it again.
         compression: ``gzip`` compresses what ``message.derive`` writes. Compressed payloads can be read regardless.
-        max_receive_count: The queue's ``maxReceiveCount``, or 0 if unknown. An unfinished load that reaches it is
-            dead-lettered with the reason.
+        max_receive_count: The queue's ``maxReceiveCount``, or 0 if unknown. If a message reaches this count during an
+            unfinished load, the consumer dead-letters the message itself, so that the reason is recorded.
         retry_for_seconds: The minimum time to keep retrying a failing message, even after ``max_attempts``. Default:
             only attempts count.
     """
@@ -403,7 +410,9 @@ class ConsumerSettings(TelemetrySettings):
     retry_for_seconds: Annotated[int, Range(0, SQS_MAX_RETENTION_SECONDS)] = 0
 
     def __post_init__(self) -> None:
-        """Validate ``load_from`` and ``foreign``. The consumer's own bucket is only for payloads with a known hash.
+        """Validate ``load_from`` and ``foreign``.
+
+        These settings can't name the consumer's own bucket, which is reserved for payloads with a known hash.
 
         Raises:
             InvalidSetting: Either setting names the consumer's own bucket, or a tenant or event type is malformed.
@@ -432,11 +441,12 @@ class DeadLetterSettings(TelemetrySettings):
         dlq_url: The URL of the consumer's dead-letter queue, if it has one.
         inbox_table: Where the inbox is: a DynamoDB table name or a PostgreSQL database URL.
         inbox_ttl_seconds: How long inbox rows are kept.
-        stuck_after_seconds: How long after its lease expires or an attempt fails an event counts as stuck.
+        stuck_after_seconds: An event counts as stuck this long after its lease expires or an attempt fails.
         archive_bucket: The bucket to archive messages in. Without one, nothing is archived.
         archive_after_seconds: How long a message stays in the dead-letter queue before it's archived. Required if
             there's an archive bucket.
-        archive_keep_seconds: How long the archive keeps a message. Without it, archived messages aren't measured.
+        archive_keep_seconds: How long the archive keeps a message. If unset, there are no metrics for archived
+            messages.
         queue_retention_seconds: The retention of the consumer's queue.
         dlq_retention_seconds: The retention of the dead-letter queue.
     """
@@ -472,8 +482,8 @@ class WebhookSettings(Settings):
     Attributes:
         table: The table that lists the endpoints.
         secret: The ARN of the secret that each endpoint's signing secret is derived from.
-        delays: The delay in seconds before each retry. Default: 51 attempts over at least 38 minutes, and up to a
-            day while the endpoint is paused.
+        delays: The delay in seconds before each retry. Default: 51 attempts over at least 38 minutes. With the default,
+            retries continue for up to a day while the endpoint is paused.
         allow_private: Whether endpoints can have private IP addresses.
     """
 
@@ -537,7 +547,8 @@ class RelaySettings(OutboxSettings):
     Attributes:
         ttl_seconds: How long a row is kept after its message is sent.
         before_send_seconds: The maximum age of a row at the time its message is sent.
-        late_seconds: How much older than that a row can be if an operator retries it.
+        late_seconds: The extra time, beyond ``before_send_seconds``, in which a row can be sent if an operator retries
+            it.
         max_attempts: How many times the queue can reject a message before its row is marked as failed.
     """
 
@@ -587,7 +598,7 @@ class LedgerSettings(ForwarderSettings, TelemetrySettings):
         bucket: The only bucket whose events are processed.
         ledger_table: The table that records which changes have been applied.
         tombstone_seconds: How long a deleted object's row is kept.
-        pad: Which side of the shorter sequencer to pad before comparing two sequencers.
+        pad: Which side of the shorter value to pad when comparing the ``sequencer`` values of two S3 events.
         filters: The bucket's notification filters, such as ``[{"prefix": "in/", "suffix": ".csv"}]``. Default: none.
     """
 
@@ -608,8 +619,8 @@ class IngestSettings(LedgerSettings):
         apply_put: The handler for created and overwritten objects, as ``package.module:function``.
         apply_delete: The handler for deleted objects, as ``package.module:function``.
         dlq_url: The URL of the dead-letter queue. Without one, messages are retried until they expire.
-        payload_access: ``stream`` allows every way of reading. ``memory`` and ``file`` reserve memory or disk space for
-            each object up front. ``none`` never opens objects.
+        payload_access: How the handler reads objects. ``stream`` allows every read method. ``memory`` and ``file``
+            reserve memory or disk space for each object up front. ``none`` never opens objects.
         memory_budget_bytes: The memory available for objects. Default: the function's memory minus 192 MiB in Lambda,
             and 320 MiB elsewhere.
         temp_budget_bytes: The temporary storage available for objects.

@@ -130,12 +130,12 @@ def open_since(state: str, since: float) -> str:
 
 
 def stored_names(state: str, former_states: Mapping[str, str]) -> list[str]:
-    """Return all names that a state can be stored under, with the current name first."""
+    """Return all names that a state can be stored under: the current name, then the names in earlier releases."""
     return [state, *(former for former, present in former_states.items() if present == state)]
 
 
 def state_condition(placeholder: str, state: str, former_states: Mapping[str, str]) -> tuple[str, dict[str, str]]:
-    """Return a condition that ``#state`` equals any of a state's names, along with the placeholder values."""
+    """Return a DynamoDB condition that ``#state`` is any of `stored_names`, and the condition's placeholder values."""
     present, *former = stored_names(state, former_states)
     values = {placeholder: present} | {f"{placeholder}Former{number}": name for number, name in enumerate(former)}
     if not former:
@@ -144,7 +144,10 @@ def state_condition(placeholder: str, state: str, former_states: Mapping[str, st
 
 
 def unknown_state(table: str, state: str) -> UnsupportedVersion:
-    """Return the error for an inbox, outbox, or ledger row that this version doesn't understand and must not change."""
+    """Return the error for an inbox, outbox, or ledger row whose state this version doesn't recognize.
+
+    Such a row must not be changed.
+    """
     what = "a format" if state == UNKNOWN_FORMAT else f"a state, {str(state)[:40]!r},"
     return UnsupportedVersion(
         f"the {table} row has {what} that this version does not know. Fix: upgrade to the version that wrote it"
@@ -186,7 +189,10 @@ def dead_letter_keys(sqs_message_id: str) -> list[str]:
 
 
 def upload_quota_key(counted: str) -> str:
-    """Return the key of an upload quota counter. Consumer names can't contain ``@``, so it can't match an inbox row."""
+    """Return the key of an upload quota counter.
+
+    The key contains ``@``, which consumer names can't contain, so it never collides with an inbox row's key.
+    """
     return f"@uploads#{counted}"
 
 
@@ -224,7 +230,10 @@ OUTBOX_GROUP_MARK: Final = "@"
 
 
 def outbox_key(*, destination: str, tenant_id: str, id_hash: str) -> str:
-    """Return the key of an event's outbox row for a destination. Object keys and inbox rows use the same hash."""
+    """Return the key of an event's outbox row for a destination.
+
+    ``id_hash`` is the hash of the idempotency key, which S3 object keys and inbox rows also use.
+    """
     return f"{destination}#{tenant_id}#{id_hash}"
 
 

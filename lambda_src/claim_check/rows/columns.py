@@ -42,7 +42,10 @@ class StatedColumns:
         return self._by_key.get(column_key(column), default) if self._by_key else default
 
     def require_renamed(self, header: Sequence[str], line: int) -> None:
-        """Raise `InvalidPayload` if the header has no column for one of the new names."""
+        """Raise `InvalidPayload` if the header lacks a column that the format renames.
+
+        A column that already has its new name counts as present.
+        """
         names = {match_key(self.new_name(column, column)) for column in header}
         if absent := [old for old, new in self.renames.items() if new and match_key(new) not in names]:
             raise InvalidPayload(
@@ -62,7 +65,10 @@ class StatedColumns:
             )
 
     def similar(self, columns: Iterable[str], model: Model) -> dict[str, str]:
-        """Map each unused column to an unfilled field with the same name, ignoring punctuation and bracketed text."""
+        """Map each unused column to the unfilled field that it seems to be meant for.
+
+        The two names must match once the column's punctuation, or its bracketed text too, is removed.
+        """
         fields = {column: model.field_for(self.new_name(column, column)) for column in columns}
         filled = {field.name for field in fields.values() if field}
         similar = {}
@@ -99,7 +105,10 @@ class StatedColumns:
 
 
 def fields_of(columns: Sequence[str], model: Model) -> list[Field | None]:
-    """Return the field that each column fills, or None. An exact name match takes priority over a loose one."""
+    """Return the field that each column fills, or None for a column that fills no field.
+
+    An exact name match takes priority over a match of normalized names.
+    """
     fields = [model.field_for(column) if column else None for column in columns]
     return [
         None if field and field.name != column and field.name in columns else field

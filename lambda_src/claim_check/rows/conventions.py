@@ -36,7 +36,10 @@ _PROOFS_PER_STRAY: Final = 10
 
 
 class ColumnEvidence:
-    """The evidence for one column's convention. A *proof* is a cell that is valid under only one convention."""
+    """The evidence for which convention a column uses, such as decimal point or decimal comma.
+
+    A *proof* is a cell that is valid under only one convention.
+    """
 
     def __init__(self, field: Field, notation: Notation, table: Table) -> None:
         self._field = field
@@ -60,7 +63,10 @@ class ColumnEvidence:
 
     @property
     def chooses_values(self) -> bool:
-        """Whether the convention determines how cells are parsed. If not, it can only confirm or fail the file."""
+        """Whether the inferred convention determines how the column's cells are parsed.
+
+        If not, the cells are always parsed the same way, and the evidence serves only to accept or reject the file.
+        """
         return self._field.raw_notation is None and self._notation is not DOTTED_DATES
 
     def add(self, line: int, clue: Clue) -> None:
@@ -86,17 +92,17 @@ class ColumnEvidence:
                 self._only_whole_readings.update(whole)
 
     def add_rejected(self, line: int, clue: Clue) -> None:
-        """Record a cell from a rejected row. It can't prove a convention, but it can cast doubt on one."""
+        """Record a cell from a rejected row. Such a cell can cast doubt on a convention, but can't prove one."""
         if self._notation is DOTTED_DATES and DAY_FIRST not in clue.readings:
             self.add(line, clue)
         elif self._field.type is INTEGER and len(clue.readings) == 1:
             self._rejected_conventions.update(clue.readings)
 
     def convention(self) -> str | None:
-        """Return the column's convention, or None if no cell depends on it or contradicts it.
+        """Return the column's convention, or None if no cell is ambiguous and there is no conflict to resolve.
 
         Raises:
-            InvalidPayload: The proofs disagree, or there are too few.
+            InvalidPayload: The cells point to different conventions, or too few cells prove a convention.
         """
         if self._is_lenient and not self.chooses_values:
             return None
@@ -123,7 +129,10 @@ class ColumnEvidence:
         return FileFormat(date_format=mark.join([*order, "%Y"]))
 
     def _is_default_unopposed(self) -> bool:
-        """Return whether the default applies, with no cell against it: day first for dotted dates, a point for JSON."""
+        """Return whether the column has a default convention that no cell contradicts.
+
+        The default is day first for dates written with dots, and a decimal point for numbers in JSON.
+        """
         if self._notation is DOTTED_DATES:
             return MONTH_FIRST not in self._proofs
         is_json_number = self._is_json and self._notation is NUMBERS
@@ -148,9 +157,10 @@ class ColumnEvidence:
         return self._notation is not DOTTED_DATES or convention == DAY_FIRST
 
     def _proofs_needed(self, convention: str) -> int:
-        """Return how many proofs a convention needs.
+        """Return how many unambiguous cells are needed to prove a convention.
 
-        An unusual decimal mark needs more, because one missing digit makes a thousands separator look like a proof.
+        A decimal mark that is unusual for this kind of file needs more cells. A typo such as ``1,25`` for ``1,250``
+        makes a thousands separator look like a decimal mark.
         """
         cells = self._ambiguous_cells
         is_usual = convention == self._usual_for_numbers or (self._usual_for_numbers is None and cells == 1)

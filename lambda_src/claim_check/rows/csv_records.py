@@ -114,7 +114,10 @@ def _reader(lines: Iterable[str], dialect: Dialect) -> Any:
 
 
 def _with_literal_escapes(block: str, dialect: Dialect) -> str:
-    r"""Double each escape character that escapes nothing. The parser would drop it, and turn ``\N`` into ``N``."""
+    r"""Double each escape character that isn't followed by a special character.
+
+    The parser would otherwise drop the escape character, and turn ``\N`` into ``N``.
+    """
     escape = re.escape(dialect.escape)
     pattern = rf"({escape}[\n{re.escape(''.join(dialect))}])|{escape}"
     return re.sub(pattern, lambda match: match[1] or 2 * dialect.escape, block)

@@ -95,14 +95,17 @@ class CsvTable:
         return without_footer(records, self._format.footer_rows, self._footer)
 
     def checked_records(self, rejects: Rejects) -> Iterator[Record]:
-        """Yield the data rows that fit the columns. A row that may be a total is held back until that's decided."""
+        """Yield the data rows that fit the columns.
+
+        A row that looks like a total is held back, and is yielded later if it turns out to be data.
+        """
         records = self._fitting_records(rejects)
         return self._without_totals(records, rejects) if self._format.footer_rows is None else records
 
     def skipped_rows(self, is_valid: Callable[[list[str]], bool]) -> Iterator[int]:
         """Yield the skipped title and footer lines that look like data.
 
-        A title can be a valid row by chance, so it must also resemble the other rows.
+        A title line can pass validation by chance, so it counts as data only if it also resembles the file's rows.
         """
         for line, cells in self._title_records():
             is_row = self._has_width_of_row(cells) and (is_valid(cells) or not self._has_header)
@@ -114,7 +117,10 @@ class CsvTable:
                 yield line
 
     def doubtful_header(self) -> int | None:
-        """Return the header's line number if it looks like data, unless ``title_rows`` or ``columns`` is set."""
+        """Return the header's line number if the header looks like a data row, and None otherwise.
+
+        The result is always None if the format sets ``title_rows`` or ``columns``.
+        """
         if self._format.title_rows is not None or self._format.columns:
             return None
         rows = [cells for _, cells in islice(self.records(), _COMPARED_ROWS)]
@@ -141,7 +147,7 @@ class CsvTable:
         return not rows or resembles(cells, rows)
 
     def builder(self, plan: Planner) -> Callable[[list[str]], Any]:
-        """Return the row builder. One plan is enough, because all CSV rows have the same columns."""
+        """Return the function that builds rows. ``plan`` is called once, since all CSV rows have the same columns."""
         return plan(tuple(self._keys))
 
     def layout_advice(self, line: int, cells: list[str]) -> str:
@@ -233,7 +239,7 @@ class CsvTable:
     def _check_single_column(
         self, first: Record, first_lines: list[str], model: Model | None, columns: StatedColumns
     ) -> None:
-        """Check that a file which seems to have one column doesn't just use a separator that isn't detected."""
+        """Raise `InvalidPayload` if a file that seems to have one column probably uses an undetected separator."""
         [name, *others] = first[1]
         separator = "" if others or self._format.separator else undetected_separator(first_lines)
         if not separator or (model and model.field_for(columns.new_name(name, name))):

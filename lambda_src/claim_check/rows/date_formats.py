@@ -28,8 +28,8 @@ _SUGGESTED_FORMATS: Final = (
 def read_date(cell: str, date_format: str, *, is_timestamp: bool) -> datetime | None:
     """Parse a cell with ``date_format``, or return None if it doesn't match.
 
-    One format covers both a file's dates and its timestamps, so a format without a time also accepts a time after the
-    date.
+    The same format is used for a file's dates and for its timestamps. A format without a time therefore also accepts a
+    cell that has a time after the date.
     """
     with suppress(ValueError):
         return datetime.strptime(cell, date_format)  # noqa: DTZ007 - naive unless the file has offsets

@@ -1,9 +1,10 @@
-"""The types that a field can have, and how a cell or a JSON value is converted to each.
+"""The types that a field can have, and how a cell or a JSON value is converted to each type.
 
 Cells are converted here even for Pydantic models. Pydantic isn't in the default bundle, and it would interpret
 ``1.234`` or the spreadsheet date ``45293`` without seeing the rest of the column. Using one set of conversions also
-gives dataclasses and Pydantic models the same values. An ambiguous cell fails the whole file rather than its row,
-because ``max_rejects`` would otherwise drop valid data.
+gives dataclasses and Pydantic models the same values.
+
+An ambiguous cell fails the whole file rather than its row, because ``max_rejects`` would otherwise drop valid data.
 """
 
 from __future__ import annotations
@@ -161,7 +162,10 @@ def scalar_type(base: Any) -> FieldType | None:
 
 
 def container_type(base: Any) -> FieldType | None:
-    """Return the `FieldType` for a list or dict of supported items other than dates, or None for any other type."""
+    """Return the `FieldType` for a list or dict type, or None for any other type.
+
+    The items must have a supported type, and can't be dates.
+    """
     container = get_origin(base) or base
     if container not in {list, dict}:
         return None

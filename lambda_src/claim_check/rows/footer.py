@@ -1,4 +1,4 @@
-"""Handles a file's footer, which is the lines after its data."""
+"""Handles a file's footer: the lines that follow the data rows."""
 
 from __future__ import annotations
 
@@ -34,7 +34,10 @@ def _held_back(
 
 
 def footer_from(first_line: int, records: Iterator[tuple[int, object]]) -> FileFormat | None:
-    """Return the format that skips everything from ``first_line`` on, or None if that line isn't near the end."""
+    """Return a `FileFormat` that treats ``first_line`` and all later lines as the footer.
+
+    Return None if ``first_line`` isn't near the end of the file.
+    """
     with suppress(InvalidPayload):  # a later syntax error is reported elsewhere
         rows = 0
         for line, _ in records:

@@ -42,9 +42,10 @@ class Table(Protocol):
         is_json: Whether the file is JSON Lines, whose values are already typed.
         is_lenient: Whether the file is read by the rules of release 0.4. See `claim_check.consume.lenient_rows`.
         usual_for_numbers: The decimal convention that this kind of file usually has, if any.
-        heading: The column names as a string for a load's digest, since the same cells under other names are other
-            data.
-        guesses: The formats that would make the guesses about the layout explicit. Complete after validation.
+        heading: The column names as one string. A load includes this string in its digest of the data, so that the same
+            cells under different column names count as different data.
+        guesses: One `FileFormat` for each guess about the file's layout, which would state that guess explicitly. The
+            list is complete only after validation.
     """
 
     is_json: bool
@@ -60,10 +61,13 @@ class Table(Protocol):
         """Yield the valid records, possibly out of order. Add malformed rows and non-data rows to ``rejects``."""
 
     def skipped_rows(self, is_valid: Callable[[Any], bool]) -> Iterator[int]:
-        """Yield the numbers of lines that the format skips although they look like data. Call it after validation."""
+        """Yield the line number of each skipped title or footer line that looks like data.
+
+        Call this method only after the file has been validated.
+        """
 
     def doubtful_header(self) -> int | None:
-        """Return the line number of a guessed header that looks like data, or None."""
+        """Return the header's line number if the header was guessed and looks like a data row, or else None."""
 
     def builder(self, plan: Planner) -> Callable[[Any], Any]:
         """Return the function that builds a row from a validated record."""
@@ -75,7 +79,7 @@ class Table(Protocol):
         """Return the cells to include in a record's `Reject`."""
 
     def source(self, record: Any, /) -> str:
-        """Serialize a record to a string, which differs whenever the values differ."""
+        """Serialize a record to a string. Records with different values give different strings."""
 
     def record_of(self, source: str, /) -> object:
         """Convert a string from `source` back into a record."""

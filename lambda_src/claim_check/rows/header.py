@@ -71,7 +71,10 @@ def _require_no_later_header(records: Sequence[Record], model: Model, columns: S
 
 
 def _no_header_error(candidates: Sequence[Record], model: Model, columns: StatedColumns) -> InvalidPayload:
-    """Return the error for a missing header. These rows may be data, so it quotes only cells that resemble a field."""
+    """Return the error for a file in which no header was found.
+
+    The candidate rows may hold confidential data, so the error quotes only cells that resemble a field's name.
+    """
     expected = model.required or [field.name for field in model.fields]
     similar = max((columns.similar(cells, model) for _, cells in candidates), key=len)
     renames = similar or dict.fromkeys(["name in the file"], next(iter(expected), None))
@@ -159,7 +162,10 @@ def _may_be_title(records: Sequence[Record], index: int) -> bool:
 
 
 def _require_no_narrower_table(records: Sequence[Record], index: int) -> None:
-    """Raise if the supposed header could be a data row with an extra cell, below a narrower header."""
+    """Raise `InvalidPayload` if an earlier row with fewer cells could be the real header.
+
+    The row at ``index`` would then be a data row with an extra cell.
+    """
     if index <= 1 or _follows_empty_row(records, index):
         return
     line, cells = records[index]
@@ -173,7 +179,10 @@ def _require_no_narrower_table(records: Sequence[Record], index: int) -> None:
 
 
 def second_header_error(first_line: int, second_line: int) -> InvalidPayload:
-    """Return the error for a second header. It fails the file, because the second table's rows could pass as valid."""
+    """Return the error for a file that has a second header.
+
+    The whole file fails, because the second table's rows could be mistaken for valid rows of the first table.
+    """
     return InvalidPayload(
         f"payload: line {second_line} is a second header, with different columns from line {first_line}. Fix: send "
         f"each table as its own file, or if the lines above it are a title, pass {_header_on(second_line)}"
@@ -230,7 +239,10 @@ def _heads_values(records: Sequence[Record], index: int) -> bool:
 
 
 def _has_names(records: Sequence[Record], index: int) -> bool:
-    """Return whether a row could be a header. Several years or dates can be names, as in ``region,2023,2024``."""
+    """Return whether the row at ``index`` could be a header.
+
+    Numbers and dates normally rule that out, but a series of years or dates is allowed, as in ``region,2023,2024``.
+    """
     values = [cell for cell in records[index][1] if is_value(cell)]
     if not values:
         return True

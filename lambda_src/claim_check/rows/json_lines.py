@@ -25,7 +25,10 @@ _MAX_KEYS: Final = 10_000
 
 
 class JsonLinesTable:
-    """The objects in a JSON Lines file. With a model, a number that a float would round is parsed as a `Decimal`."""
+    """The objects in a JSON Lines file.
+
+    If there is a model, a number that would lose precision as a float is parsed as a `Decimal`.
+    """
 
     is_json = True
 
@@ -57,7 +60,10 @@ class JsonLinesTable:
                 yield number, stripped
 
     def checked_records(self, rejects: Rejects) -> Iterator[tuple[int, str]]:
-        """Yield the lines that are JSON objects. All lines are checked first, since their keys give better errors."""
+        """Yield the lines that are JSON objects.
+
+        The whole file is checked before any line is yielded, because knowing all its keys allows better error messages.
+        """
         self._check(rejects)
         rejected_lines = rejects.lines()
         return (record for record in self.records() if record[0] not in rejected_lines)
@@ -80,7 +86,10 @@ class JsonLinesTable:
         """Return None, because JSON Lines has no header."""
 
     def skipped_rows(self, is_valid: Callable[[str], bool]) -> Iterator[int]:
-        """Yield the title and footer lines that are valid rows, and whose keys all occur in the first row."""
+        """Yield the line number of each skipped title or footer line that looks like data.
+
+        A line looks like data if it's a valid row and has no key that the first data row lacks.
+        """
         title_rows = self._format.title_rows or 0
         title = takewhile(lambda record: record[0] <= title_rows, self._file.filled_lines(0)) if title_rows else ()
         for line, text in [*title, *self._footer]:
@@ -96,7 +105,11 @@ class JsonLinesTable:
             return set()
 
     def builder(self, plan: Planner) -> Callable[[str], Any]:
-        """Return the row builder for validated lines. Plans are cached by keys, which most lines share."""
+        """Return the function that builds a row from a validated line.
+
+        ``plan`` is called for each distinct sequence of keys, and the result is cached, as most lines have the same
+        keys.
+        """
         if self._model is None and not self._columns.renames and not self._format.nulls:
             return self._checked_values
 
@@ -131,7 +144,10 @@ class JsonLinesTable:
         return tuple(self._columns.new_name(key, key) for key in keys)
 
     def _require_fields(self, keys: list[str]) -> None:
-        """Raise if the keys don't match the model. A model with defaults would otherwise accept rows it can't read."""
+        """Raise `InvalidPayload` if the file's keys don't match the model's fields.
+
+        Without this check, a model whose fields have defaults would accept rows while ignoring their values.
+        """
         self._columns.require_no_similar(keys, "the file")
         model = self._model
         if model and model.fields and not (model.sees_extras or any(map(model.field_for, self._names(keys)))):

@@ -18,7 +18,7 @@ class Field(NamedTuple):
     """One field of a row model.
 
     Attributes:
-        name: The key that the model expects the value under.
+        name: The key under which the field's value is passed to the model.
         aliases: Other names that the field's column can have.
         attribute: The name of the instance attribute that holds the value.
         declared_type: The declared type of a number or date field that the model parses itself.
@@ -87,7 +87,10 @@ def dataclass_model(model: type) -> Model:
 
 
 def validator_reason(error: BaseException) -> str:
-    """Return the reject reason for a validator's error. Only an `InvalidPayload` message is safe to log."""
+    """Return the reason to report for a row that a validator rejected with ``error``.
+
+    Reasons are logged, so the error's message is used only if the error is an `InvalidPayload`.
+    """
     if isinstance(error, InvalidPayload):
         return str(error)
     return f"a validator raised {type(error).__name__} (raise InvalidPayload to give your own reason)"

@@ -135,7 +135,7 @@ def is_shortened(cell: str, number: Decimal, release: str | None = None) -> bool
 
 
 def is_disputed(cell: str, number: Decimal) -> bool:
-    """Return whether release 0.5 rejected this integer and release 0.6 accepted it."""
+    """Return whether release 0.6 accepts this integer, although release 0.5 rejected it. See `is_shortened`."""
     return is_shortened(cell, number, "0.5") and not is_shortened(cell, number, "0.6")
 
 

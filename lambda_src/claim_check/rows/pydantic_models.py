@@ -98,10 +98,10 @@ def _field(name: str, info: FieldInfo, *, by_alias: bool, raw: bool) -> Field:
 
 
 def _other_inputs(name: str, info: FieldInfo, *, by_name: bool, raw: bool) -> list[Field]:
-    """Return a `Field` for each key that an optional field with an ``AliasPath`` can be read from.
+    """Return a `Field` for each input key that can supply an optional field with an ``AliasPath``.
 
-    These keys hold values of different shapes, so each must reach pydantic under its own name. Otherwise, the field
-    would silently get its default.
+    The keys hold values of different shapes, so each value must be passed to pydantic under its original key.
+    Otherwise, the field would silently get its default.
     """
     alias = info.validation_alias
     choices = alias.choices if isinstance(alias, pydantic.AliasChoices) else [alias]
@@ -119,7 +119,10 @@ def _plain_type(base: object) -> object:
 
 
 def _number_or_date_in(base: object) -> FieldType | None:
-    """Return the number or date type of a field or its union, or None if the union also accepts strings."""
+    """Return the number or date type in an annotation, which may be a union.
+
+    Return None if the annotation also accepts strings, or if it doesn't have exactly one kind of number or date.
+    """
     members = get_args(base) if get_origin(base) in {Union, UnionType} else (base,)
     types = [scalar_type(_plain_type(unwrap(member).base)) for member in members]
     with_notation = [field_type for field_type in types if field_type and field_type.notation]

@@ -132,7 +132,7 @@ class Rows(Generic[_Row_co]):
         return next(line for line, _ in self._table.records() if line not in self._rejected_lines)
 
     def __claim_check_format__(self) -> str:
-        """Return the explicit format as a string for ``tx.load``, or an empty string if there is none."""
+        """Return the `FileFormat` that the handler passed as a string for ``tx.load``, or else an empty string."""
         return "" if self._format == _NOTHING_STATED else repr(self._format)
 
     def _built(self, records: Iterable[tuple[int, object]]) -> Iterator[_Row_co]:

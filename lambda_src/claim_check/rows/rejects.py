@@ -16,7 +16,7 @@ class _LineAndReason(NamedTuple):
 
 
 class Reject(_LineAndReason):
-    """An invalid row that was skipped. It unpacks as ``line, reason``, and its ``repr`` shows only those.
+    """An invalid row that was skipped. It unpacks as ``line, reason``, and its ``repr`` leaves out the cells.
 
     Attributes:
         line: The line number where the row begins, starting at 1.
@@ -28,7 +28,7 @@ class Reject(_LineAndReason):
 
     @property
     def cells(self) -> list[str]:
-        """The row's cells as strings, or for JSON Lines, a list with the whole line. Keep them out of your logs."""
+        """The row's cells as strings. For JSON Lines, the only element is the whole line. Don't log the cells."""
         return self._joined_cells.split("\0")
 
 
@@ -36,8 +36,8 @@ class InvalidRow(Exception):
     """A single invalid row, which counts toward ``max_rejects``. The error message is the reason.
 
     Attributes:
-        advice: Returns a suggested format in case the row is intentional, or an empty string. It can be slow, so it's
-            called only if the whole file fails.
+        advice: A function that suggests a format for a file in which such a row is expected, or returns an empty
+            string. The function can be slow, so it's called only if the whole file fails.
     """
 
     def __init__(self, reason: str, advice: Callable[[], str] = str) -> None:

@@ -1,4 +1,4 @@
-"""Detects lines that look like data rows, where skipping one or using it as the header would lose data."""
+"""Detects lines that look like data rows. Skipping such a line, or using it as the header, would lose data."""
 
 from __future__ import annotations
 
@@ -21,9 +21,10 @@ def resembles(cells: Sequence[str], rows: Sequence[Sequence[str]]) -> bool:
 
 
 def is_unlikely_header(cells: Sequence[str], rows: Sequence[Sequence[str]]) -> bool:
-    """Return whether a header looks like data: a cell such as ``$14.00`` fits its column, and none is clearly a name.
+    """Return whether a supposed header looks like a data row.
 
-    If there are no rows to compare with, a cell looks like data if it has digits but no letters.
+    That is the case if one of its cells, such as ``$14.00``, has the same shape as a cell below it, and no cell is
+    clearly a column name. If there are no rows to compare with, a cell looks like data if it has digits but no letters.
     """
     if not rows:
         return any(_NUMBER.search(cell) and not any(map(str.isalpha, cell)) and not is_value(cell) for cell in cells)
@@ -54,7 +55,11 @@ def _pattern(cell: str) -> str:
 
 
 def _is_like(cell: str, other: str, *, is_alone: bool) -> bool:
-    """Return whether two cells look alike. A lone cell, such as ``Exported on 2026-01-31``, must match in shape."""
+    """Return whether two cells look alike.
+
+    If ``cell`` is the only filled cell in its row (``is_alone``), such as ``Exported on 2026-01-31``, containing a
+    number isn't enough. The two cells must then have the same shape.
+    """
     if cell == other:
         return True
     if not any(map(str.isdigit, cell)):

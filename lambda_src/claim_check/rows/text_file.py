@@ -88,7 +88,7 @@ class TextFile:
         return file
 
     def _is_utf8_instead_of(self, encoding: str) -> bool:
-        """Return whether the file is valid UTF-8 with non-ASCII characters, which ``encoding`` could misread."""
+        """Return whether the file is valid UTF-8 and has non-ASCII characters, so that ``encoding`` may garble it."""
         is_ascii = True
         first_invalid_line = first_utf8_line = 0
         with io.TextIOWrapper(io.BufferedReader(self._open_content()), "utf-8", "surrogateescape") as file:

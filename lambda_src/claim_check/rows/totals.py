@@ -48,7 +48,7 @@ class LabeledRow(NamedTuple):
 
 
 class Totals:
-    """Decides which of a file's labeled rows are totals, in file order, and passes each total to ``reject``.
+    """Decides whether each `LabeledRow` of a file is a total, in file order, and passes the totals to ``reject``.
 
     Attributes:
         data: The rows that turned out to be data. The caller removes them from this list.
@@ -71,7 +71,10 @@ class Totals:
         held.append(row)
 
     def finish(self, count: int, last_unlabeled: Record | None) -> None:
-        """Decide the remaining rows at the end of a file of ``count`` rows, including the last unlabeled row."""
+        """Classify the rows that are still held back at the end of a file of ``count`` rows.
+
+        ``last_unlabeled``, the last row without a total's label, is also checked, because a total may have no label.
+        """
         held = self._adjacent_rows
         if held and held[-1].position + 1 < count:
             self._judge_held_rows(in_footer=False)
@@ -114,7 +117,10 @@ class Totals:
         return self._is_group_total(row, label, may_be_sum=in_footer and not self._is_lenient)
 
     def _is_sum_of_amounts(self, row: LabeledRow, label: str, *, in_footer: bool) -> bool:
-        """Return whether a row without plain numbers, such as one with ``$14``, is a total. Its label isn't enough."""
+        """Return whether a row is a total, for a row whose amounts aren't plain numbers, such as ``$14``.
+
+        A label such as ``Total`` isn't enough on its own.
+        """
         if label in _CERTAIN_LABELS or label in _SUM_LABELS:
             is_sum = self._sums.has_sum(row.record, min_rows=1 if in_footer else 2)
             return is_sum or (in_footer and self._sums.has_unknown_sum(row.record))
@@ -185,7 +191,7 @@ class _ColumnSums:
         return any(key[0] in self._columns_with_text and self._of_group[key].rows for key, _ in self._numbers(record))
 
     def has_unusual_gap(self, record: Record) -> bool:
-        """Return whether this row is the first to leave some column empty."""
+        """Return whether this row has an empty cell in a column that every earlier row fills."""
         self._read_up_to(record)
         return any(not cell and column not in self._columns_with_gaps for column, cell in enumerate(record[1]))
 

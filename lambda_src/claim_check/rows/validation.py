@@ -28,7 +28,8 @@ class TypedRows:
     """The rows of a table as instances of a model.
 
     Attributes:
-        guesses: For each column whose convention was guessed, the format that would make it explicit.
+        guesses: One `FileFormat` for each column whose convention was guessed, which would state that convention
+            explicitly.
     """
 
     def __init__(self, table: Table, model: Model, file_format: FileFormat, rules: RowRules) -> None:
@@ -61,7 +62,10 @@ class TypedRows:
         return evidence.accepted_rows
 
     def reader(self) -> tuple[Callable[[Any], Any], list[str]]:
-        """Return a row builder for one pass over the validated rows, and the list that collects its readings."""
+        """Return a function that builds the validated rows during one pass over the file, and a list.
+
+        The function appends to the list each value that depends on a convention or on the format.
+        """
         build, readers = self._builder(self._assumptions[0], checked_by=self._checked_by)
         return build, readers.readings
 
@@ -117,7 +121,10 @@ class TypedRows:
         builder_for: Callable[[tuple[str, str]], tuple[Callable[[Any], Any], CellReaders]],
         evidence: _Evidence,
     ) -> bool:
-        """Return whether a row is valid under another undecided convention, and if so, count it as evidence."""
+        """Return whether an invalid row becomes valid under another convention that hasn't been ruled out.
+
+        If it does, add the row's cells to ``evidence``.
+        """
         if not any(self._is_open(clue) for clue in clues):
             return False
         for assumed in self._assumptions[1:]:

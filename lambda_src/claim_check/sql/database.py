@@ -84,11 +84,11 @@ class Database:
 
     @property
     def _idle(self) -> list[Connection]:
-        """The idle connections that this process opened. A forked child must not use or close its parent's."""
+        """The idle connections that this process opened. A forked child must leave its parent's connections alone."""
         return self._idle_by_process.get()
 
     def take(self) -> Connection:
-        """Check out a connection. The most recently used one is preferred, as it's least likely to be stale."""
+        """Check out a connection, preferring the most recently used one, which is the least likely to be stale."""
         try:
             connection = self._idle.pop()
         except IndexError:
@@ -103,7 +103,10 @@ class Database:
         return connection
 
     def give_back(self, connection: Connection) -> None:
-        """Return a connection to the pool, rolling back any open transaction. Close it if it's broken or still busy."""
+        """Return a connection to the pool, rolling back any open transaction.
+
+        A connection that is broken or still busy is closed instead.
+        """
         status = connection.info.transaction_status
         if status is not TransactionStatus.ACTIVE:
             with suppress(psycopg.Error):
@@ -168,8 +171,8 @@ class Database:
     ) -> Iterator[tuple[Any, ...]]:
         """Yield the rows of a table that match a condition, in key order, fetching one page at a time.
 
-        ``by`` names a timestamp column to sort by first. It needs an index that ends with that column and the key;
-        otherwise, every page reads all rows.
+        If ``by`` names a timestamp column, the rows are sorted by that column first. The table then needs an index
+        whose last columns are ``by`` and the key. Without such an index, the query for each page reads all rows.
 
         Raises:
             ReadRefused, Unavailable: See `execute`.
@@ -182,8 +185,9 @@ class Database:
     ) -> Iterator[tuple[Any, ...]]:
         """Yield rows as `pages` does, for a condition that no index covers. This reads the table at most twice.
 
-        If PostgreSQL expects few matches, it scans the whole table for each page, which is fastest when there is only
-        one page. Later pages hide the condition from the planner, so that it follows the primary key instead.
+        If PostgreSQL expects few matches, it scans the whole table for each page. That is the fastest plan for a single
+        page, but slow for many. The queries for later pages therefore hide the condition from the planner, which then
+        uses the primary key index.
         """
         conditions = chain([condition], repeat(f"coalesce({condition}, false)"))
         return self._pages(kind, table, conditions, {"key": ""}, values)
@@ -205,7 +209,10 @@ class Database:
         after: Mapping[str, object],
         values: dict[str, object],
     ) -> Iterator[tuple[Any, ...]]:
-        """Fetch one page per condition. ``after`` maps the sort columns to values that precede the first row."""
+        """Yield rows page by page, using the next element of ``conditions`` as each page's filter.
+
+        ``after`` maps each sort column to a starting value. Only rows that sort after those values are returned.
+        """
         names = columns(kind)
         order = ", ".join(after)
         position = ", ".join(f"%(after_{name})s" for name in after)
@@ -235,7 +242,10 @@ class Database:
 
 
 class OwnDatabase(Database):
-    """A pool whose connections the library opens itself, so a session reset can't remove an application's settings."""
+    """A pool whose connections are opened by the library, rather than by an application's ``connect`` function.
+
+    These connections have no application settings that a session reset could remove.
+    """
 
 
 def is_rds_proxy(connection: Connection) -> bool:
@@ -244,7 +254,10 @@ def is_rds_proxy(connection: Connection) -> bool:
 
 
 def _set_readable_formats(connection: Connection) -> None:
-    """Switch to a date style and encoding that psycopg can decode. Checking them costs no round trip."""
+    """Switch to a date style and encoding that psycopg can decode, if the connection doesn't already use them.
+
+    Checking the current settings costs no round trip.
+    """
     if _has_other_date_style(connection):
         connection.execute(b"SET datestyle = ISO")  # this keeps the day and month order for input
     if _has_no_encoding(connection):
@@ -279,9 +292,10 @@ def row_cursor(connection: psycopg.Connection[Any]) -> psycopg.Cursor[tuple[Any,
 
 @contextmanager
 def one_round_trip(connection: Connection) -> Iterator[None]:
-    """Send the block's statements as one pipeline, and raise the first error.
+    """Send the block's statements together in psycopg's pipeline mode, and raise the first error.
 
-    Catching that error inside the pipeline keeps psycopg from logging that the later statements were skipped.
+    The error is caught inside the pipeline and raised afterward. This keeps psycopg from logging that the later
+    statements were skipped.
     """
     errors = []
     try:
@@ -300,7 +314,10 @@ def one_round_trip(connection: Connection) -> Iterator[None]:
 
 
 def code_of(error: psycopg.Error) -> str:
-    """Describe an error for logging: its class and SQLSTATE, plus its message and a fix if they can't quote a value."""
+    """Describe an error for the logs by its class and SQLSTATE.
+
+    For kinds of error whose message never quotes a data value, add the message and any known fix.
+    """
     code = f"{type(error).__name__} {error.sqlstate or ''}".strip()
     state = error.sqlstate
     has_no_values = state.startswith(_WITHOUT_VALUES) if state else isinstance(error, psycopg.OperationalError)
@@ -322,8 +339,8 @@ def is_temporary(error: psycopg.Error) -> bool:
 def is_outage(error: psycopg.Error, connection: Connection) -> bool:
     """Return whether an error in a handler's transaction is the database's fault, so the attempt shouldn't count.
 
-    A handler can cause some of the same errors itself, such as by passing too many parameters. For those errors, the
-    state of the connection decides.
+    Some errors can come either from an outage or from a handler's mistake, such as passing too many parameters. For
+    those errors, the answer depends on the state of the connection.
     """
     state = error.sqlstate
     if state is None or state.startswith("08"):

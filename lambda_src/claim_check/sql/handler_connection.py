@@ -33,7 +33,7 @@ _NOT_COMMITTED: Final = (
 
 
 class _HandlerCursor(psycopg.Cursor[Any]):
-    """A cursor that rejects statements that would end the transaction, and records the effects of all others."""
+    """A cursor that records each statement's effects, and rejects statements that would end the transaction."""
 
     connection: HandlerConnection
 
@@ -78,9 +78,9 @@ def _text_of(query: object, context: AdaptContext) -> str:
 
 
 def _is_type_lookup(frame: FrameType | None) -> bool:
-    """Return whether the statement comes from `TypeInfo.fetch` on an untracked cursor, as happens with SQLAlchemy.
+    """Return whether the current statement is psycopg's `TypeInfo.fetch` query, run outside a `_HandlerCursor`.
 
-    psycopg has no hook for this, so the function inspects the call stack.
+    SQLAlchemy causes such queries. psycopg has no hook for them, so this function inspects the call stack.
     """
     if frame is None or isinstance(frame.f_locals.get("self"), _HandlerCursor):
         return False
@@ -90,9 +90,10 @@ def _is_type_lookup(frame: FrameType | None) -> bool:
 
 
 class HandlerConnection(psycopg.Connection[tuple[Any, ...]]):
-    """A handler's view of a pooled connection. Attributes such as its row factory last only for the transaction.
+    """A handler's view of a pooled connection.
 
-    The first statement begins a transaction, as does the first one after a rollback. Only the consumer can commit.
+    Changes to its attributes, such as the row factory, last only for the handler's transaction. The first statement
+    begins a transaction, as does the first statement after a rollback. Only the consumer can commit.
     """
 
     def __init__(self, state: TransactionState) -> None:
@@ -109,7 +110,10 @@ class HandlerConnection(psycopg.Connection[tuple[Any, ...]]):
 
     @contextmanager
     def transaction(self, *arguments: Any, **options: Any) -> Iterator[psycopg.Transaction]:
-        """Open a savepoint. The transaction is begun first, because psycopg would otherwise commit the block."""
+        """Open a savepoint, beginning the transaction first if necessary.
+
+        Outside a transaction, psycopg would commit when the ``with`` block ends.
+        """
         self._state.begin_if_idle(self.isolation_level)
         self._state.savepoints += 1
         try:
@@ -132,7 +136,10 @@ class HandlerConnection(psycopg.Connection[tuple[Any, ...]]):
                     self._state.pipeline = outer
 
     def wait(self, *arguments: Any, **options: Any) -> Any:
-        """Wait for a request, unless the handler has returned and the next message may be using the connection."""
+        """Wait for a request to the server to finish.
+
+        Raise an error if the handler has already returned, because the next message may be using the connection.
+        """
         self._check_not_returned()
         if self.pgconn.transaction_status != TransactionStatus.ACTIVE:  # a pipeline waits for its results later
             self._busy_since = time.monotonic()
@@ -173,7 +180,7 @@ class HandlerConnection(psycopg.Connection[tuple[Any, ...]]):
         """Skip psycopg's finalizer, because the underlying connection belongs to the pool."""
 
     def note_text(self, query: object, text: str) -> None:
-        """Record the SQL of the next statement. A template string's SQL isn't available, so it stays unknown."""
+        """Record the SQL of the next statement. Nothing is recorded for a template string, whose SQL is unavailable."""
         if isinstance(query, str | bytes | Composable):
             self._state.reset.note_text(text)
 
@@ -201,7 +208,10 @@ class HandlerConnection(psycopg.Connection[tuple[Any, ...]]):
                 self._state.before_streaming()
 
     def note_failure(self, error: psycopg.Error) -> None:
-        """Record that a statement failed, and so wrote nothing. In a pipeline, an earlier one may be the cause."""
+        """Record that a statement failed, and therefore wrote nothing.
+
+        In pipeline mode, nothing is recorded, because the error may belong to an earlier statement.
+        """
         if error.sqlstate is not None and not self.pgconn.pipeline_status:
             self._state.possible_writes -= 1
 
@@ -235,7 +245,11 @@ class JoinedConnection(HandlerConnection):
             self._state.failure = _NOT_COMMITTED
 
     def note_result(self, text: str, tag: str | None) -> None:
-        """Track savepoints too. Rolling back to one can undo other connections' writes, so a commit must confirm it."""
+        """Record a completed statement's effects, and track savepoints.
+
+        Rolling back to a savepoint can undo the writes of other connections. Such a rollback therefore counts as an
+        uncommitted change, which this connection must confirm with ``commit()``.
+        """
         super().note_result(text, tag)
         if tag == "SAVEPOINT" and self._writes_at_savepoint is None:
             self._writes_at_savepoint = self._state.writes

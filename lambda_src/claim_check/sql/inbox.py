@@ -6,9 +6,9 @@ matches the row only if its owner token is unchanged. When they succeed, each ta
 The inbox update and ``COMMIT`` are sent together to save a round trip. An update that matches no row therefore has to
 raise an error to stop the commit, and the server logs that error as ``division by zero``.
 
-The gate doesn't wait for the disk. If a server crash loses the lease, it has also lost every later commit, so the
-message is simply processed as new. Behind RDS Proxy, the gate does wait, because ``set_config`` would pin the
-connection.
+The gate commits asynchronously, without waiting for the write to reach the disk. If a server crash loses the lease,
+every later commit is lost too, so the message is simply processed as new. Behind RDS Proxy, the gate commits
+synchronously, because calling ``set_config`` would pin the connection.
 
 See docs/internals/protocol.md#consumer-with-postgresql.
 """
@@ -198,7 +198,10 @@ class PostgresInbox:
         return {name for (name,) in self._database.execute(names, [rows], refused=ReadRefused)}
 
     def _delete_expired(self, now: float) -> None:
-        """Delete expired rows on the first gate call, every few minutes, and after every `_EXPIRE_EVERY` calls."""
+        """Delete expired rows if a cleanup is due.
+
+        A cleanup is due on the first call to the gate, every few minutes, and after every `_EXPIRE_EVERY` calls.
+        """
         calls = next(self._taken)
         if calls == 0 or (self._swept_at is not None and now - self._swept_at >= _SWEEP_EVERY_SECONDS):
             self._swept_at = now

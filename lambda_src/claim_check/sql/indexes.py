@@ -80,7 +80,10 @@ def _build_one(connection: Connection, name: str, definition: str, ends: float) 
 
 @contextmanager
 def _canceled_at(connection: Connection, ends: float) -> Iterator[None]:
-    """Cancel the block's statements at time ``ends``. Behind a pooler, ``statement_timeout`` would affect others."""
+    """Cancel any statement of the ``with`` block that is running at or after the monotonic time ``ends``.
+
+    This avoids ``statement_timeout``, which would affect other clients behind a connection pooler.
+    """
     if math.isinf(ends):
         yield
         return

@@ -1,7 +1,7 @@
 """Tracks errors that aren't the failing statement's fault, such as deadlocks and outages.
 
-A handler that uses savepoints to skip bad rows catches these errors too, and would skip good rows. They are therefore
-recorded when they occur, and the transaction can't commit afterward.
+A handler that uses savepoints to skip bad rows would catch these errors too, and so skip good rows. The errors are
+therefore recorded when they occur, and the transaction can't commit afterward.
 """
 
 from __future__ import annotations
@@ -39,7 +39,7 @@ class Interruptions:
         self._first: psycopg.Error | None = None
 
     def note(self, error: psycopg.Error, *, waited_seconds: float = 0) -> None:
-        """Record the error of a request, unless the handler's own statement has caused it."""
+        """Record an error if it's a conflict or an outage, rather than the fault of the handler's own statement."""
         if not self._interrupts(error, waited_seconds):
             return
         self.has_lost_server |= is_lost(error)
@@ -73,5 +73,8 @@ def error_for(cause: psycopg.Error) -> ConsumeError:
 
 
 def is_conflict_or_timeout(error: psycopg.Error) -> bool:
-    """Return whether an error is a conflict or timeout, which `error_for` translates even on a healthy connection."""
+    """Return whether an error is a conflict or a timeout.
+
+    `error_for` translates these errors even if the connection is healthy.
+    """
     return error.sqlstate in CONFLICTS or error.sqlstate in _OVERDUE

@@ -281,7 +281,10 @@ class PostgresOutbox:
         return PostgresLeases(self._database, run, indexed=self._indexed)
 
     def wait(self, seconds: float) -> bool:
-        """Wait for a notification of new rows. An application's own connections send none, so callers also poll."""
+        """Wait up to ``seconds`` for a notification that rows were staged.
+
+        Rows staged on an application's own connection cause no notification, so callers must also poll.
+        """
         try:
             if self._database.dsql:
                 time.sleep(seconds)
@@ -319,7 +322,11 @@ class PostgresLeases:
             self.oldest = oldest.timestamp() if oldest else math.inf
 
     def next(self) -> Sequence[OutboxRow]:
-        """Lease the next rows to send. Groups in progress are looked up by key, which is cheaper than a search."""
+        """Lease the next rows to send.
+
+        For the FIFO groups that this relay is already sending, the next rows are looked up by key. That is cheaper than
+        searching the table.
+        """
         groups = self._groups
         self._groups = []
         rows = self._lease(_LEASE_NEXT, groups=groups) if groups else {}
@@ -351,7 +358,10 @@ class PostgresLeases:
             self._expire()
 
     def _expire(self) -> None:
-        """Delete up to twice as many expired rows as were settled, so that they never accumulate."""
+        """Delete expired rows, up to twice as many as the relay has processed since the last deletion.
+
+        At that rate, expired rows never accumulate.
+        """
         runtime = self._run.runtime
         limit = 2 * self._settled
         self._settled = 0
@@ -361,9 +371,9 @@ class PostgresLeases:
             runtime.telemetry.log("warning", str(error), errorCode=error.code, call="outbox")
 
     def _lease_due(self, continued: Sequence[str]) -> dict[str, OutboxRow]:
-        """Lease due rows, searching group by group.
+        """Lease the rows that are due, searching one FIFO group at a time.
 
-        Fall back to scanning the oldest rows if there are too many groups, or if another relay got there first.
+        Fall back to scanning the oldest rows if there are too many groups, or if another relay leased the rows first.
         """
         wanted = {"groups": continued, "limit": BATCH, "destinations": self._destinations}
         if self._searches_by_group:

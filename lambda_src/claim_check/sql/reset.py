@@ -1,4 +1,4 @@
-"""Resets a database session between transactions, so that state such as a tenant's setting can't leak to the next one.
+"""Resets a database session after a transaction, so that state such as a tenant's setting can't leak into the next.
 
 Functions and triggers can change settings without the client noticing, so a session that the library owns is reset
 after every transaction. The reset avoids ``DISCARD ALL``, which would also discard cached plans and sequence values.
@@ -11,8 +11,9 @@ Three kinds of session are reset only if a statement may have changed them:
   ``app.region``, which the server doesn't list and a reset would remove. The connection is therefore closed after a
   reset, so that the function runs again.
 
-Behind a proxy, ``search_path`` determines which tables other clients write to, so a reset restores the value that the
-transaction started with. That value is read for every transaction, because each one may get a different session.
+Behind a proxy, clients share sessions, so a changed ``search_path`` would make other clients write to the wrong tables.
+A reset therefore restores the ``search_path`` that the transaction started with. That value is read for every
+transaction, because each transaction may get a different session.
 """
 
 from __future__ import annotations
@@ -83,7 +84,10 @@ class Reset:
         self._must_read_search_path = self._statements == _FOR_SHARED_SESSION and not database.dsql
 
     def begin(self, statements: str) -> None:
-        """Run the statements that begin a transaction. The first call also reads a shared session's search path."""
+        """Run the statements that begin a transaction.
+
+        If the session is shared through a proxy, the first call also reads its ``search_path``.
+        """
         if not self._must_read_search_path:
             self._connection.execute(statements.encode(), prepare=False)
             return
@@ -118,7 +122,7 @@ class Reset:
         return bool(self._due())
 
     def send(self) -> None:
-        """Add the reset to the open pipeline. Call `note_done` if that ends without an error."""
+        """Queue the reset statements in psycopg's open pipeline. Call `note_done` if the pipeline succeeds."""
         for statement in self._due():
             self.has_lost_settings = not self._is_own
             self._connection.execute(statement)

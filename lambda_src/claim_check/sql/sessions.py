@@ -67,6 +67,6 @@ def _note(session: object, _: object) -> None:
 
 
 def _note_dropped(session: Any, _: object) -> None:
-    """Record that a session dropped an unflushed object, unless it did so by rolling back a savepoint."""
+    """Record that a session discarded an object before flushing it, unless a savepoint rollback was the cause."""
     if (sessions := _used.get()) is not None and not session.in_nested_transaction():
         sessions.has_dropped_objects = True

@@ -87,7 +87,8 @@ class Transaction(BaseTransaction):
     def connection(self) -> Connection:
         """The psycopg connection to run your statements on. The first statement begins the transaction.
 
-        Don't commit it yourself. To undo some of your writes, use a savepoint: ``with tx.connection.transaction():``.
+        Don't commit the transaction yourself. To undo some of your writes, use a savepoint: ``with
+        tx.connection.transaction():``.
 
         Raises:
             ValueError: The handler has already returned.
@@ -124,7 +125,10 @@ class Transaction(BaseTransaction):
 
     @property
     def state(self) -> TransactionState | None:
-        """The state of the transaction's connections, or None until one is requested. Only the library uses this."""
+        """The state that the transaction's connections share, or None until a connection is requested.
+
+        Only the library uses this property.
+        """
         return self._state
 
     @property
@@ -187,7 +191,8 @@ class Transaction(BaseTransaction):
     ) -> None:
         """Send the inbox's update, ``COMMIT``, and any session reset in one round trip.
 
-        If the update fails, the server skips the commit. A proxy passes the reset to the session that committed.
+        If the update fails, the server skips the commit. Sending the reset along with the commit ensures that a proxy
+        routes both to the same session.
         """
         connection = state.connection
         if state.streamed:  # libpq would apply stream()'s single-row mode to the pipeline's first statement
@@ -242,7 +247,7 @@ class Transaction(BaseTransaction):
             raise
 
     def _is_shared(self) -> bool:
-        """Return whether a joined library or a load relies on writes that a rollback would undo."""
+        """Return whether a rollback would undo writes that a load, or a library that uses `join`, relies on."""
         return self._has_joined or (self._progress is not None and self._progress._loader is not None)  # noqa: SLF001 - hidden from handlers
 
     def _begin(self, connection: Connection, level: psycopg.IsolationLevel | None) -> None:
@@ -284,7 +289,10 @@ class Transaction(BaseTransaction):
                 self._state.keep_alive()
 
     def _lift_idle_timeout(self, connection: Connection) -> None:
-        """Extend the idle timeout to the deadline, because heartbeats can't be sent while the handler streams rows."""
+        """Extend the server's idle timeout to the handler's deadline.
+
+        This is needed while the handler streams rows, because heartbeats can't use the connection during that time.
+        """
         statement = _set_timeout(_IDLE_TIMEOUT, self._deadline.remaining() + _GRACE_SECONDS)
         connection.execute(statement.encode(), prepare=False)
 
@@ -329,7 +337,10 @@ class Transaction(BaseTransaction):
             raise error_for(cause) from cause
 
     def _is_outage(self, error: psycopg.Error) -> bool:
-        """Return whether an error is an outage of this database, and not of a connection that the handler opened."""
+        """Return whether an error is an outage of this transaction's database.
+
+        Errors from a separate connection that the handler opened don't count.
+        """
         return self._connecting_failed if self._state is None else is_outage(error, self._state.connection)
 
     def _close(self) -> None:
@@ -355,7 +366,10 @@ class Transaction(BaseTransaction):
 
 
 def _driver_error_of(error: BaseException) -> psycopg.Error | None:
-    """Return the psycopg error that is or caused ``error``, if any. SQLAlchemy wraps psycopg's errors."""
+    """Return ``error`` if it's a psycopg error, or else the psycopg error that caused it, or None.
+
+    The causes are searched because SQLAlchemy wraps psycopg's errors.
+    """
     cause: BaseException | None = error
     while cause is not None and not isinstance(cause, psycopg.Error):
         cause = cause.__cause__

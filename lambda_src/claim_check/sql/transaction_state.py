@@ -67,9 +67,9 @@ class TransactionState:
         connection: The pooled connection that the handler's connections wrap.
         lock: Held during each request to the server.
         before_streaming: Called before a statement whose rows the handler reads at its own pace.
-        streamed: Whether the handler has run such a statement.
-        pipeline: The pipeline whose ``with`` block the handler is in, if any.
-        begun: Whether a transaction has begun that neither the consumer nor ``rollback()`` has ended.
+        streamed: Whether the handler has run a statement that streams its rows.
+        pipeline: The psycopg pipeline that the handler currently has open, if any.
+        begun: Whether a transaction has begun and hasn't yet been ended by the consumer or by ``rollback()``.
         writes: The number of statements in this transaction whose command tag reported a write.
         possible_writes: The number of statements in this transaction that may have written.
         interruptions: The conflicts and outages that the transaction has hit.
@@ -78,10 +78,11 @@ class TransactionState:
         has_lasting_setting: Whether a statement changed a setting for the whole session.
         has_local_effects: Whether a statement changed a setting or took a lock for this transaction only.
         savepoints: The number of ``connection.transaction()`` blocks that are open.
-        working: The joined connections that have run statements since their last commit or rollback.
+        working: The connections from ``tx.join()`` that have run statements since their last commit or rollback.
         returned: Whether the handler has returned.
         users: The globals of each module that has accessed ``tx.connection``, by module name.
-        is_shared: Returns whether a load or a joined library relies on writes that a rollback would undo.
+        is_shared: Returns whether a rollback would undo writes that a load, or a library that uses ``tx.join()``,
+            relies on.
         log: The message's log, if this is a handler's transaction.
     """
 
@@ -94,7 +95,10 @@ class TransactionState:
         *,
         of_handler: bool,
     ) -> None:
-        """Wrap a connection that has no open transaction. ``begin`` starts one, or raises if that isn't allowed."""
+        """Wrap a connection that has no open transaction.
+
+        ``begin`` is a function that starts a transaction, or raises an error if starting one isn't allowed.
+        """
         self.connection = connection
         self.lock = Lock()
         self.before_streaming: Callable[[], None] = lambda: None
@@ -162,7 +166,10 @@ class TransactionState:
             self.begun = True
 
     def begin_statement(self, level: psycopg.IsolationLevel | None) -> None:
-        """Count a statement, or raise if the transaction can't commit anymore, so that its locks are freed sooner."""
+        """Prepare for a statement: begin a transaction if none is open, and count the statement as a possible write.
+
+        Raise an error if the transaction can no longer commit. Failing early frees the transaction's locks sooner.
+        """
         self._deadline.check()
         if self.status is not TransactionStatus.INERROR:  # a library must be able to roll back to its savepoint
             self.interruptions.check()
@@ -186,7 +193,11 @@ class TransactionState:
             self.lock.release()
 
     def roll_back(self, rollback: Callable[[], None]) -> None:
-        """Roll back. If that undoes writes by accident, fail at the commit, so as not to hide the handler's error."""
+        """Roll back the transaction.
+
+        If the rollback undoes writes and doesn't seem deliberate, the later commit fails. Raising an error here instead
+        could hide the handler's own error.
+        """
         self.check_not_ended()
         undoes_writes = self.has_writes()
         rollback()
@@ -230,7 +241,10 @@ class TransactionState:
             )
 
     def _is_another_transaction(self) -> bool:
-        """Return whether a statement ended our transaction and began another, which reverts ``application_name``."""
+        """Return whether a statement ended the library's transaction and began a new one.
+
+        This is detected through ``application_name``, which reverts to its earlier value when the transaction ends.
+        """
         if self._name_outside is None or self.status is not TransactionStatus.INTRANS:
             return False
         return self._application_name() == self._name_outside
@@ -250,7 +264,10 @@ class TransactionState:
         return "changed a setting" if self.has_lasting_setting or self.has_local_effects else None
 
     def has_writes(self) -> bool:
-        """Return whether the transaction has written, asking the server if a function might have."""
+        """Return whether the transaction has written anything.
+
+        If a statement may have written indirectly, through a SQL function, this asks the server.
+        """
         if self.writes or not self.possible_writes:
             return self.writes > 0
         return self.has_id()

@@ -1,11 +1,12 @@
 """Reads the state of an event from an inbox, and waits for its outcome.
 
-``EventStates`` lists the attributes that it reads, and its grant allows only those, so an application can't read stored
-messages or error details. Deployed policies deny any new attribute until their stack is redeployed. ``BatchGetItem``
-would save requests, but the emulator doesn't evaluate its projection and would deny it.
+``EventStates`` requests a fixed list of attributes, and its IAM grant allows only those attributes. An application
+therefore can't read stored messages or error details. If an attribute is added to the list, deployed policies deny the
+read until their stack is redeployed. ``BatchGetItem`` would save requests, but the emulator doesn't evaluate its
+projection and would deny the call.
 
-A rejected message has no row under its event's key, because it must not take a valid event's identity. You can only
-look up its state by its SQS message ID.
+A rejected message has no row under its event's key, because such a row could block a valid event with the same key. You
+can look up a rejected message's state only by its SQS message ID.
 """
 
 from __future__ import annotations
@@ -97,8 +98,8 @@ class EventStates:
         """Look up an event's state with a strongly consistent read.
 
         Args:
-            event: The result of publishing or staging the event, or its ID. If the event has an idempotency key, pass
-                that instead of the ID.
+            event: The result of publishing or staging the event, or the event's ID. If the event has its own
+                idempotency key, pass that key instead of the ID.
             tenant_id: The event's tenant. Required unless ``event`` is the result of publishing it.
             sqs_message_id: The SQS message ID, if ``event`` is an ID. Without it, a message that the consumer rejected
                 outright, such as one with an unknown event type, stays ``not-seen``.
@@ -158,7 +159,10 @@ class EventStates:
         return state
 
     def _refusal(self, query: Query) -> EventState | None:
-        """Return the state of a message that was dead-lettered without using its event's row, or None."""
+        """Look up a dead-lettered message by its SQS message ID, and return its state or None.
+
+        This finds messages that weren't recorded in their event's inbox row, such as messages rejected outright.
+        """
         if query.sqs_message_id is None:
             return None
         row = self._first_row(tables.dead_letter_keys(query.sqs_message_id))

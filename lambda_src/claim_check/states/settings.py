@@ -29,7 +29,8 @@ Deployed IAM policies list these attributes, and deny a request for any other.
 class StateSettings(Settings):
     """The settings for `EventStates`.
 
-    They have their own prefix, so that ``claim-check`` does not mistake a function that reads states for a consumer.
+    Their environment variables have a separate prefix, so that the ``claim-check`` CLI doesn't mistake a function that
+    only reads states for a consumer.
 
     Attributes:
         consumer: The name of the consumer whose events you're asking about.

@@ -1,4 +1,6 @@
-"""Buffers a producer's metrics, so that several publishes share one log line, which is often longer than a message.
+"""Buffers a producer's metrics, so that several publishes share one log line.
+
+A log line of metrics is often longer than the message that was published.
 
 Lambda can freeze a process after any invocation, and end it without notice. So in Lambda, metrics are buffered only
 during a consumer's batch, where the library knows when the invocation ends.
@@ -107,9 +109,10 @@ def emitted_at_end() -> Iterator[None]:
 
 
 def _before_fork() -> None:
-    """Block other threads' output during a fork, or the child could inherit `sys.stdout` with its lock held.
+    """Emit the buffered metrics, and block other threads' output until the fork is done.
 
-    Buffered metrics are emitted first, because a parent that daemonizes exits without waiting for its threads.
+    The metrics are emitted first because a parent that daemonizes exits without waiting for its threads. Output is
+    blocked so that the child can't inherit `sys.stdout` with its lock held.
     """
     output_lock.get().acquire()
     waiting = _waiting.get()

@@ -1,8 +1,11 @@
 """Creates OpenTelemetry spans if the process uses OpenTelemetry. Otherwise, these functions do nothing.
 
-The library creates spans if ``opentelemetry.trace`` has already been imported. A setting could contradict the
-function's layers, and importing the module would lengthen every cold start. Other instrumentation is suppressed while a
-message with a trace context is being sent, because it would overwrite that context.
+The library creates spans if ``opentelemetry.trace`` has already been imported. It doesn't import that module itself,
+which would lengthen every cold start. There is no setting to turn spans on, because a setting could disagree with the
+Lambda layers that are installed.
+
+Other instrumentation is suppressed while a message with a trace context is being sent, because that instrumentation
+would overwrite the context.
 """
 
 from __future__ import annotations
@@ -24,7 +27,8 @@ def span(
 ) -> AbstractContextManager[None]:
     """Return a context manager that traces an internal step, or an operation on messages.
 
-    ``name`` is the step's name. For an operation on messages, it's ``create``, ``send``, or ``process``.
+    For an internal step, ``name`` is the step's name. For an operation on messages, ``name`` is ``create``, ``send``,
+    or ``process``.
     """
     if _OPENTELEMETRY not in sys.modules:
         return nullcontext()

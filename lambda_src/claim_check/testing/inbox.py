@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
 
 class Transaction(dynamodb.Transaction):
-    """A handler's transaction in a test. It has the real class's name, which appears in errors and warnings.
+    """A handler's transaction in a test. The class is named like the real one, as errors and warnings show the name.
 
     Attributes:
         committed: The writes committed so far in this run. `InMemoryOutbox` searches them for its rows.
@@ -32,9 +32,9 @@ class Transaction(dynamodb.Transaction):
 
 @dataclass
 class InMemoryInbox:
-    """An in-memory `InboxTable`. Its calls are named ``take``, ``replace``, and ``complete`` in `faults`.
+    """An in-memory `InboxTable`. To inject `faults`, use the call names ``take``, ``replace``, and ``complete``.
 
-    It doesn't evaluate the conditions on a handler's writes. Set `refuse_write` to make one of them fail.
+    It doesn't evaluate the conditions on a handler's writes. Set `refuse_write` to make one write's condition fail.
 
     Attributes:
         faults: Injects failures into calls.

@@ -1,4 +1,4 @@
-"""Interrupts a handler's loads in the same ways as production does: with a transaction conflict, and a shutdown."""
+"""Interrupts a handler's loads in the two ways that occur in production: a transaction conflict and a shutdown."""
 
 from __future__ import annotations
 
@@ -39,7 +39,10 @@ class _Interruptions:
         """The total number of items in the handler's earlier loads."""
 
     def load(self, *arguments: object, **options: object) -> int:
-        """Run a load and then pause, to expose code after the load that relies on in-memory state."""
+        """Run a load, and then pause the handler so that it has to run again.
+
+        This exposes code after the load that relies on in-memory state.
+        """
         self._is_first_batch = True
         items: int = self._load(*arguments, **options)
         self._items_before += items
@@ -49,9 +52,10 @@ class _Interruptions:
         return items
 
     def advance(self, writes: object, position: Position) -> int | None:
-        """Commit a batch, and request a stop whenever the position has doubled.
+        """Commit a batch, and ask the load to pause each time its position has doubled.
 
-        The first batch is rolled back instead, to expose any state that ``apply`` keeps from it.
+        A load's first batch is rolled back instead, so that it's repeated. This exposes an ``apply`` function that
+        keeps in-memory state from a batch that was never committed.
         """
         if self._is_first_batch:
             self._is_first_batch = False

@@ -16,9 +16,9 @@ from claim_check.testing.inbox import Transaction
 
 @dataclass
 class InMemoryLedger:
-    """An in-memory `LedgerTable`. In `faults`, `read` is named ``read_row``, and `write` is named ``write_row``.
+    """An in-memory `LedgerTable`. To inject `faults` into `read` or `write`, use ``read_row`` or ``write_row``.
 
-    It doesn't evaluate the conditions on a handler's writes. Set `refuse_write` to make one of them fail.
+    It doesn't evaluate the conditions on a handler's writes. Set `refuse_write` to make one write's condition fail.
 
     Attributes:
         faults: Injects failures into calls.

@@ -285,7 +285,11 @@ class InMemoryObjects:
         *,
         started: datetime | None = None,
     ) -> str | None:
-        """Store a new version. As in S3, a multipart object is dated ``started`` and has no whole-object SHA-256."""
+        """Store a new version of an object.
+
+        As in S3, an object from a multipart upload has no whole-object SHA-256, and its last-modified time is when the
+        upload ``started``.
+        """
         self._versions += 1
         info = StoredObject(
             content_length=len(content),

@@ -74,7 +74,7 @@ class InMemoryOutbox(Committed, Outbox):
             event: An element of `staged` or of ``result.staged``, or its payload.
 
         Raises:
-            InvalidSetting: It was staged somewhere else.
+            InvalidSetting: The event wasn't staged in this outbox.
         """
         return content_of(event.payload if isinstance(event, Envelope) else event, self._objects)
 
@@ -91,7 +91,7 @@ class _OutboxRows(OutboxItems):
         self._writes = writes
 
     def join(self, tx: object) -> Transaction:
-        """Accept only a DynamoDB transaction. For anything else, the error explains how to test with PostgreSQL."""
+        """Accept only a DynamoDB transaction. Otherwise, raise an error that explains how to test with PostgreSQL."""
         if not isinstance(tx, Transaction):
             raise refused_type(
                 tx,
@@ -101,7 +101,11 @@ class _OutboxRows(OutboxItems):
         return super().join(tx)
 
     def rows(self, keys: Sequence[str], tx: object = None) -> Mapping[str, OutboxRow]:
-        """Look up rows among this outbox's own commits, and those that handlers committed in the same run as ``tx``."""
+        """Return the committed rows that have these keys.
+
+        This searches the writes that the outbox committed itself, and the writes that handlers committed during the
+        test run that ``tx`` belongs to.
+        """
         writes = [*self._writes, *(tx.committed if isinstance(tx, TransactionOfRun) else ())]
         items = [write.item for write in writes if write.table == self.name and write.item]
         return {str(item[PARTITION_KEY]): outbox_row(item) for item in items if item[PARTITION_KEY] in keys}

@@ -86,14 +86,15 @@ class _Queue:
 class InMemoryQueues:
     """A set of in-memory SQS queues, each of which is created on first use.
 
-    The calls are named ``send_batch``, ``change_visibility``, ``receive_batch``, and ``delete_batch`` in `faults`.
+    To inject `faults`, use the call names ``send_batch``, ``change_visibility``, ``receive_batch``, and
+    ``delete_batch``.
 
     Attributes:
         clock: The clock for timestamps and visibility timeouts.
         faults: Injects failures into calls.
         batches: Every batch that was sent, including rejected ones.
         visibility_changes: Every visibility change that was requested.
-        refuse_entries: For each message body, how many more sends to reject, and whether to blame the sender.
+        refuse_entries: For each message body, how many more sends to reject, and the ``SenderFault`` flag to report.
         refuse_handles: For each receipt handle, how many more visibility changes to reject.
         refuse_deletes: For each message body, how many more deletes to reject.
         receives: The count, wait time, visibility timeout, and attempt ID of every receive request.
@@ -180,7 +181,10 @@ class InMemoryQueues:
             return list(self._queue(queue_url).messages)
 
     def receive(self, queue_url: str, count: int = 10) -> list[StoredMessage]:
-        """Receive visible messages. A FIFO group is delivered in order, and is blocked while it has one in flight."""
+        """Receive visible messages.
+
+        A FIFO group is delivered in order, and is blocked while any of its messages is in flight.
+        """
         with self._lock:
             queue = self._queue(queue_url)
             now = self.clock.now()
@@ -273,7 +277,7 @@ class InMemoryQueues:
         return bool(matching)
 
     def _again(self, queue: _Queue, attempt_id: str | None) -> list[StoredMessage]:
-        """Return the messages from an earlier receive with this attempt ID, unless any of them has changed since."""
+        """Return the messages of an earlier receive with this attempt ID, unless one of the messages has changed."""
         at, handles = queue.attempts.get(attempt_id or "", (-1e18, []))
         if self.clock.now() - at > ATTEMPT_SECONDS:
             return []

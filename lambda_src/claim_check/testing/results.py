@@ -77,7 +77,7 @@ class Result(Committed):
             claim: What ``derive`` returned.
 
         Raises:
-            InvalidSetting: This run didn't store it.
+            InvalidSetting: The data wasn't stored during this run.
         """
         return content_of(claim, self._objects)
 

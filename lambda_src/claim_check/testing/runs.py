@@ -183,7 +183,10 @@ def run_batch(
 
 
 def _with_content(events: Iterator[Event]) -> Iterator[Event]:
-    """Read each payload from an iterator of events at the same point as ``publish_batch`` would."""
+    """Yield copies of the events with their payloads read into memory.
+
+    The iterator is consumed, and each payload is opened, in the same order as in ``publish_batch``.
+    """
     with ExitStack() as cleanup:
         while window := next_window(events, cleanup, max_bytes=DEFAULT_MAX_PAYLOAD_BYTES):
             for event, payload in window:
@@ -274,7 +277,10 @@ def tables_of(dynamodb: DynamoDBClient | None) -> TablesOfClient | None:
 def inbox_table(
     database: str | None, writes: list[TableWrite], tables: TablesOfClient | None = None
 ) -> Iterator[InboxTable]:
-    """Yield an inbox in ``database`` or, if that's None, an in-memory one that commits to ``writes`` and ``tables``."""
+    """Yield a PostgreSQL inbox in ``database``, or an in-memory inbox if ``database`` is None.
+
+    The in-memory inbox commits a handler's writes to ``writes`` and ``tables``.
+    """
     if database is None:
         yield InMemoryInbox(applied=writes) if tables is None else tables.inbox(writes)
         return

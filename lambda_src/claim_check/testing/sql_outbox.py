@@ -22,7 +22,10 @@ def connect(url: str) -> Connection:
 
 
 class DatabaseOfTest(OwnDatabase):
-    """A database that doesn't pool connections, because an open one would stop a test framework from dropping it."""
+    """A test database that doesn't pool its connections.
+
+    An open connection would stop a test framework from dropping the database.
+    """
 
     def __init__(self, url: str) -> None:
         """Connect to the database and create the library's tables."""
@@ -34,5 +37,5 @@ class DatabaseOfTest(OwnDatabase):
         connection.close()
 
     def staged(self, key_prefix: str) -> list[Envelope]:
-        """Return the envelopes committed by the outbox whose row keys start with ``key_prefix``."""
+        """Return the committed envelopes of one outbox, which is identified by the ``key_prefix`` of its rows."""
         return [decode(body) for (body,) in self.execute(_BODIES, [key_prefix])]

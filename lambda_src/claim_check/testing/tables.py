@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 
 
 class TablesOfClient(DynamoDbItems):
-    """A test's own DynamoDB tables, accessed through the client that it passed in."""
+    """A test's own DynamoDB tables, accessed through the client that the test passed in."""
 
     def __init__(self, client: DynamoDBClient) -> None:
         if not hasattr(client, "transact_write_items") or _converts_values(client):
@@ -61,7 +61,10 @@ class TablesOfClient(DynamoDbItems):
 
 
 def _converts_values(client: DynamoDBClient) -> bool:
-    """Return whether the client belongs to a boto3 resource, which would serialize our values a second time."""
+    """Return whether the client belongs to a boto3 resource.
+
+    Such a client would serialize attribute values that are already in DynamoDB's format.
+    """
     emitter = getattr(client.meta.events, "_emitter", None)
     return "dynamodb-attr-value-input" in getattr(emitter, "_unique_id_handlers", ())
 

@@ -43,8 +43,8 @@ class _PrintedErrors(Silent):
     """Telemetry that prints each distinct error once to standard error, which pytest shows if the test fails.
 
     Attributes:
-        incomplete_commits: Log messages about writes that were left out of a commit. They don't fail the attempt, so
-            they're reported as warnings.
+        incomplete_commits: Log messages about writes that were left out of a commit. Such writes don't fail the
+            attempt, so the messages are reported as warnings.
     """
 
     def __init__(self) -> None:
@@ -142,7 +142,10 @@ class Simulation:
 
 
 def with_attributes(handler: Callable[..., Any], attributes: Mapping[str, Any]) -> Callable[..., Any]:
-    """Wrap a handler to give its messages attributes that `Event` doesn't allow, such as a CloudEvent's."""
+    """Wrap a handler so that its messages have ``attributes``.
+
+    The attributes can be ones that `Event` doesn't allow, such as those of a CloudEvent.
+    """
     call = synchronous(handler)
 
     @wraps(call)

@@ -1,9 +1,9 @@
 """The HTTP API for direct uploads. It takes API Gateway requests (payload format 2.0), and responds with JSON.
 
 ``POST /uploads`` grants an upload and ``POST /events`` confirms it. Both take the same *declaration* of the event and
-its file. Errors are returned as ``application/problem+json`` (RFC 9457), with the field, what is allowed, and a fix.
-Responses and logs contain neither payloads nor object keys. The exception is the presigned URL in a grant, so that
-response must not be cached.
+its file. Errors are returned as ``application/problem+json`` (RFC 9457), and state the invalid field, the allowed
+values, and a fix. Responses and logs never contain payloads or object keys, except for the key in a grant's presigned
+URL. A response with a grant must therefore not be cached.
 """
 
 from __future__ import annotations
@@ -68,7 +68,11 @@ class UploadApi:
         runtime: Runtime = Runtime(),
         tenant_claim: str | None = None,
     ) -> None:
-        """Create the API. ``tenant_claim`` names the JWT claim or Lambda authorizer context key with the tenant."""
+        """Create the API.
+
+        ``tenant_claim`` names the JWT claim, or the key in a Lambda authorizer's context, that holds the caller's
+        tenant.
+        """
         self._uploads = uploads
         self._telemetry = runtime.telemetry
         self._tenant_claim = tenant_claim

@@ -1,13 +1,15 @@
 """Grants and confirms direct uploads, so that large files go straight to S3 without passing through an API or Lambda.
 
 A client *declares* an event and its payload, and gets a *grant*: a presigned PUT that S3 accepts only once, for exactly
-that content, under the event's own key. It uploads the file, and then *confirms* with the same declaration. Only then
-is the event published.
+that content, under the event's own key. The client uploads the file, and then *confirms* with the same declaration.
+Only then is the event published.
 
 Uploads are tagged ``state=unconfirmed``, and a separate lifecycle rule deletes objects with that tag. Confirming
-verifies the object, removes the tag, and then publishes the claim. If that's interrupted, the object expires like any
-other payload, unless the client confirms again. In the opposite order, a published claim could point to an object that
-the lifecycle rule deletes. For the same reason, an upload can't be confirmed shortly before that rule applies.
+verifies the object, removes the tag, and then publishes the claim. If confirming is interrupted after the tag is
+removed, the object expires like any other payload, unless the client confirms again.
+
+If the claim were published before the tag was removed, the claim could point to an object that the lifecycle rule
+deletes. For the same reason, an upload can't be confirmed shortly before the rule is due to delete it.
 """
 
 from __future__ import annotations
@@ -74,7 +76,10 @@ class Declaration:
     content_length: int
 
     def object_keys(self, idempotency_key: str | None = None) -> Iterator[str]:
-        """Yield the upload's possible object keys, in order of use. ``idempotency_key`` defaults to the event's."""
+        """Yield the S3 keys that the upload could be stored under, in the order in which they're tried.
+
+        ``idempotency_key`` defaults to the event's idempotency key.
+        """
         for generation in range(MAX_GENERATIONS):
             yield object_keys.object_key(
                 tenant_id=self.event.tenant_id,
@@ -151,7 +156,10 @@ class Uploads:
         runtime: Runtime = Runtime(),
         quota: Callable[[str], bool] | None = None,
     ) -> None:
-        """Assemble the service from its parts. ``quota`` counts a tenant's request, and says if it's allowed."""
+        """Assemble the service from its parts.
+
+        ``quota`` is a function that counts a tenant's request, and returns whether the request is allowed.
+        """
         self._store = store
         self._producer = producer
         self._settings = settings
@@ -159,7 +167,7 @@ class Uploads:
         self._quota = quota
 
     def grant(self, document: object, *, tenant_id: str | None = None) -> Grant:
-        """Grant an upload. This is safe to repeat: the key stays the same until its object is too old to confirm.
+        """Grant an upload. Repeating the call gives the same S3 key, until the object there is too old to confirm.
 
         Args:
             document: The client's declaration.
@@ -263,7 +271,11 @@ class Uploads:
         return self._with_stored_identity(declared)
 
     def _with_stored_identity(self, declared: Declaration) -> Declaration:
-        """Keep the unprefixed idempotency key of an upload that began under 0.1, so that a repeat is a duplicate."""
+        """Return the declaration with the idempotency key that its upload began with.
+
+        Version 0.1 didn't add `IDENTITY_PREFIX` to the key. An upload that began under 0.1 keeps its unprefixed key, so
+        that consumers recognize a repeated confirmation as a duplicate.
+        """
         former_key = str(declared.event.idempotency_key).removeprefix(IDENTITY_PREFIX)
         former = dict(self._direct_uploads(declared, former_key))
         if former_key.startswith(IDENTITY_PREFIX):  # unprefixed, this key could belong to another upload
@@ -277,7 +289,10 @@ class Uploads:
         return replace(declared, event=replace(declared.event, idempotency_key=former_key))
 
     def _direct_uploads(self, declared: Declaration, idempotency_key: str | None) -> Iterator[tuple[str, StoredObject]]:
-        """Yield the key and metadata of each direct upload under an idempotency key, skipping producers' objects."""
+        """Yield the S3 key and metadata of each direct upload that has this idempotency key.
+
+        Objects that a producer wrote are skipped.
+        """
         missing = 0
         for key in declared.object_keys(idempotency_key):
             stored = self._store.head(bucket=self._settings.bucket, key=key)

@@ -1,12 +1,12 @@
 """An endpoint's circuit breaker, which decides which delivery may be sent and how long the others wait.
 
-While the breaker is open, deliveries take turns. The next turn goes to the delivery with the fewest attempts, and then
-to the newest. Otherwise, events that always fail would take every turn, and an endpoint that accepts all other events
-would stay paused.
+While the breaker is open, deliveries take turns. The next turn goes to the delivery with the fewest attempts, and the
+newest delivery wins a tie. Otherwise, events that always fail would take every turn, and an endpoint that accepts all
+other events would stay paused.
 
-An open breaker lets first attempts through. Five failures could mean that the endpoint is down, or only that it fails
-on those five events. One new event shows which. This doesn't apply after a timeout, which ties up a function, or after
-a 429 response.
+An open breaker still lets each delivery's first attempt through. Five failures could mean that the endpoint is down, or
+only that it fails on those five events, and sending a new event tells the two cases apart. First attempts do wait their
+turn after a 429 response, and after a timeout, because a request that hangs ties up a Lambda invocation.
 """
 
 from __future__ import annotations
@@ -98,7 +98,10 @@ class Breaker:
 
 
 def _needs_turn(endpoint: Endpoint, attempt: int) -> bool:
-    """Return whether an attempt must wait its turn. First attempts usually don't, as only some events may fail."""
+    """Return whether an attempt must wait its turn.
+
+    A first attempt usually doesn't wait, because the endpoint may be failing only on certain events.
+    """
     if _may_hang(endpoint):
         return True
     asks_for_less = endpoint.last_answer == str(HTTPStatus.TOO_MANY_REQUESTS.value)
@@ -106,5 +109,8 @@ def _needs_turn(endpoint: Endpoint, attempt: int) -> bool:
 
 
 def _may_hang(endpoint: Endpoint) -> bool:
-    """Return whether the endpoint is untried or last timed out. One that never responds would tie up every function."""
+    """Return whether the endpoint has never been tried, or its last request timed out.
+
+    Concurrent requests to an endpoint that never responds would tie up every Lambda invocation.
+    """
     return endpoint.last_answer in {None, TIMEOUT}

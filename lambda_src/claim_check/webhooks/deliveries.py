@@ -1,11 +1,11 @@
-"""Builds and reads deliveries, the messages that each take an event to one endpoint.
+"""Builds and reads deliveries. A delivery is a message that takes one event to one endpoint.
 
-A delivery has its event's fields, with `ENDPOINT` and `STORED` added to ``domainRef``. If the event uses those names
-itself, they're escaped until the request is made.
+A delivery has its event's fields, with the keys `ENDPOINT` and `STORED` added to ``domainRef``. If the event already
+uses those keys, the event's own keys are escaped until the HTTP request is made.
 
-A delivery is also marked in its ID. If a name in ``domainRef`` were enough, any publisher could choose an endpoint. A
-new envelope field wouldn't work either, because earlier releases would ignore it and send the message to every
-endpoint.
+A delivery is also recognizable by its message ID. If a key in ``domainRef`` were enough to mark a delivery, any
+publisher could choose an endpoint. A new envelope field wouldn't work either, because earlier releases would ignore the
+field and send the message to every endpoint.
 """
 
 from __future__ import annotations
@@ -54,7 +54,11 @@ def delivery_id(idempotency_key: str, endpoint_id: str) -> str:
 
 
 def webhook_id(delivery: str, endpoint: Endpoint) -> str:
-    """Return the ID by which a receiver discards duplicates. Tenants can share both a receiver and an event ID."""
+    """Return the ``webhook-id`` header's value, which a receiver uses to discard duplicates.
+
+    The value depends on the tenant if ``endpoint.tenant_in_id`` is set, because two tenants can send events with the
+    same ID to the same receiver.
+    """
     if endpoint.tenant_in_id:
         return hashlib.sha256(f"{endpoint.key}#{delivery}".encode()).hexdigest()
     return delivery

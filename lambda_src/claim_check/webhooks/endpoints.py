@@ -39,11 +39,13 @@ def _check_url(url: str) -> None:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Endpoint:
-    """An HTTPS endpoint of the tenant `key`. It receives the events in `event_types`, or all events if that's empty.
+    """A tenant's HTTPS endpoint.
 
     Attributes:
+        key: The tenant's ID.
+        event_types: The event types that the endpoint receives. If empty, it receives all events.
         tenant_in_id: Whether the ``webhook-id`` header depends on the tenant. The table sets this when the endpoint is
-            added. It's false for endpoints from before 0.7.
+            added. It's false for endpoints that were added before version 0.7.
         failures: The number of consecutive failures.
         open_until: When the next delivery may be sent, in epoch seconds, while deliveries are sent one at a time.
         next_rank: The rank of the delivery that has reserved the next turn. A lower rank takes precedence.
@@ -93,7 +95,10 @@ class HistoryEntry:
 
 
 class EndpointTable(Protocol):
-    """The shared table of endpoints. Writes never recreate a removed endpoint, and raise `Unavailable` on failure."""
+    """The shared table of endpoints.
+
+    A write never recreates an endpoint that was removed. A write that fails raises `Unavailable`.
+    """
 
     def of(self, tenant_id: str) -> Sequence[Endpoint]:
         """Return all of a tenant's endpoints."""
@@ -102,10 +107,16 @@ class EndpointTable(Protocol):
         """Return an endpoint, or None if it has been removed."""
 
     def take_turn(self, endpoint: Endpoint, *, until: float) -> bool:
-        """Set ``open_until`` and clear the reservation. Return False if ``open_until`` changed after it was read."""
+        """Take the endpoint's next turn to send, by setting ``open_until`` and clearing ``next_rank``.
+
+        Return False if ``open_until`` has changed since ``endpoint`` was read.
+        """
 
     def reserve_turn(self, endpoint: Endpoint, rank: str) -> None:
-        """Set ``next_rank``, unless a lower one is set or the endpoint has no failures."""
+        """Reserve the endpoint's next turn to send, by setting ``next_rank``.
+
+        Do nothing if a lower rank has already reserved the turn, or if the endpoint has no failures.
+        """
 
     def mark_slow(self, endpoint: Endpoint) -> None:
         """Record a timeout as the endpoint's last response."""
@@ -114,7 +125,7 @@ class EndpointTable(Protocol):
         """Count a failure, and set ``open_until`` unless it's None."""
 
     def record_success(self, endpoint: Endpoint, answer: str, *, now: float) -> None:
-        """Reset the failure count, and clear the reservation."""
+        """Reset the endpoint's failure count, and clear ``next_rank``."""
 
     def add_history(self, endpoint: Endpoint, delivery_id: str, entry: HistoryEntry, *, expires_at: int) -> None:
         """Add an entry to a delivery's history, which may be deleted at ``expires_at`` (epoch seconds)."""

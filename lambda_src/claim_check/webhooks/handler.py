@@ -62,11 +62,13 @@ class Webhooks:
         endpoints: The table of endpoints.
         producer: Publishes deliveries to this handler's own queue.
         bucket: The only bucket whose payloads may be linked to.
-        secrets: Returns the master secrets, separated by spaces, from which `signing_secrets` derives each endpoint's.
-        link_to: Returns a short-lived link to a payload. The download gives any compression in ``Content-Encoding``.
+        secrets: Returns the master secrets, separated by spaces. `signing_secrets` derives each endpoint's own secrets
+            from the master secrets.
+        link_to: Returns a short-lived URL for downloading a payload. If the payload is compressed, the download has a
+            ``Content-Encoding`` header.
         runtime: Provides the clock.
-        delays: The seconds to wait before each retry. Retries end when their sum has elapsed, except that the default
-            delays allow a day, to wait for a paused endpoint.
+        delays: The seconds to wait before each retry. Retries stop once the sum of the delays has elapsed. With the
+            default delays, retries can continue for a day, so that a paused endpoint has time to recover.
         allow_private: Whether endpoints can have private IP addresses.
     """
 
@@ -126,7 +128,10 @@ class Webhooks:
         raise ScheduledFailure(text, seconds=delay, cutoff=self.runtime.now() - self._schedule_seconds)
 
     def _send(self, message: Message, delivery: WebhookMessage, endpoint: Endpoint) -> Answer:
-        """Send the request if the breaker allows it. Steps that can fail locally come first, so no turn is wasted."""
+        """Send a delivery's HTTP request, if the circuit breaker allows it.
+
+        Steps that can fail locally run before the breaker is asked, so that a failure doesn't waste a turn to send.
+        """
         body = self._body(message, delivery)
         secrets = self.secrets()
         if message.remaining_seconds() < TIMEOUT_SECONDS + _RECORDING_SECONDS:
@@ -191,7 +196,10 @@ class Webhooks:
 
 
 def _dispatch_error(error: Exception) -> Exception:
-    """Convert `InvalidEvent` to a permanent error. It means that the delivery is too large, which a retry can't fix."""
+    """Convert `InvalidEvent` to a permanent error, and return any other error unchanged.
+
+    Here, `InvalidEvent` means that the delivery is too large, which a retry can't fix.
+    """
     if isinstance(error, InvalidEvent):
         return InvalidEnvelope(
             f"domainRef: the message for an endpoint is too large. Allowed: {error.limit}. "
@@ -202,7 +210,10 @@ def _dispatch_error(error: Exception) -> Exception:
 
 @contextmanager
 def _logging_failures() -> Iterator[None]:
-    """Log and suppress `Unavailable`, because once a request has started, only its response decides the result."""
+    """Log and suppress `Unavailable` errors from recording an endpoint's response.
+
+    Once a request has started, only the endpoint's response decides whether the delivery succeeded.
+    """
     try:
         yield
     except Unavailable as error:

@@ -72,7 +72,9 @@ class Answer:
 def post(
     url: str, body: bytes, headers: Mapping[str, str], *, allow_private: bool, now: float, on_slow: Callable[[], object]
 ) -> Answer:
-    """POST a body, and return the response or the endpoint's failure. Calls ``on_slow`` after `SLOW_SECONDS`.
+    """POST a body, and return the endpoint's response or the reason that there was none.
+
+    ``on_slow`` is called if the request takes longer than `SLOW_SECONDS`.
 
     Raises:
         Unavailable: This process has no thread, socket, or memory for the request.
@@ -170,7 +172,11 @@ class _Connection(HTTPSConnection):
         return self._owner.connect()
 
     def putrequest(self, method: str, url: str, *arguments: Any, **options: Any) -> None:  # noqa: ARG002 - urllib3 defines the signature
-        """Substitute the real path and query. They can contain a token, which the pool would log and re-encode."""
+        """Send the request line with the real path and query in place of ``url``.
+
+        The path and query can contain a token, so they're hidden from urllib3's pool, which would log and re-encode
+        them.
+        """
         super().putrequest(method, self._owner.target, *arguments, **options)
 
     def request(self, *arguments: Any, **options: Any) -> None:
@@ -185,7 +191,10 @@ class _Pool(HTTPSConnectionPool):
 
 @cache
 def _tls(*, for_address: bool) -> ssl.SSLContext:
-    """Return a TLS context that trusts the system's certificates or ``SSL_CERT_FILE``, which are slow to load."""
+    """Return a TLS context that trusts the system's certificates, or those in ``SSL_CERT_FILE``.
+
+    The context is cached, because certificates are slow to load.
+    """
     context = ssl.create_default_context()
     context.check_hostname = not for_address  # urllib3 checks IP addresses itself; 1.26 doesn't pass them to TLS
     return context

@@ -1,6 +1,6 @@
 """Decides how many messages a worker prefetches, and how many polls it runs at once.
 
-Both adapt to recent throughput, so neither needs a setting.
+Both numbers adapt to recent throughput, so there are no settings for them.
 
 A prefetched message is hidden from other workers, and handing it back uses up one of its receives. A worker therefore
 prefetches only while a standard queue has a backlog, and never more messages than it processed in the last half second.
@@ -54,7 +54,7 @@ class Demand:
         return min(self.pollers, 1 + self._backlog)
 
     def prefetch(self) -> int:
-        """Return how many messages may be requested beyond the free threads: either none, or at least a full batch."""
+        """Return how many messages to request in addition to one per free thread: 0, or at least a full batch."""
         now = self._monotonic()
         while self._processed_at and now - self._processed_at[0] > PACE_SECONDS:
             self._processed_at.popleft()
@@ -72,7 +72,11 @@ class Demand:
             self._backlog = 0
 
     def processed(self) -> None:
-        """Record an acknowledged message. Retries don't count, as prefetching would use up their receives faster."""
+        """Record that a message was acknowledged.
+
+        Messages that will be retried don't count toward throughput, because prefetching them would use up their allowed
+        receives faster.
+        """
         self._processed_at.append(self._monotonic())
 
     def pause_prefetch(self) -> None:

@@ -40,7 +40,7 @@ class Heartbeat:
     """
 
     def __init__(self, queue: MessageQueue, *, queue_url: str, seconds: int, runtime: Runtime) -> None:
-        """Create a heartbeat that sets visibility timeouts and leases to end ``seconds`` after each beat."""
+        """Create a heartbeat. Each beat extends visibility timeouts and leases until ``seconds`` from then."""
         self._queue = queue
         self._queue_url = queue_url
         self.received_seconds = min(seconds, RECEIVED_SECONDS)
@@ -70,7 +70,10 @@ class Heartbeat:
             self._changing.release()
 
     def beat(self) -> None:
-        """Extend the messages that are due. Leases come first, so a message whose lease was lost isn't kept hidden."""
+        """Extend the lease and then the visibility timeout of each message that is due for a heartbeat.
+
+        The lease is extended first, so that a message whose lease was lost isn't kept hidden.
+        """
         now = self._runtime.monotonic()
         due = [record for record in self._beating() if record.beats_at <= now]
         for record in due:
@@ -91,7 +94,7 @@ class Heartbeat:
             return [record for record in self._records.values() if record.deadline.remaining() > 0]
 
     def _keep_lease(self, record: Record) -> bool:
-        """Extend a message's lease. If the lease was lost or has expired, close the deadline and return False."""
+        """Extend a message's lease. If the lease was lost or has expired, abandon the message and return False."""
         lease = record.lease
         if lease is None:
             return True

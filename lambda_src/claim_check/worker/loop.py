@@ -95,8 +95,8 @@ class Worker:
             runtime: Provides the clock, jitter, IDs, logs, and metrics.
             concurrency: How many events (on a standard queue) or message groups (on a FIFO queue) to process at once.
             visibility_seconds: How long a message stays hidden and leased after its worker dies, from 2 to 3600. A
-                heartbeat extends both three times per period. The initial receive hides a message for at most 20
-                seconds.
+                heartbeat extends the visibility timeout and the lease three times in each such period. The initial
+                receive hides a message for at most 20 seconds.
             time_limit_seconds: How long a handler may run. The default is also the maximum: the 12 hours that SQS
                 allows after a receive, minus twice ``visibility_seconds``.
             grace_seconds: How long running handlers get to finish after a stop request. Set the container's stop
@@ -202,7 +202,8 @@ class Worker:
         """Block until `stop` is called or a thread fails, and return that thread's error, if any.
 
         This waits in short steps, because on Windows a signal handler can't run while the main thread is blocked.
-        Between steps it releases stale prefetched messages. The heartbeat can't do that, since a slow inbox delays it.
+        Between steps, it releases prefetched messages that have waited too long. The heartbeat thread can't be relied
+        on to release them, because a slow inbox delays that thread.
         """
         while True:
             try:
@@ -263,7 +264,7 @@ class Worker:
             self._settle(records, Outcome(Metric.DEFERRED, hide_seconds=seconds))
 
     def _report_long_messages(self) -> None:
-        """Log a periodic warning for each long-running handler, since a hung one can't be told from a busy one."""
+        """Log a periodic warning for each long-running handler, because a hung handler looks just like a busy one."""
         now = self._runtime.monotonic()
         for record in self._schedule.at_work():
             if record.reports_at <= now:
@@ -373,7 +374,10 @@ class Worker:
         _join(updaters, time.monotonic() + SETTLE_SECONDS)
 
     def _release(self, record: Record) -> None:
-        """Release the lease and message of a handler that hasn't returned, so that it can no longer commit."""
+        """Give up a message whose handler is still running, so that the handler can no longer commit.
+
+        This releases the message's lease, and returns the message to the queue.
+        """
         try:
             if record.lease is not None and record.lease.give_back(WorkerStopped()):
                 self._settle([record], Outcome(Metric.PROCESSED, acknowledged=True))

@@ -3,9 +3,9 @@
 A new migration may only add tables, indexes, and columns that are nullable or have a default, because the previous
 release keeps using the tables during a deployment. Each file must be idempotent, and must run inside a transaction.
 
-Put indexes on existing tables in a ``DO`` block in a separate file, as in ``0002.sql``. `migrate` builds them without
-blocking writes before it applies the file. Aurora DSQL doesn't get these indexes, so the library must work without
-them.
+To add an index to an existing table, put it in a ``DO`` block in a separate file, as in ``0002.sql``. Before applying
+that file, `migrate` builds the index without blocking writes. Aurora DSQL doesn't get these indexes, so the library
+must work without them.
 """
 
 from __future__ import annotations
@@ -45,8 +45,8 @@ def migrate(database: Database, *, seconds: float = math.inf) -> int:
     """Apply any pending migrations, and return the schema version.
 
     It's safe to run in several processes at once. Each version is applied atomically, except in Aurora DSQL, where the
-    next call finishes an interrupted one. Indexes are built without blocking writes. A build waits for the database's
-    open transactions, and is abandoned after ``seconds``.
+    next call finishes a partly applied version. Indexes are built without blocking writes. An index build waits for the
+    database's open transactions, and is abandoned after ``seconds``.
 
     Raises:
         Unavailable: The server didn't respond, or an index wasn't built in time.
@@ -70,7 +70,9 @@ def migrate(database: Database, *, seconds: float = math.inf) -> int:
 
 
 def is_pending(database: Database) -> bool:
-    """Return whether any migration is pending. If the user can't read the version, only the indexes are checked.
+    """Return whether any migration is pending.
+
+    If the database user isn't allowed to read the schema version, this checks only for missing indexes.
 
     Raises:
         Unavailable: The server didn't respond.
@@ -90,7 +92,7 @@ def is_pending(database: Database) -> bool:
 
 
 def migrate_when_available(database: Database, runtime: Runtime, *, seconds: float) -> int:
-    """Retry `migrate` until the server responds, which takes a while if it's new or paused.
+    """Retry `migrate` until the server responds. A new or paused server can take a while to start.
 
     The last attempt starts early enough to report its error within ``seconds``. The connections are closed afterward.
     """
