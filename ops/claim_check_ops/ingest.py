@@ -55,8 +55,8 @@ def reconcile(
 ) -> None:
     """Find new, changed, and deleted objects that the ledger has missed.
 
-    With --queue, the command sends an event for each difference to the ingest's queue, and the ingest checks it again
-    before applying it. Objects that appear to be deleted are checked twice, a minute apart.
+    With --queue, the command sends an event for each difference to the ingest's queue. The ingest checks each
+    difference again before applying it. Objects that appear to be deleted are checked twice, a minute apart.
 
     Exits with 0 if the whole bucket was compared, 1 on an AWS error or if another comparison is running, and 2 on a
     usage error.

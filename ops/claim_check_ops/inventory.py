@@ -104,7 +104,7 @@ class Inventory:
         return aws.event_source_mappings(aws.client("lambda"))
 
     def workers(self, stack: str | None = None) -> list[Deployment]:
-        """Return the workers of one stack or of all stacks. A pipeline counts if no Lambda function consumes its queue.
+        """Return the workers of one stack or of all stacks. A worker is a consumer that runs outside Lambda.
 
         Raises:
             WorkersUnknown: The stacks can't be read.
@@ -153,7 +153,7 @@ class Inventory:
         return list(filter(None, map(_variables_in, values)))
 
     def report_left_out(self, explanation: str) -> None:
-        """Warn the user that the command is continuing without some deployments."""
+        """Print a warning that explains which deployments the command is leaving out."""
         terminal.echo(explanation, err=True)
 
     def _named_function(self, name: str) -> Deployment:
@@ -164,7 +164,7 @@ class Inventory:
         return self._named_functions[name]
 
     def _possible_workers(self, stack: str | None) -> Sequence[Deployment]:
-        """Return the consumers that stack outputs describe, even if a Lambda function consumes the same queue."""
+        """Return every worker in the stack outputs, even if a Lambda function consumes the worker's queue."""
         if stack not in self._worker_outputs:
             request = {} if stack is None else {"StackName": stack}
             try:
@@ -196,7 +196,7 @@ _current: Final[ContextVar[Inventory | None]] = ContextVar("inventory", default=
 
 @contextmanager
 def new_inventory() -> Iterator[None]:
-    """Create a fresh inventory for one command or refresh. `current_inventory` returns it inside the block."""
+    """Create a fresh inventory for one command or refresh, and make it the `current_inventory` inside the block."""
     token = _current.set(Inventory())
     try:
         yield
@@ -205,7 +205,10 @@ def new_inventory() -> Iterator[None]:
 
 
 def current_inventory() -> Inventory:
-    """Return the inventory of the current command or refresh, or a new, unshared one if there is none."""
+    """Return the inventory of the current command or refresh.
+
+    Outside a `new_inventory` block, return a new, unshared inventory.
+    """
     return _current.get() or Inventory()
 
 
@@ -219,7 +222,10 @@ def _function(configuration: Mapping[str, Any]) -> Deployment:
 
 
 def _workers_in(stack: Mapping[str, Any]) -> Iterator[Deployment]:
-    """Yield a stack's workers. A pipeline with no Lambda function exports its worker's variables as a stack output."""
+    """Yield the workers that a stack's outputs describe.
+
+    A pipeline that has no Lambda function exports the environment variables for its worker as a stack output.
+    """
     for output in stack.get("Outputs", ()):
         if WORKER_OUTPUT in output["OutputKey"] and (variables := _variables_in(output["OutputValue"])):
             service = variables.get(ConsumerSettings.variable("service"), "")
@@ -233,7 +239,10 @@ def _workers_in(stack: Mapping[str, Any]) -> Iterator[Deployment]:
 
 
 def _variables_in(text: str) -> dict[str, str] | None:
-    """Parse a stack output as a JSON object. Return None if it isn't one, as another app may use the same name."""
+    """Parse a stack output as a JSON object of variables, or return None if the output isn't a JSON object.
+
+    An unrelated app may have an output with the same name.
+    """
     with suppress(ValueError):
         if isinstance(document := json.loads(text), dict):
             return {name: str(value) for name, value in document.items()}

@@ -66,7 +66,10 @@ class CheckedNames(TyperGroup):
 
 
 class SharedNames(TyperGroup):
-    """A command group that adds ``--pipeline`` as an alias of ``--consumer``, since the two share a name."""
+    """A command group that adds ``--pipeline`` as an alias of ``--consumer``.
+
+    A pipeline has the same name as its consumer.
+    """
 
     def __init__(self, **settings: Any) -> None:
         super().__init__(**settings)
@@ -95,7 +98,10 @@ def parse_duration(text: str) -> float:
 
 
 def parse_seconds(text: str | float) -> float:
-    """Parse a duration, treating a bare number as seconds. Accepts floats, because typer passes defaults through."""
+    """Parse a duration into seconds, treating a bare number as seconds.
+
+    A float is accepted too, because typer also calls the parser with the option's default value.
+    """
     try:
         seconds = float(text)
     except ValueError:

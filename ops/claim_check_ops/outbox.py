@@ -63,7 +63,7 @@ def list_rows(
     function: Function = None,
     as_json: AsJson = False,
 ) -> None:
-    """List messages that were not sent. A list of failed messages also counts those that are still being retried.
+    """List messages that were not sent. When listing failed messages, also print how many are still being retried.
 
     Exits with 0 on success, and 2 on a usage or AWS error.
     """
@@ -98,9 +98,10 @@ def retry(
 ) -> None:
     """Send failed messages again, and end the backoff of pending ones. The next sweep sends them.
 
-    FIFO groups keep their order. A message that is older than `before_send` is sent too, along with those that waited
-    behind it, as long as its retention covers one pass through the queues: about 20 days by default. Messages that are
-    older than that, or whose payload no longer exists, are not sent.
+    FIFO groups keep their order. A message that has waited longer than the outbox's `before_send` limit is sent too,
+    along with the messages that waited behind it. However, enough of its retention must remain for one pass through the
+    queues, which by default is true for about 20 days. Older messages, and messages whose payload no longer exists, are
+    not sent.
 
     Exits with 0 if all will be sent, 1 if some will not, and 2 on a usage or AWS error.
     """
@@ -131,7 +132,7 @@ def relay(
         Path | None, typer.Option(help="File that the relay touches. If it is older than 90 seconds, restart it.")
     ] = None,
 ) -> None:
-    """Send committed messages until SIGTERM or SIGINT. Several relays share the work.
+    """Send committed messages until SIGTERM or SIGINT. If you run several relays, they share the work.
 
     The settings come from the environment variables of the relay's Lambda function. Logs and metrics are printed as
     JSON lines. Messages in PostgreSQL are sent immediately, and messages in DynamoDB within about a second.

@@ -35,9 +35,9 @@ A worker needs at most five seconds, unless it's still importing its handler.
 
 @contextlib.contextmanager
 def health(path: Path | None) -> Iterator[Callable[[], None] | None]:
-    """Yield a function that touches the health file, or None without a path.
+    """Yield a function that touches the health file. If ``path`` is None, yield None instead.
 
-    The file doesn't exist until the first call, and is deleted when the block ends.
+    The file doesn't exist until the function is first called, and is deleted when the block ends.
     """
     if path is None:
         yield None

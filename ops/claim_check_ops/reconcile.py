@@ -1,4 +1,4 @@
-"""The ``claim-check reconcile`` command, which reports payloads without a row, and rows without their payload."""
+"""The ``claim-check reconcile`` command, which reports orphaned payloads and events whose payload is missing."""
 
 from __future__ import annotations
 
@@ -161,7 +161,10 @@ def _unreceived_document(payload: UnreceivedPayload) -> dict[str, object]:
 def _split_by_age(
     payloads: Sequence[UnreceivedPayload], settings: ReconcilerSettings
 ) -> tuple[list[UnreceivedPayload], list[UnreceivedPayload]]:
-    """Split payloads into recent ones, which would still have a row if they had been processed, and older ones."""
+    """Split payloads into a list of recent payloads and a list of older payloads.
+
+    A payload is recent if its row could not have expired yet, so a missing row means that it wasn't processed.
+    """
     if not payloads:
         return [], []
     remembered_since = Runtime().now() - _shortest_retention(settings)

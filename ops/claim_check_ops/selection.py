@@ -32,8 +32,9 @@ class Selection:
     """A set of filters, all of which must match. An empty filter matches everything, and names must match exactly.
 
     Attributes:
-        consumers: The consumers or outbox destinations whose names begin the row keys. This filter doesn't apply to
-            dead-lettered messages, whose consumer is determined by the queue that they came from.
+        consumers: The names of consumers or outbox destinations, which are matched against the start of each row's key.
+            This filter doesn't apply to dead-lettered messages, whose consumer is determined by the queue that they
+            came from.
         ids: Event IDs, idempotency keys, or SQS message IDs. The first two are unique only within a tenant.
         sqs_ids: The SQS message IDs of messages in a dead-letter queue.
         errors: Phrases to find in the error message. They match whole words, so "line 4" doesn't match "line 42".
@@ -121,7 +122,7 @@ class Selection:
         return bool(self.ids) and not self.tenants
 
     def refuse_ambiguous(self, events: Iterable[tuple[str, Collection[str]]]) -> None:
-        """Check that each ID matches only one tenant, given the tenant and the IDs of each selected event.
+        """Check that no selected ID matches events of several tenants. ``events`` holds each event's tenant and IDs.
 
         Raises:
             InvalidSetting: No tenant was given, and an ID matches events of several tenants.
@@ -142,7 +143,11 @@ class Selection:
         return [identity for identity in dict.fromkeys(self.ids) if identity not in seen]
 
     def without_match(self, others: Counter[tuple[str, str, str]], *, unseen: int = 0) -> InvalidSetting:
-        """Return the error for filters that match no message. It lists the most common kinds that were found."""
+        """Return the error to raise when the filters match no message.
+
+        The error lists the most common combinations of reason, tenant, and event type among the messages that were
+        found.
+        """
         kinds = "; ".join(", ".join(kind) for kind, _ in others.most_common(10))
         more = f" About {unseen:,} more could not be received." if unseen else ""
         if self.ids:

@@ -111,8 +111,8 @@ def send(
     has already committed.
 
     Exits with 0 if every file was published, 1 if any was not, 2 on a usage error (nothing is sent), and 130 if
-    interrupted. With --wait, 0 means that every file completed, 1 also covers files that were dead-lettered, skipped,
-    or erased, and 3 means that an outcome was still unknown when the wait ended.
+    interrupted. With --wait, exits with 0 only if every file was completed, also exits with 1 if a file was
+    dead-lettered, skipped, or erased, and exits with 3 if an outcome was still unknown when the wait ended.
     """
     _check_files(files, for_one={"--id": message_id, "--idempotency-key": idempotency_key})
     with terminal.exit_codes():
@@ -163,7 +163,11 @@ def send(
 
 
 def _is_implied() -> bool:
-    """Return whether the destination is implied: the environment names it, or all functions use one topic or bus."""
+    """Return whether the destination is known without an option.
+
+    That is the case if an environment variable names the destination, or if all deployed functions publish to the same
+    topic or event bus.
+    """
     if ProducerSettings.variable("queue_url") in os.environ:
         return True
     destinations = {function.queue_url for function in current_inventory().functions if function.queue_url}

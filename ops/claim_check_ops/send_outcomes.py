@@ -27,7 +27,12 @@ _POLL_SECONDS = 0.25
 
 @dataclass(frozen=True, slots=True)
 class Awaited:
-    """The consumer that ``--wait`` waits for: its event states, and a check that its function can start."""
+    """The consumer that ``--wait`` waits for.
+
+    Attributes:
+        states: Reads the state of each of the consumer's events.
+        start: Checks that the consumer's Lambda function can start.
+    """
 
     states: EventStates
     start: StartCheck

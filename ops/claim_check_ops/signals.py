@@ -24,7 +24,7 @@ def uninterrupted() -> AbstractContextManager[None]:
 def stopped_by_signals(stop: Callable[[], object]) -> Iterator[None]:
     """Call ``stop`` on the first SIGTERM, Ctrl-C, or Ctrl-Break, and exit at once on the second.
 
-    Neither loses a message, because SQS redelivers the unfinished ones.
+    No message is lost in either case, because SQS redelivers unfinished messages.
     """
     stopping = False
 

@@ -1,7 +1,7 @@
-"""Detects a Lambda function that can't start, so that a command waiting for its messages can say why.
+"""Detects a Lambda function that can't start, so that a waiting command can explain why its messages aren't processed.
 
-Such a function never writes to the inbox, so the check invokes it with an empty batch, which doesn't call the user's
-handler. Without permission to invoke it, the check searches its logs for the same errors.
+Such a function never writes to the inbox, so the check invokes the function with an empty batch, which doesn't call the
+user's handler. Without permission to invoke the function, the check searches the function's logs for startup errors.
 """
 
 from __future__ import annotations
@@ -51,7 +51,10 @@ class CannotStart(Exception):
 
 @contextmanager
 def reading_settings_of(name: str) -> Iterator[None]:
-    """Add a deployment's name to `InvalidSetting` errors, which would otherwise seem to be about the user's shell."""
+    """Add a deployment's name to any `InvalidSetting` error that the block raises.
+
+    Without the name, the error would seem to be about the environment variables in the user's shell.
+    """
     try:
         yield
     except DeploymentNotFound:
@@ -67,7 +70,11 @@ class StartCheck:
     """
 
     def __init__(self, find: Callable[[], Deployment | None]) -> None:
-        """Take a callback that looks up the function when it's first needed, and returns None for a worker."""
+        """Prepare the check.
+
+        ``find`` is called when the Lambda function is first needed. It returns the function, or None if the consumer is
+        a worker.
+        """
         self._find = find
         self._since = time.time()
         self._due: float | None = None
@@ -185,8 +192,8 @@ def _fields(text: str | bytes) -> dict[str, Any]:
 def _is_of_start(error: Mapping[str, Any]) -> bool:
     """Return whether an error from Lambda's Python runtime occurred during startup, before a batch was handled.
 
-    An initialization error has no request ID. The library's entry points raise their startup errors in each invocation
-    instead, so those are recognized by their stack trace.
+    An initialization error has no request ID. However, the library's entry points raise their startup errors during
+    each invocation, so those errors are recognized by their stack trace.
     """
     if "stackTrace" not in error:
         return False

@@ -116,7 +116,10 @@ def operator() -> str:
 
 
 def columns() -> int:
-    """Return the terminal's width. A pipe has no limit unless ``COLUMNS`` is set, as it is under ``watch``."""
+    """Return the terminal's width in columns.
+
+    If the output is a pipe, the width is unlimited unless ``COLUMNS`` is set, as it is under ``watch``.
+    """
     if sys.stdout.isatty() or "COLUMNS" in os.environ:
         return shutil.get_terminal_size().columns
     return _UNLIMITED
@@ -232,7 +235,10 @@ def iso(moment: float) -> str:
 
 
 def format_duration(seconds: float) -> str:
-    """Format a duration in the largest unit that gives at least 2: ``45 s``, ``12 min``, ``9.5 h``, ``3.2 d``."""
+    """Format a duration as, for example, ``45 s``, ``12 min``, ``9.5 h``, or ``3.2 d``.
+
+    The unit is the largest one in which the number is at least 2.
+    """
     for size, unit in _UNITS:
         if seconds >= 2 * size:
             return f"{_three_digits(seconds / size)} {unit}"
@@ -245,7 +251,7 @@ def _three_digits(number: float) -> str:
 
 
 def _row_by_row(wide: Table) -> Iterator[str]:
-    """Yield a table as one ``heading: value`` line per cell. Narrowing the columns instead would split IDs."""
+    """Yield a wide table as one ``heading: value`` line per cell, because narrower columns would split IDs."""
     yield from wrapped(str(wide.title or ""))
     headings = [str(column.header) for column in wide.columns]
     cells_by_column = [map(str, column.cells) for column in wide.columns]

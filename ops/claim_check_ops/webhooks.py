@@ -157,7 +157,10 @@ def _open(
 
 
 def _check_tenant(tenant: str) -> None:
-    """Reject an invalid tenant name, which could otherwise address the table's tombstones and histories."""
+    """Reject an invalid tenant name.
+
+    An invalid name could otherwise match the keys of the table's tombstone and history rows.
+    """
     if not is_name(tenant):
         raise InvalidSetting(f"tenant {tenant!r}: must be 1 to 128 letters, digits and . _ -")
 

@@ -1,4 +1,7 @@
-"""Finds the sender's original object after `claim-check dlq replace`, since people still know the event by it."""
+"""Finds the object that a sender originally uploaded, even after `claim-check dlq replace` has replaced the payload.
+
+People still identify the event by its original object.
+"""
 
 from __future__ import annotations
 
@@ -16,19 +19,22 @@ if TYPE_CHECKING:
 
 
 def object_of_row(row: InboxRow) -> tuple[str | None, str | None]:
-    """Return the bucket and key of a row's original object if it was replaced, and otherwise of its payload."""
+    """Return the bucket and key of a row's payload. For a replaced payload, return those of the original object."""
     copy = copy_in(row)
     return _original(copy.delivery.body if copy else row.message) or (row.payload_bucket, row.payload_key)
 
 
 def object_of_message(message: DeadLetteredMessage) -> tuple[str | None, str | None]:
-    """Return the bucket and key of a message's original object if it was replaced, and otherwise of its payload."""
+    """Return the bucket and key of a message's payload. For a replaced payload, return those of the original object."""
     claim = message.claim
     return _original(message.delivery.body) or ((claim.bucket, claim.key) if claim else (None, None))
 
 
 def address_of(settings: ConsumerSettings, bucket: str | None, key: str | None) -> str | None:
-    """Return an object's ``s3://bucket/key``, or None if this library generated the key, which tells people nothing."""
+    """Return an object's ``s3://bucket/key`` address, for display.
+
+    Return None if this library generated the key, because a generated key means nothing to the reader.
+    """
     if key is None or (key.startswith(PAYLOAD_PREFIX) and location_with(settings, bucket, key) is None):
         return None
     return f"s3://{bucket}/{key}"

@@ -1,6 +1,6 @@
-"""Resends a former inbox's messages after a restore.
+"""After a database restore, resends the messages that are stored in the inbox that was in use before the restore.
 
-No row is reopened, so the live inbox applies each event at most once.
+No completed row is reopened, so the live inbox applies each event at most once.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
 
 class RecoveryPlanner(RerunPlanner):
-    """Decides which messages of a former inbox are sent."""
+    """Decides which messages to resend from the inbox that was in use before a restore."""
 
     def _decide_kept(self, message: DeadLetteredMessage, payload: PayloadCheck) -> Planned:
         if message.row is not None and message.row.state == "COMPLETED":
@@ -40,14 +40,14 @@ class Recovery(Rerun):
         return True
 
     def _prepare_row(self, message: DeadLetteredMessage) -> None:
-        """Repeat a ``dlq replace`` that the restore has undone. Otherwise, the message would be a conflict."""
+        """Repeat a ``dlq replace`` that the restore has undone, so that the message isn't rejected as a conflict."""
         if message.row is not None and message.envelope is not None and _needs_replacement(self._events, message):
             self._events.inbox_changes.record_replaced(message.row)
             self._events.inbox_changes.replace_payload(message.row, message.envelope, exists=True)
 
 
 def copy_records(records: Sequence[InboxRow], live: InboxStore) -> list[InboxRow]:
-    """Copy rows to the live inbox, and return any that weren't copied because their event now has a row there."""
+    """Copy rows to the live inbox, and return the rows that were refused because their event already has a row."""
     with ParallelCalls(PARALLEL) as pool:
         replies = pool.start(partial(live.replace, guard=None), records, wait=True)()
     return [

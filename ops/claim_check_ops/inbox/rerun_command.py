@@ -90,26 +90,27 @@ def rerun(
     With only --id, a skipped or dead-lettered event is processed, even if its message has expired from the
     dead-letter queue. A partial load resumes at its position.
 
-    With --from, a restored database catches up. The command sends the events that the former inbox has completed and
-    the live one hasn't, in the order in which they were completed. It sends a dead-lettered event only if you name it
-    with --id, and leaves out events that either inbox records as erased, skipped, or deleted. Where the live inbox
-    has no row for such an event, --go first copies the former inbox's record, so that a sender's repeat of an erased or
-    skipped event is still a duplicate. An erasure or deletion after the restore may leave no record, so catch up first.
+    Use --from to bring a restored database up to date from the former inbox, which is the inbox that was in use before
+    the restore. The command sends the events that the former inbox has completed and the live inbox hasn't, in the
+    order in which they were completed. It sends a dead-lettered event only if you name the event with --id. It leaves
+    out events that either inbox records as erased, skipped, or deleted. If the live inbox has no row for such an event,
+    --go first copies the row from the former inbox, so that an erased or skipped event is still a duplicate if its
+    sender repeats it. Erasing or deleting an event after the restore may leave no record, so run this command first.
     The former inbox is read in full, and isn't changed.
 
-    One message is sent first, as a test. On a FIFO queue, the messages come after all others of their groups. To
-    continue after an interruption, run the same command again. Without both --id and --tenant, the whole inbox is read.
+    One message is sent first, as a test. On a FIFO queue, each message joins the end of its message group. To continue
+    after an interruption, run the same command again. Unless you pass both --id and --tenant, the whole inbox is read.
 
     By default, you have 21 days from publishing to rerun an event whose payload is in S3. The payload is kept for 39
     days, and has to outlast the message's 4 days in the queue and 14 in the dead-letter queue. For an inline payload,
     you have all 39 days.
 
-    Events whose messages the inbox has not kept are listed with the reason, such as keep_messages=False, or a
-    completed message that has more than 2 KiB or an unverified payload.
+    If the inbox has not kept an event's message, the event is listed with the reason. For example, the pipeline has
+    keep_messages=False, or the completed message was larger than 2 KiB or had an unverified payload.
 
-    If the handler of a completed event stages the same outbox event again in its `tx`, that event isn't sent twice. If
-    its content has changed, it needs a new ID. For an event that the live inbox has never completed, the handler gets
-    `AlreadyStaged` as it would on a first delivery.
+    If the handler of a completed event stages the same outbox event again in its `tx`, the outbox event isn't sent
+    twice. An outbox event whose content has changed needs a new ID. For an event that the live inbox has never
+    completed, the handler gets `AlreadyStaged` as it would on a first delivery.
 
     If an event fails again and blocks its FIFO group, the command prints the `inbox skip` command that frees the
     group. If someone skips or erases an event while the command is waiting, it's reported as `failed: Skipped` or

@@ -63,7 +63,10 @@ def name_not_kept(rows: Sequence[InboxRow], events: KeptMessages) -> list[dict[s
 
 
 def name_unsent(staying: Sequence[Planned | Stayed], events: KeptMessages) -> None:
-    """After a restore, print each event that isn't sent, because no other command would reveal it."""
+    """Print the events that a rerun with ``--from`` can't send, and warn if their FIFO groups lose their order.
+
+    After a restore, no other command would reveal these events.
+    """
     if events.is_former:
         unsent = [(events.row_with(entry.message), entry.text) for entry in staying]
         name_events("cannot be sent:", unsent)
@@ -71,7 +74,10 @@ def name_unsent(staying: Sequence[Planned | Stayed], events: KeptMessages) -> No
 
 
 def _warn_of_gaps(rows: Sequence[InboxRow], unsent: Sequence[InboxRow], settings: ConsumerSettings) -> None:
-    """Warn if an event overtakes an unsent one in its FIFO group. ``rows`` must be in sending order."""
+    """Warn if an event is sent while an earlier event of the same FIFO group stays unsent.
+
+    ``rows`` must be in sending order.
+    """
     if not is_fifo(settings.queue_url):
         return
     keys = {row.key for row in unsent}

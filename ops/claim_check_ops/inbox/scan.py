@@ -1,4 +1,7 @@
-"""A limited scan for completed rows, which aren't indexed. The result is only a hint, so errors are ignored."""
+"""Scans part of the inbox table for completed rows, which aren't indexed.
+
+Callers use the result only as a hint, so errors are ignored.
+"""
 
 from __future__ import annotations
 
@@ -20,7 +23,10 @@ class _LimitReached(Exception):
 
 
 def some_completed_rows(store: InboxStore, consumer: str, *, after: float, max_rows: int) -> list[InboxRow]:
-    """Return a consumer's completed rows among the table's first ``max_rows``. An error just ends the scan."""
+    """Return a consumer's completed rows among the first ``max_rows`` rows of the table.
+
+    If an error occurs, return the rows that were found so far.
+    """
     read = 0
 
     def count(rows: int) -> None:

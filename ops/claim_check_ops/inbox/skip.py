@@ -49,7 +49,10 @@ def skip_event(
 
 
 def _is_being_retried(row: InboxRow) -> bool:
-    """Return whether a failed event is running again. It can't be skipped now, but the operator may mean it."""
+    """Return whether a failed event is being processed again.
+
+    Such an event can't be skipped now, but it may be the event that the operator means by an ambiguous ID.
+    """
     return row.state == "IN_PROGRESS" and row.last_code not in {None, PAUSED}
 
 

@@ -1,4 +1,7 @@
-"""A patch for MiniStack's S3. It's a source string, because it runs in MiniStack's process."""
+"""A patch for MiniStack's S3 service.
+
+The patch is Python source in a string, because it runs in MiniStack's process.
+"""
 
 from typing import Final
 

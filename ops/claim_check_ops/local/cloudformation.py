@@ -196,8 +196,9 @@ def _resolve(text: str) -> str:
 def _zipped(folder: Path) -> bytes:
     """Return a folder as a reproducible zip archive, or a file's bytes unchanged.
 
-    A missing folder gives an empty archive. That happens without asset staging, when the CDK deletes the folders of its
-    own functions. It's harmless, because the emulator never runs the CDK's function that empties buckets.
+    A missing folder gives an empty archive. A folder can be missing when asset staging is off, because the CDK then
+    deletes the folders of its built-in Lambda functions. The empty archive is harmless, because the emulator never runs
+    the built-in function that empties buckets.
     """
     if folder.is_file():
         return folder.read_bytes()

@@ -1,4 +1,4 @@
-"""Watches a project for edits, and tells the user whether each one needs a deployment.
+"""Watches a project for edits, and tells the user whether each edit needs a deployment.
 
 This module also tells the emulator where each function's source folders are. The emulator checks those folders itself
 before each invocation, so new code takes effect without waiting for this watcher.
@@ -29,10 +29,17 @@ _NAMED_FILES: Final = 3
 
 
 class Edits:
-    """Watches one project's files. Once it's created, the emulator always runs the latest saved handler code."""
+    """Watches one project's files for changes.
+
+    Creating an instance also makes the emulator run the latest saved handler code from then on.
+    """
 
     def __init__(self, aws: EmbeddedAws, project: Path, *, assembly: Path, deploy_command: str) -> None:
-        """Start watching. ``assembly`` is the one that's deployed; later ones are read from the CDK's output folder."""
+        """Start watching the project.
+
+        ``assembly`` is the cloud assembly that is currently deployed. The assemblies of later deployments are read from
+        the CDK's output folder.
+        """
         self._aws = aws
         self._project = project.resolve()
         self._assemblies = [assembly, self._project / _output_folder(self._project)]

@@ -20,7 +20,10 @@ _LIBRARY: Final = "claim_check"
 
 
 def function_sources(aws: EmbeddedAws, assembly: Path) -> dict[str, dict[str, str]]:
-    """For each deployed function that has user code, map its source folders to their paths inside the bundle."""
+    """Return the source folders of each deployed function that has user code, keyed by function name.
+
+    Each value maps a source folder to that folder's path inside the function's bundle.
+    """
     stack_named = cache(partial(describe, aws))
     functions = {}
     for stack_name, metadata in _stacks(assembly):

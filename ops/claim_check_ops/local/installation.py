@@ -1,4 +1,7 @@
-"""Installs MiniStack into a cached virtual environment. It needs its own, because it pins an exact botocore version."""
+"""Installs MiniStack into a cached virtual environment.
+
+MiniStack needs its own environment, because it pins an exact botocore version.
+"""
 
 import hashlib
 import os
@@ -19,7 +22,7 @@ class EmbeddedAwsError(RuntimeError):
 
 
 def installed_python() -> Path:
-    """Return the path of the cached Python that has MiniStack. The first call installs it, and prints the location.
+    """Return the path of the cached Python that has MiniStack. The first call installs MiniStack, and prints where.
 
     Raises:
         EmbeddedAwsError: uv is missing, or can't get the packages from its cache or the package index.

@@ -12,7 +12,10 @@ _LOOPBACK: Final = "127.0.0.1,localhost"
 
 
 def isolated(variables: Mapping[str, str]) -> dict[str, str]:
-    """Return a copy of the variables that hides all AWS and CDK settings, and bypasses any proxy for loopback."""
+    """Return a copy of the environment variables that hides all AWS and CDK settings.
+
+    The copy also makes loopback connections bypass any proxy.
+    """
     kept = {name: value for name, value in variables.items() if not name.startswith(("AWS_", "CDK_"))}
     without_proxy = variables.get("no_proxy") or variables.get("NO_PROXY") or _LOOPBACK
     if without_proxy != "*" and _LOOPBACK not in without_proxy:

@@ -37,7 +37,10 @@ _FAILED: Final = '/_worker.py", line'
 
 @contextmanager
 def monitored(aws: EmbeddedAws) -> Iterator[str]:
-    """Serve and open the web console, and yield its URL. During the block, this process uses the emulator as AWS."""
+    """Serve the web console, open it in a browser, and yield its URL.
+
+    During the block, this process's AWS calls go to the emulator.
+    """
     from claim_check_ops.ui.server import serve  # other commands don't need Flask
 
     before = dict(os.environ)

@@ -1,4 +1,7 @@
-"""The file through which ``claim-check --local`` finds the emulator that ``claim-check local up`` is running."""
+"""Records a running emulator in a file, so that ``claim-check --local`` can find it.
+
+``claim-check local up`` writes the file.
+"""
 
 import json
 import os
@@ -15,7 +18,7 @@ FILE: Final = Path(".local") / "aws.json"
 
 
 class NotRunning(Exception):
-    """No emulator that was started from this folder is running."""
+    """No emulator is running for the current folder."""
 
 
 @contextmanager
@@ -60,7 +63,10 @@ def adopt(variables: MutableMapping[str, str], file: Path = FILE) -> None:
 
 
 def _running(file: Path) -> dict[str, Any] | None:
-    """Return the file's contents, or None if it's missing or stale. Check the port, because PIDs are reused."""
+    """Return the file's contents, or None if the file is missing or its emulator has stopped.
+
+    The check connects to the emulator's port instead of looking for its process, because PIDs are reused.
+    """
     try:
         announced: dict[str, Any] = json.loads(file.read_text(encoding="utf-8"))
         port = int(announced["environment"]["AWS_ENDPOINT_URL"].rpartition(":")[2])

@@ -1,4 +1,7 @@
-"""Patches for MiniStack's CloudFormation. They're source strings, because they run in MiniStack's process."""
+"""Patches for MiniStack's CloudFormation service.
+
+Each patch is Python source in a string, because it runs in MiniStack's process.
+"""
 
 from typing import Final
 

@@ -1,4 +1,4 @@
-"""Finds the account and Region that a synthesized app needs the emulator to emulate."""
+"""Finds the account and Region that a synthesized app targets, so that the emulator can use the same ones."""
 
 import json
 from pathlib import Path
@@ -23,7 +23,10 @@ class OtherTargetError(EmbeddedAwsError):
     """The app's stacks target a different account or Region than the emulator's."""
 
     def __init__(self, targets: dict[str, Target], current: Target) -> None:
-        """List each stack's target in the message, and set ``wanted`` to the first that differs from ``current``."""
+        """List each stack's target in the error message.
+
+        ``wanted`` is set to the first target that differs from ``current``.
+        """
         stacks = "".join(f"  {stack}: {target}\n" for stack, target in targets.items())
         super().__init__(
             f"The emulator supports one account and Region at a time, currently {current}. The stacks need:\n{stacks}"
@@ -47,7 +50,10 @@ def require_target(assembly: Path, current: Target) -> None:
 
 
 def missing_lookups(assembly: Path) -> dict[str, str | None]:
-    """Map the key of each context lookup that is missing from ``cdk.context.json`` to the account it queries."""
+    """Return the context lookups that are missing from ``cdk.context.json``.
+
+    The result maps each lookup's key to the account that the lookup queries.
+    """
     return {lookup["key"]: lookup["props"].get("account") for lookup in _manifest(assembly).get("missing", [])}
 
 

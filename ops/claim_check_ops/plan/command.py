@@ -93,8 +93,8 @@ def plan(
       messages, because more first attempts are written to the inbox's index.
     - A function downloads 78 MB per second in total, no matter how many messages it's processing.
 
-    The estimated requests, write units, and stored bytes are within 10% of what the emulator counts. Lambda's
-    duration, batch sizes, and own log lines are calculated, as are traces.
+    The estimated requests, write units, and stored bytes are within 10% of what the emulator counts. Traces, and
+    Lambda's duration, batch sizes, and own log lines, are calculated rather than measured.
 
     The estimate leaves out free tiers and volume discounts, the program that publishes (apart from its logs),
     whatever your handler logs and stores, dashboards, scheduled functions, and what FIFO topics charge for data and

@@ -44,7 +44,10 @@ def savings(work: Workload) -> list[Saving]:
 
 
 def retention_advice(work: Workload) -> str:
-    """Return advice on shortening the retention, which is derived from several settings rather than set directly."""
+    """Return advice on which settings to change for a shorter retention.
+
+    The retention can't be set directly, because it's derived from several settings.
+    """
     days = _short_retention_days(work)
     advice = (
         f"To get a {days}-day retention, set retention=Duration.days(1), dead_letter_retention=Duration.days(3), and "

@@ -38,7 +38,10 @@ def sends(work: Workload) -> float:
 
 
 def gets(work: Workload) -> float:
-    """Return the number of S3 GET requests per message. Only one of an invocation's concurrent reads uses ranges."""
+    """Return the number of S3 GET requests per message.
+
+    When an invocation reads several payloads concurrently, only one of those reads is split into ranged requests.
+    """
     ranges = math.ceil(work.object_bytes / RANGE_BYTES) if work.object_bytes >= RANGES_FROM_BYTES else 1
     return work.in_s3 * (1 + (ranges - 1) / work.side_by_side(work.batch))
 
@@ -80,7 +83,10 @@ def _billed_requests(work: Workload, messages: float) -> float:
 
 
 def compressed_kept_bytes(work: Workload) -> float | None:
-    """Return the compressed size of the inbox's copy of an inline message, or None if there's no compressed copy."""
+    """Return the compressed size of the copy that the inbox keeps of an inline message.
+
+    Return None if the row fits in one write unit without compression.
+    """
     if assumed.INLINE_ROW_BYTES + _plain_kept_bytes(work) <= WRITE_UNIT_BYTES:
         return None
     return assumed.COMPRESSED_KEPT_BYTES + work.inline_bytes * assumed.COMPRESSED_KEPT_SHARE

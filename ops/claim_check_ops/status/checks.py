@@ -1,7 +1,7 @@
-"""The health checks behind ``status``, with one function for each kind of finding. None reads AWS or the clock.
+"""The health checks behind ``status``, with one function for each kind of finding.
 
-Each check yields a finding if its condition holds. A component is unhealthy if any of its findings has the severity
-``problem``, which is the default. A ``note`` is only informational.
+No check reads from AWS or reads the clock. Each check yields a finding if its condition holds. A component is unhealthy
+if any of its findings has the severity ``problem``, which is the default. A ``note`` is only informational.
 """
 
 from __future__ import annotations
@@ -79,7 +79,7 @@ def check_functions(facts: FunctionFacts) -> Iterator[Finding]:
 
 
 def unknown(failed_reads: Iterable[FailedRead]) -> Iterator[Finding]:
-    """Report each failed read with the severity ``unknown``, which is neither healthy nor unhealthy."""
+    """Report each failed read with the severity ``unknown``, which counts as neither healthy nor unhealthy."""
     for read in failed_reads:
         yield Finding(f"{read.what} unknown: {read.error}", severity="unknown")
 
@@ -145,7 +145,11 @@ def running_redrives(redrives: Iterable[Running], selector: str) -> Iterator[Fin
 
 
 def files_do_not_arrive(facts: QueueFacts) -> Iterator[Finding]:
-    """Report a broken route for dropped files. An unreadable route is just a note, as the permissions are optional."""
+    """Report faults that stop files uploaded to a drop location from reaching the queue.
+
+    If the bucket's notifications or rules can't be read, the finding is only a note, because the permissions to read
+    them are optional.
+    """
     for fault in facts.route_faults:
         yield Finding(fault.text, fault.command, severity="problem" if fault.is_certain else "note")
     if any(fault.is_certain for fault in facts.route_faults):
@@ -168,7 +172,10 @@ def handler_triggers_itself(facts: QueueFacts) -> Iterator[Finding]:
 
 
 def no_worker_polls(facts: QueueFacts) -> Iterator[Finding]:
-    """Report waiting messages that no worker polls for. It's only a note while a worker could still be starting."""
+    """Report that messages are waiting and no worker is polling the queue.
+
+    The finding is only a note while a worker could still be starting.
+    """
     minutes = _minutes_without_worker(facts)
     if not minutes:
         return
@@ -186,7 +193,10 @@ def _minutes_without_worker(facts: QueueFacts) -> int:
 
 
 def skip_could_explain(facts: QueueFacts) -> bool:
-    """Return whether a recent skip could explain a stall, since a skipped message waits until its next attempt."""
+    """Return whether a recent ``inbox skip`` could explain why the queue looks stalled.
+
+    A skipped message stays in the queue until its next attempt.
+    """
     return _may_await_skipped_message(facts) and any((*stalled(facts), *old_messages(facts)))
 
 
@@ -220,7 +230,7 @@ def stalled(facts: QueueFacts) -> Iterator[Finding]:
 
 
 def _have_waited(facts: QueueFacts) -> bool:
-    """Return whether messages have waited long enough that new arrivals and recent retries don't explain them."""
+    """Return whether messages have waited too long to be just new arrivals or recent retries."""
     metrics = facts.metrics
     if any(facts.now - row.first_seen_at >= WINDOW.total_seconds() for row in facts.rows):
         return True
@@ -251,7 +261,7 @@ def _stuck_rows(facts: QueueFacts) -> list[InboxRow]:
 def lost_messages(facts: QueueFacts) -> Iterator[Finding]:
     """Report events that are waiting for a retry, but whose messages are gone from the queue, as after a purge.
 
-    SQS's counts are approximate, so this is only a note until the queue's CloudWatch metrics confirm it.
+    SQS's counts are approximate, so the finding is only a note until the queue's CloudWatch metrics confirm the loss.
     """
     rows = _rows_without_messages(facts, at=facts.now, messages=facts.waiting)
     if not rows:
@@ -273,10 +283,12 @@ def lost_messages(facts: QueueFacts) -> Iterator[Finding]:
 
 
 def _rows_without_messages(facts: QueueFacts, *, at: float, messages: float | None) -> list[InboxRow]:
-    """Return the rows that were idle at time ``at``, if the queued ``messages`` account for fewer than half of them.
+    """Return the unfinished inbox rows that were idle at time ``at``, if most of their messages seem to be gone.
 
-    A smaller shortfall could be due to SQS's approximate counts. Messages in the dead-letter queue count too, because a
-    row stays unfinished when SQS moves its message there. Stuck rows are left to `stuck_messages`.
+    ``messages`` is the number of queued messages. The rows are returned only if there are fewer than half as many
+    messages as rows, because a smaller shortfall could be due to SQS's approximate counts. Messages in the dead-letter
+    queue are added to ``messages``, because a row stays unfinished when SQS moves its message there. Stuck rows are
+    left out, because `stuck_messages` reports them.
     """
     if messages is None or (facts.settings.dlq_url and facts.dead is None):
         return []
@@ -302,7 +314,10 @@ def handler_hangs(facts: QueueFacts) -> Iterator[Finding]:
 
 
 def blocked_groups(facts: QueueFacts) -> Iterator[Finding]:
-    """Report FIFO groups blocked by a message that was rejected or is out of attempts, and has no DLQ to go to."""
+    """Report FIFO groups that are blocked by a failed message, because the consumer has no dead-letter queue.
+
+    The blocking message was either rejected or has used up its attempts.
+    """
     if blocking := _blocking_rows(facts):
         yield Finding(
             f"{counted(len(blocking), 'message group is', 'message groups are')} blocked",
@@ -348,7 +363,10 @@ def paused_loads(facts: QueueFacts) -> Iterator[Finding]:
 
 
 def old_messages(facts: QueueFacts) -> Iterator[Finding]:
-    """Report a message older than ``--stuck-after``. It's only a note if a worker is processing every message."""
+    """Report that the oldest message is older than ``--stuck-after``.
+
+    The finding is only a note if a worker is currently processing every message in the queue.
+    """
     if _stuck_rows(facts):
         return  # reported by `stuck_messages`
     age = facts.oldest_seconds or 0
@@ -365,7 +383,8 @@ def dead_lettered_messages(facts: QueueFacts) -> Iterator[Finding]:
     """Report messages in the dead-letter queue, with their most frequent causes according to the inbox.
 
     Inbox rows outlive messages that expired or were purged or archived. If there are more rows than messages, only the
-    newest rows are used, and the counts are marked as estimates. They're also estimates if only some rows were read.
+    newest rows are used, and the counts are marked as estimates. The counts are also estimates if only some rows were
+    read.
     """
     if not facts.dead:
         return
@@ -378,7 +397,7 @@ def dead_lettered_messages(facts: QueueFacts) -> Iterator[Finding]:
 
 
 def expired_dead_letters(facts: QueueFacts) -> Iterator[Finding]:
-    """Yield a note about events that were dead-lettered so long ago that their messages have expired from the DLQ.
+    """Yield a note about dead-lettered events whose messages have expired from the dead-letter queue.
 
     Messages that are still in an archive aren't counted.
     """
@@ -469,7 +488,7 @@ def active_alarms(alarms: Iterable[Alarm]) -> Iterator[Finding]:
 
 
 def held_locks(holders: Iterable[LockHolder]) -> Iterator[Finding]:
-    """Report each PostgreSQL session that holds a lock that handlers are waiting for."""
+    """Report each PostgreSQL session that is blocking handlers by holding a lock."""
     for holder in holders:
         session = f"process {holder.pid} ({holder.user}, {holder.application or 'no application'})"
         yield Finding(
@@ -494,12 +513,15 @@ def is_left_unsent(row: OutboxRow, now: float) -> bool:
 
 
 def removed_destination(unsent: int) -> Iterator[Finding]:
-    """Report unsent rows in a shared outbox table whose destination isn't configured in any deployed outbox."""
+    """Report unsent rows in a shared outbox table, when no deployed outbox has their destination."""
     yield Finding(f"{_not_sent(unsent)}, because no deployed outbox has this destination. Fix: add it again")
 
 
 def renamed_consumer(deployed_names: Iterable[str]) -> Iterator[Finding]:
-    """Yield a note about inbox rows from an unknown consumer. It may have been renamed, or may be a worker."""
+    """Yield a note about inbox rows that belong to no deployed consumer.
+
+    The consumer that wrote the rows may have been renamed, or may be a worker.
+    """
     yield Finding(
         f"has rows in the inbox of {', '.join(sorted(deployed_names))}, but no function. If it was renamed, duplicates "
         "and redriven messages of its completed events are processed again",

@@ -85,7 +85,10 @@ _UNSENT: Final[tuple[OutboxState, ...]] = ("FAILED", "PENDING")
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Region:
-    """The clients and Region-wide data that reading a component needs. ``mappings`` is None if it couldn't be read."""
+    """The AWS clients and Region-wide data that are needed to read a component's state.
+
+    ``mappings`` is None if the event source mappings couldn't be read.
+    """
 
     sqs: SQSClient
     cloudwatch: CloudWatchClient
@@ -167,7 +170,7 @@ def _start_leftovers(
 
 
 def _add_alarms(components: Iterable[Component], alarms: Iterable[Alarm]) -> list[Component]:
-    """Add each alarm to its component's findings. Return new components for alarms that match none."""
+    """Add each alarm to its component's findings, and return new components for alarms that have no component."""
     by_name = defaultdict[str, list[Alarm]](list)
     for alarm in alarms:
         by_name[alarm.component].append(alarm)
@@ -245,7 +248,10 @@ def _read_queue(
 
 
 def _read_skips(facts: QueueFacts) -> float | None:
-    """Return the time by which a recently skipped message is retried. Scan only if a skip could explain a stall."""
+    """Return the time by which all recently skipped messages will have been retried, or None if there are none.
+
+    The inbox is scanned for skipped messages only if a skip could explain why the queue looks stalled.
+    """
     settings = facts.settings
     if not isinstance(settings, ConsumerSettings) or not checks.skip_could_explain(facts):
         return None
@@ -269,7 +275,10 @@ def _read_inbox(settings: ConsumerSettings | IngestSettings) -> list[InboxRow]:
 
 
 def _read_dead_rows(settings: ConsumerSettings | IngestSettings, dlq: aws.Queue | None) -> list[InboxRow]:
-    """Read the dead-lettered inbox rows. Unlike receiving from the DLQ, this doesn't hide messages from a redrive."""
+    """Read the inbox rows of dead-lettered events.
+
+    Receiving from the dead-letter queue would hide messages from a redrive, but reading the rows doesn't.
+    """
     if not isinstance(settings, ConsumerSettings) or dlq is None:
         return []
     try:
@@ -282,7 +291,7 @@ def _read_dead_rows(settings: ConsumerSettings | IngestSettings, dlq: aws.Queue 
 
 
 def _count_archived(dlq_url: str, region: Region) -> int | None:
-    """Count a DLQ's archived messages. Return None if that fails, since the permissions for it are optional."""
+    """Count a DLQ's archived messages, or return None on failure, since permission to read the archive is optional."""
     try:
         bucket = region.archive_of(dlq_url)
         return S3DeadLetterArchive(aws.client("s3"), bucket).count(queue_name(dlq_url), MAX_ROWS) if bucket else 0
@@ -303,7 +312,7 @@ def _read_redrives(sqs: SQSClient, settings: ConsumerSettings | IngestSettings) 
 
 
 def redrives_of(sqs: SQSClient, dlq_url: str) -> list[Running]:
-    """Return a DLQ's running redrives, or an empty list without the ``sqs:ListQueueTags`` permission."""
+    """Return a DLQ's running redrives. Return an empty list if the ``sqs:ListQueueTags`` permission is missing."""
     try:
         return running(sqs, dlq_url, now=time.time())
     except ClientError:
@@ -414,7 +423,10 @@ def read_mappings(inventory: Inventory) -> list[EventSourceMapping]:
 
 
 def _mappings_between(source: str, functions: Collection[str], region: Region) -> list[EventSourceMapping] | None:
-    """Return the mappings from a queue or table to these functions. Return None if unknown, or for a worker."""
+    """Return the event source mappings that connect a queue or table to these functions.
+
+    Return None if the mappings couldn't be read, or if there are no functions because the component is a worker.
+    """
     if region.mappings is None or not functions:
         return None
     return [
@@ -444,7 +456,7 @@ def unread_queues(sqs: SQSClient, cloudwatch: CloudWatchClient, used: Collection
 
 
 def _former_consumers(table: str, consumers: Iterable[ConsumerSettings]) -> list[Component]:
-    """Return a component for each consumer name that has rows in an inbox, but isn't deployed."""
+    """Return a component for each consumer that is no longer deployed, but still has rows in an inbox."""
     present = {consumer.consumer for consumer in consumers if consumer.inbox_table == table}
     try:
         names = wiring.inbox_table(table).consumers(rows=100) - present
@@ -454,7 +466,7 @@ def _former_consumers(table: str, consumers: Iterable[ConsumerSettings]) -> list
 
 
 def _former_destinations(table: str, relays: Iterable[RelaySettings]) -> list[Component]:
-    """Return a component for each destination that has overdue rows in a shared outbox table, but isn't deployed."""
+    """Return a component for each destination that is no longer deployed, but has overdue rows in a shared outbox."""
     store = wiring.outbox_table(table)
     if not store.shared:
         return []

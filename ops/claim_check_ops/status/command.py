@@ -42,24 +42,24 @@ def status(
 ) -> None:
     """Show whether everything is healthy: one line for each component, worst first, and what to run next.
 
-    Rates are averages over ten minutes. "out" doesn't include dead letters, so it reads too low while another
-    consumer is dead-lettering to the same queue.
+    Rates are averages over ten minutes. The "out" rate subtracts the messages that were dead-lettered, so it's too low
+    while another consumer is dead-lettering to the same queue.
 
-    Each problem comes with its three most frequent errors. They are read from the inbox, up to 1,000 rows for each
-    state, so the command never hides messages from a redrive. A count that starts with "about" is an estimate,
+    Each problem comes with its three most frequent errors. The errors are read from the inbox, up to 1,000 rows for
+    each state, so the command never hides messages from a redrive. A count that starts with "about" is an estimate,
     because some messages have expired or were purged or archived. No error is shown for an ingest, a `Conflict`, or a
-    message that SQS itself moved to the dead-letter queue. Use `dlq list` for those, and for exact counts.
+    message that SQS itself moved to the dead-letter queue. Use `dlq list` to see those errors, and to get exact counts.
 
-    A queue that no worker polls is only a note for the first four minutes, because a service that scales from zero
-    needs that long to start. This finding is based on SQS metrics, so it lags by a minute or two, or by up to 15
-    minutes if the queue had been inactive for six hours. A stopped worker with an empty queue counts as healthy.
+    If no worker polls a queue, the finding is only a note for the first four minutes, because a service that scales
+    from zero needs that long to start. This finding is based on SQS metrics, so it lags by a minute or two, or by up to
+    15 minutes if the queue had been inactive for six hours. A stopped worker with an empty queue counts as healthy.
 
-    Unfinished events whose messages are gone, as after a purge, are only a note until the queue's metrics confirm it,
-    which takes a few minutes. While the queue and its dead-letter queue hold at least half as many messages as there
-    are such events, the loss isn't noticed until the events are stuck.
+    If unfinished events have lost their messages, as after a purge, the finding is only a note until the queue's
+    metrics confirm the loss, which takes a few minutes. If the queue and its dead-letter queue still hold at least half
+    as many messages as there are unfinished events, the loss isn't noticed until the events are stuck.
 
     For `load_from`, the bucket's notifications and its EventBridge rules are checked. If you aren't allowed to read
-    them, that's only a note.
+    those settings, the command only prints a note.
 
     Notes, such as "2 messages failed and will be retried", don't affect the exit code.
 

@@ -75,7 +75,8 @@ class Metrics:
     def done(self) -> list[float]:
         """The number of messages deleted in each minute, not counting the dead-lettered ones.
 
-        A message can be dead-lettered in one minute and deleted in the next, so any shortfall is carried forward.
+        A message can be dead-lettered in one minute and deleted in the next. So if a minute has more dead-lettered
+        messages than deletions, the excess is subtracted from the next minute.
         """
         minutes = []
         carried = 0.0
@@ -181,8 +182,8 @@ class QueueFacts:
     def unpolled_minutes(self) -> int:
         """The number of consecutive minutes in which messages were available, but nothing polled or processed them.
 
-        A worker also stops polling when all of its threads are busy. That doesn't count, and is recognized by an active
-        lease, or by more messages being in flight than are waiting for a retry.
+        A worker also stops polling when all of its threads are busy, and those minutes aren't counted. A worker is
+        considered busy if it holds a lease, or if more messages are in flight than are waiting for a retry.
         """
         if self.queue is None or not self.queue.visible or self.leased or self.queue.in_flight > len(self.rows):
             return 0

@@ -1,4 +1,4 @@
-"""Finds the PostgreSQL sessions that hold locks that handlers are waiting for."""
+"""Finds the PostgreSQL sessions that are blocking handlers by holding locks."""
 
 from __future__ import annotations
 
@@ -24,7 +24,10 @@ _WAITS: Final = b"""
 
 
 class _Wait(NamedTuple):
-    """A claim-check session and the session at the head of its lock queue. ``server`` is the server's start time."""
+    """A waiting claim-check session, and the session that holds the lock at the head of the wait chain.
+
+    ``server`` is the PostgreSQL server's start time, which identifies the server.
+    """
 
     server: str
     waiting_pid: int

@@ -10,7 +10,10 @@ from claim_check_ops.status.model import Component, Finding
 
 
 def pending_migrations(urls: Iterable[str]) -> list[Component]:
-    """Return a component with a note if any database has a pending migration. That doesn't count as unhealthy."""
+    """Return a component with a note if any database has a pending migration.
+
+    A pending migration doesn't make the status unhealthy.
+    """
     with ThreadPoolExecutor() as pool:
         if not any(pool.map(_is_pending, set(urls))):
             return []

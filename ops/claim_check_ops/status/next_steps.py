@@ -1,4 +1,4 @@
-"""Builds the shell commands that findings suggest running next."""
+"""Builds the shell command that each finding suggests as the next step."""
 
 import shlex
 
@@ -28,5 +28,8 @@ def receive_from(url: str) -> str:
 
 
 def _configuration_of(function: str | None, query: str) -> str:
-    """Return a shell substitution that looks up a function's setting, as the value may be too long for a terminal."""
+    """Return a shell ``$(...)`` substitution that looks up one of a function's settings.
+
+    The setting's value may be too long to print in a terminal.
+    """
     return f'"$(aws lambda get-function-configuration --function-name {function} --query {query} --output text)"'

@@ -23,13 +23,14 @@ def ui(
     The console uses your AWS credentials. It's served to this machine only, and its URL contains a secret.
 
     SQS can't page through a queue, so the console lists a snapshot of up to 1,000 dead letters until you choose "Read
-    all". A consumer's page lists up to 25 unfinished messages in each state, and an outbox's page up to 1,000. A
-    load's progress bar shows committed items, because a load doesn't know its total. It turns gray when the load is
-    paused or overdue.
+    all". A consumer's page lists up to 25 unfinished messages in each state, and an outbox's page lists up to 1,000. A
+    load's progress bar shows the number of committed items, because the total isn't known. The bar turns gray when the
+    load is paused or overdue.
 
-    A preview reads the whole queue again, and the redrive acts only on the messages in that preview. A FIFO preview
-    covers the first ten messages of each group, so repeat it for a longer group, or use `dlq redrive`. While a
-    redrive is running, the console leaves that queue alone, and searches report themselves as incomplete.
+    A redrive preview reads the whole queue again, and the redrive acts only on the messages in that preview. On a FIFO
+    queue, a preview covers the first ten messages of each group. For a longer group, preview and redrive again, or use
+    `dlq redrive`. While a redrive is running, the console doesn't read that queue, and search results are marked as
+    incomplete.
 
     Press / to search, hover over a time to see it in UTC, and expand "Command" to copy the equivalent CLI command.
 

@@ -10,7 +10,7 @@ from claim_check.errors import InvalidSetting
 
 
 def function_name() -> str | None:
-    """Return the ``function`` parameter, which names the function or worker of the page's consumer or outbox."""
+    """Return the ``function`` parameter: the name of the Lambda function or worker that the page is about."""
     return optional("function")
 
 

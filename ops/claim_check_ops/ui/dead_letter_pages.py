@@ -28,7 +28,10 @@ class DeadLetterPages:
         self._suggestions = suggestions
 
     def dead_letters(self) -> Response | str:
-        """Render the equivalent of ``dlq list --messages``. Without a snapshot, take one and redirect to page 1."""
+        """Render the equivalent of ``dlq list --messages``.
+
+        If there is no stored snapshot of the queue to show, take a snapshot and redirect to page 1.
+        """
         dlq = find_dlq(function_name())
         filters = {name: optional(name) for name in ("cause", "tenant", "type", "text")}
         snapshot = self._receiver.kept(dlq, optional("snapshot"))

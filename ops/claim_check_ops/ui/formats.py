@@ -27,7 +27,10 @@ def visible(value: object) -> object:
 
 
 def typed(value: str | None) -> Markup:
-    """Return an input's value without visible escapes, so that submitting it again sends the same string."""
+    """Escape the value of a form input as HTML, but leave its control characters unchanged.
+
+    Submitting the form again then sends the same string.
+    """
     return escape(value or "")
 
 
@@ -50,7 +53,10 @@ def with_code(text: str) -> Markup:
 
 
 def relative_time(moment: float | str) -> Markup:
-    """Render epoch seconds or an RFC 3339 time as, say, "5 minutes ago", with a tooltip. page.js keeps it current."""
+    """Render epoch seconds or an RFC 3339 time as a relative time, such as "5 minutes ago", with a tooltip.
+
+    In the browser, page.js keeps the text up to date.
+    """
     if isinstance(moment, str):
         moment = datetime.fromisoformat(moment).timestamp()
     exact = terminal.iso(moment)

@@ -23,7 +23,10 @@ _MARGIN_SECONDS: Final = 60
 
 
 def log_lines(function: Deployment, row: InboxRow) -> Iterator[tuple[str, str, str]]:
-    """Yield the time, error code, and text of each log line about a row's message, or a line that says why it can't."""
+    """Yield the time, error code, and text of each log line about an inbox row's message.
+
+    If the logs can't be read, yield an entry that explains why.
+    """
     if function.name is None and function.log_group is None:
         yield "", "", "The consumer does not run in Lambda: see the output of its process."
         return

@@ -30,7 +30,10 @@ if TYPE_CHECKING:
 
 
 class Pages:
-    """All the console's pages. Each reuses a CLI command's code and shows that command. Only POSTs change anything."""
+    """All of the console's pages.
+
+    Each page reuses the code of a CLI command, and shows that command. Only POST requests change anything.
+    """
 
     def __init__(self, app: Flask, *, local: bool) -> None:
         """Register the pages with a Flask app. Set ``local`` to make suggested commands target the emulator."""

@@ -1,4 +1,4 @@
-"""Remembers what a redrive preview showed, so that the confirmed redrive does nothing beyond that."""
+"""Remembers what a redrive preview showed, so that the confirmed redrive acts only on the previewed messages."""
 
 from __future__ import annotations
 
@@ -46,7 +46,10 @@ class Preview:
         return bool(self.to_send or self.to_delete)
 
     def narrowed(self, options: RedriveOptions) -> RedriveOptions:
-        """Limit the options to the previewed messages, including those that stay, since they can block a FIFO group."""
+        """Return a copy of the options that selects only the previewed messages.
+
+        Messages that are to stay in the dead-letter queue are selected too, because they can block a FIFO group.
+        """
         ids = self.to_send.union(self.to_delete, self.to_leave)
         # A redrive stops at max_messages sends, so a limit could end it before it reaches a message to delete.
         max_messages = None if self.to_delete else len(self.to_send)
@@ -54,14 +57,14 @@ class Preview:
 
 
 class PreviewedPlanner(RedrivePlanner):
-    """A planner that rechecks each message, but never sends or deletes one unless the preview said it would."""
+    """A planner that rechecks each message, but sends or deletes a message only if the preview showed that action."""
 
     def __init__(self, dlq: DeadLetterQueue, preview: Preview) -> None:
         super().__init__(dlq)
         self._preview = preview
 
     def plan(self, messages: Sequence[DeadLetteredMessage]) -> list[Planned]:
-        """Plan from the messages' current state, leaving in place any that the preview didn't plan to act on."""
+        """Plan from the messages' current state. Leave a message in place unless the preview planned to act on it."""
         return [self._as_previewed(step) for step in super().plan(messages)]
 
     def _as_previewed(self, step: Planned) -> Planned:

@@ -48,7 +48,10 @@ class Receiver:
                 redrive.stop()
 
     def sample(self, dlq: DeadLetterQueue, limit: int | None, **options: Any) -> Sample:
-        """Call `DeadLetterQueue.sample`. Raise `Busy` during a redrive, which would miss the messages received here."""
+        """Call `DeadLetterQueue.sample`, or raise `Busy` if a redrive is running.
+
+        Sampling hides the messages that it receives, so a running redrive would miss them.
+        """
         with self._receiving:
             if self.own_redrive(dlq) or redrives_of(dlq.sqs, dlq.url):
                 raise Busy
@@ -85,7 +88,10 @@ class Receiver:
                 snapshot.changed = True
 
     def start_redrive(self, dlq: DeadLetterQueue, options: RedriveOptions, preview: Preview | None) -> RedriveThread:
-        """Start a redrive. If an identical one is already running, as after a double click, return that instead."""
+        """Start a redrive and return it.
+
+        If an identical redrive is already running, as after a double click, return the running redrive instead.
+        """
         with self._receiving:
             if (started := self.own_redrive(dlq)) is None:
                 started = RedriveThread(dlq, options, preview)

@@ -37,7 +37,7 @@ class RedriveThread(threading.Thread):
         self._redrive = Redrive(dlq, planner, options, run=self.name, on_progress=self._count, heartbeat=self._tag.beat)
 
     def run(self) -> None:
-        """Run the redrive, and announce it in a queue tag while it's running."""
+        """Run the redrive. While it runs, an SQS tag on the queue tells other commands about it."""
         with closing(self._tag):
             self.report = self._redrive.run()
 

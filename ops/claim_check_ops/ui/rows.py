@@ -13,7 +13,10 @@ if TYPE_CHECKING:
 
 
 def row_values(row: InboxRow, settings: ConsumerSettings, *, now: float) -> dict[str, Any]:
-    """Return a row's fields as in ``inbox show --json``, with a more specific state if it's overdue or blocking."""
+    """Return a row's fields as in ``inbox show --json``.
+
+    The state is more specific if the row is overdue or is blocking its FIFO group.
+    """
     values = row_document(row, now=now)
     state = shown_state(row)
     if values["overdue"]:

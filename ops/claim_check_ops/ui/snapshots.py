@@ -1,4 +1,7 @@
-"""In-memory snapshots of a dead-letter queue. SQS has no pagination, so the console pages through these instead."""
+"""In-memory snapshots of a dead-letter queue.
+
+SQS has no pagination, so the console pages through a snapshot instead.
+"""
 
 from __future__ import annotations
 

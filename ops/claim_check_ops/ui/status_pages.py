@@ -78,7 +78,10 @@ class StatusPages:
         return render_template("consumer.html", settings=settings, status=status, component=component, **values)
 
     def _dead_letters(self, *, depth: int | None) -> dict[str, Any]:
-        """Return the template values for the DLQ section. A refresh reuses its snapshot, and receives no messages."""
+        """Return the template values for the page's dead-letter queue section.
+
+        When the page refreshes, it reuses its snapshot of the queue instead of receiving messages again.
+        """
         dlq = find_dlq(function_name())
         own = self._receiver.own_redrive(dlq)
         redrives = redrives_of(dlq.sqs, dlq.url)

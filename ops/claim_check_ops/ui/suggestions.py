@@ -36,7 +36,10 @@ class Suggestions:
         return f"{self.command(*words, **options)} {self._selector()}".rstrip()
 
     def _selector(self) -> str:
-        """Return the option that selects the page's consumer. It's cached, so the progress page makes no AWS calls."""
+        """Return the CLI option that selects the page's consumer.
+
+        The result is cached, so that the redrive progress page makes no AWS calls.
+        """
         function = function_name()
         if function is None:
             return ""

@@ -1,7 +1,7 @@
 """``claim-check verify``, which sends test events through a deployed stack and checks their outcomes.
 
 Consumers and ingests process a test event as usual, except that they don't call the handler. See `TEST_PREFIX` and
-`VERIFICATION` for how they recognize one.
+`VERIFICATION` for how they recognize a test event.
 """
 
 from claim_check_ops.verify.command import verify

@@ -60,9 +60,9 @@ def verify(
     messages, and lists anything it couldn't test or delete. The test's remaining inbox and ledger rows expire on their
     own.
 
-    No test file is dropped in a `load_from` bucket, because your handler would load it. Instead, a check fails if the
-    bucket sends no events to EventBridge, or if its rule is disabled or missing. If you aren't allowed to read those
-    settings, the command says so, and the exit code isn't affected.
+    No test file is uploaded to a `load_from` bucket, because your handler would load the file. Instead, a check fails
+    if the bucket sends no events to EventBridge, or if the EventBridge rule is disabled or missing. If you aren't
+    allowed to read those settings, the command says so, and the exit code isn't affected.
 
     The output contains no account IDs, object keys, or payloads, so it's safe to share.
 

@@ -38,7 +38,11 @@ _OTHERS_SECONDS: Final = 10
 def record_of(
     inbox: InboxReader, *, consumer: str, tenant_id: str, idempotency_key: str | None, sqs_message_id: str | None
 ) -> InboxRow | None:
-    """Return a message's inbox row. If it was dead-lettered under a separate row, prefer that to its event's row."""
+    """Return the inbox row that records a message's outcome.
+
+    A dead-lettered message can have its own row, separate from the row of its event. If so, return the message's own
+    row.
+    """
     own = dead_letter_key(sqs_message_id or "")
     rows = inbox.rows([own, inbox_key(consumer=consumer, tenant_id=tenant_id, idempotency_key=idempotency_key or "")])
     return rows.get(own) or next(iter(rows.values()), None)
@@ -61,7 +65,10 @@ class SentEvent:
 
 
 class ConsumerTest:
-    """The checks for one consumer. The test events use a tenant, event type, and content type that it accepts."""
+    """The checks for one consumer.
+
+    The test events use a tenant, event type, and content type that the consumer accepts.
+    """
 
     def __init__(self, function: Deployment) -> None:
         """Read the consumer's settings, without sending anything."""
@@ -74,7 +81,11 @@ class ConsumerTest:
         self._tenant = next(iter(self.settings.tenants), TENANT)
 
     def checks(self) -> Iterator[Check]:
-        """Yield checks for inline, S3, and duplicate events and, if there is a DLQ, for two kinds of bad claim."""
+        """Yield checks for an inline payload, a payload in S3, and a duplicate event.
+
+        If the consumer has a dead-letter queue, also yield checks for a missing payload and for another tenant's
+        payload.
+        """
         yield Check(self.name, "small payload", "completed", self._publish(sensitive=False))
         yield Check(self.name, "payload in S3", "completed", self._publish(sensitive=True))
         yield Check(self.name, "same event again", "duplicate", self._publish_twice())
@@ -142,7 +153,10 @@ class ConsumerTest:
         yield from self.follow(self._sent_event(published))
 
     def _publish_twice(self) -> Steps:
-        """Publish an event twice. The duplicate only extends the inbox row's TTL, so that's how it's detected."""
+        """Publish an event twice, and wait until the consumer has received the duplicate.
+
+        The duplicate's only effect is to extend the inbox row's TTL, so this check waits for the row to change.
+        """
         event = accepted_event(self.settings)
         publisher = producer_with(self.publishing, new_identity())
         first = self._sent_event(publisher.publish(event))
@@ -162,7 +176,7 @@ class ConsumerTest:
         yield "duplicate"
 
     def _refer_to_nothing(self, tenant_id: str) -> Steps:
-        """Publish an event for ``tenant_id`` that claims a nonexistent object under the test tenant's prefix."""
+        """Publish an event for ``tenant_id`` whose claim refers to a nonexistent object in the test tenant's prefix."""
         event = accepted_event(self.settings, tenant_id=tenant_id)
         identity = new_identity()
         sha256 = "0" * 64

@@ -1,4 +1,7 @@
-"""Inspects the route from a ``load_from`` bucket to its queue. No test file is sent, as the handler would load it."""
+"""Inspects the route from a ``load_from`` bucket to its queue.
+
+No test file is uploaded, because the user's handler would load the file.
+"""
 
 from __future__ import annotations
 

@@ -37,7 +37,9 @@ def producer_with(settings: ProducerSettings, identity: str) -> Producer:
 
 
 def accepted_event(consumer: ConsumerSettings, others: Sequence[ConsumerSettings] = (), **fields: Any) -> Event:
-    """Build an event, without an ID, that ``consumer`` accepts, as do any of the ``others`` that would receive it.
+    """Build a test event that ``consumer`` accepts. The event has no ID yet.
+
+    Each consumer in ``others`` that would receive the event also accepts it.
 
     Raises:
         NotTested: The consumers have no event version or content type in common.

@@ -18,7 +18,11 @@ from claim_check_ops.verify.checks import Check, Steps, delete_object
 
 
 class IngestTest:
-    """The check for one ingest. A marker row in the ledger, which only operators can write, suppresses the handlers."""
+    """The check for one ingest.
+
+    Before uploading the test object, the check writes a marker row to the ledger, which tells the ingest not to call
+    its handlers. Only operators can write such a row.
+    """
 
     def __init__(self, function: Deployment) -> None:
         """Read the ingest's settings, without writing anything."""
@@ -46,7 +50,7 @@ class IngestTest:
         yield "applied"
 
     def clean_up(self, _: list[str]) -> None:
-        """Delete the test object. Mark it as deleted in the ledger first, so that its delete event has no effect."""
+        """Delete the test object, after marking it as deleted in the ledger so that S3's delete event has no effect."""
         while (row := self._row()) is not None:
             if self._ledger.write(self._removed(row), seen=row.revision, writes=()) is None:
                 delete_object(self._settings.bucket, self._key, self._version)

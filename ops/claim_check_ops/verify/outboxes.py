@@ -20,7 +20,10 @@ if TYPE_CHECKING:
 
 
 class OutboxTest:
-    """The check for one outbox destination. It stages an event, which the deployed relay must send using its role."""
+    """The check for one outbox destination.
+
+    The check stages an event, which the deployed relay must then send using the relay's own IAM role.
+    """
 
     def __init__(self, settings: RelaySettings, destination: str, routes: Routes) -> None:
         """Find the destination's consumer, without staging anything."""

@@ -31,7 +31,11 @@ class Routes:
     """Finds routes to the consumers in this account and Region. Methods raise `NotTested` if there's no safe route."""
 
     def __init__(self, *, other_subscribers: bool) -> None:
-        """Set ``other_subscribers`` to allow test events to reach subscribers that would treat them as real."""
+        """Create a route finder.
+
+        If ``other_subscribers`` is true, a route may also reach subscribers that would treat a test event as a real
+        event.
+        """
         self._other_subscribers = other_subscribers
         self._subscriptions: dict[str, list[Subscription]] = {}
 

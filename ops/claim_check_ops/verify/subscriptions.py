@@ -138,7 +138,10 @@ def _rules(bus: str, **request: str) -> list[Mapping[str, Any]]:
 
 
 def _may_match(rule: Mapping[str, Any]) -> bool:
-    """Return whether a rule could match a claim-check event. Schedules and rules for other sources can't."""
+    """Return whether an EventBridge rule could match a claim-check event.
+
+    Scheduled rules, and rules for other event sources, never match.
+    """
     if not rule.get("EventPattern"):
         return False
     sources = json.loads(rule["EventPattern"]).get("source", [EVENT_SOURCE])

@@ -1,1 +1,4 @@
-"""Patches that run inside the emulator's process. They may import only the standard library, and not each other."""
+"""Patches that run inside the emulator's process.
+
+These modules may import only the standard library. They must not import each other.
+"""

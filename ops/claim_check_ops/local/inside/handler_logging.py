@@ -1,4 +1,4 @@
-"""Turns on all log levels for the user's code under ``claim-check local up``. It runs as each Python function starts.
+"""Turns on all log levels for the user's code under ``claim-check local up``, when each Python function starts.
 
 As in Lambda, the root logger gets a handler before any module is imported. Other packages only log warnings and errors.
 """
@@ -15,8 +15,8 @@ OWN_LOCATION: Final = "localLocation"
 def log_every_level(own_code: list[str]) -> None:
     """Log user code at every level.
 
-    ``own_code`` lists the user's top-level files and packages. If it's empty, the whole bundle except the library
-    counts.
+    ``own_code`` lists the user's top-level files and packages. If the list is empty, everything in the function's
+    bundle except the ``claim_check`` library is treated as user code.
     """
     root = os.environ["LAMBDA_TASK_ROOT"] + os.sep
     make_record = logging.getLogRecordFactory()

@@ -1,4 +1,7 @@
-"""Lets MiniStack's CloudFormation create metric math alarms, which it otherwise rejects. They're never evaluated."""
+"""Lets MiniStack's CloudFormation create metric math alarms, which MiniStack otherwise rejects.
+
+The alarms are never evaluated.
+"""
 
 # ruff: noqa: SLF001 - MiniStack has neither types nor hooks, and its version is pinned
 

@@ -18,7 +18,7 @@ _START_BYTES: Final = 4096
 
 
 def metadata_of(service: str) -> dict[str, Any] | None:
-    """Read the metadata from the start of botocore's latest model for a service. Return None if it isn't there."""
+    """Read the metadata from the start of botocore's latest model for a service, or return None if none is found."""
     botocore = find_spec("botocore")
     if botocore is None or botocore.origin is None:
         return None

@@ -33,7 +33,10 @@ _MARKS_OF_TOOLS: Final = frozenset({"CACHEDIR.TAG", "conda-meta", "pyvenv.cfg"})
 
 
 def stamps(folder: Path) -> dict[str, Stamp]:
-    """Return the stamp of each file under a folder, skipping hidden files, caches, virtualenvs, and editor backups."""
+    """Return the inode, size, mtime, and ctime of each file under a folder, keyed by relative path.
+
+    Hidden files, caches, virtualenvs, and editor backups are skipped.
+    """
     found = {}
     for parent, folders, files in os.walk(folder):
         if parent != str(folder) and _MARKS_OF_TOOLS.intersection([*folders, *files]):
@@ -54,7 +57,10 @@ def _is_source(name: str) -> bool:
 
 
 def saved_files(folders: Mapping[str, str]) -> dict[str, tuple[Path, Stamp]]:
-    """Return the path and stamp of each file in the source folders, keyed by its path in the function's bundle."""
+    """Return the path and `Stamp` (inode, size, and times) of each file in the source folders.
+
+    The result is keyed by the file's path in the function's bundle.
+    """
     return {
         Path(place, name).as_posix(): (Path(folder, name), stamp)
         for folder, place in folders.items()
