@@ -12,6 +12,7 @@ from pydantic_core import ErrorDetails, PydanticKnownError
 
 from claim_check.rows.field_types import ANY, DECIMAL, STRING, FieldType, scalar_type, unwrap
 from claim_check.rows.models import Field, Model, validator_reason
+from claim_check.rows.names import match_key
 from claim_check.rows.notations import NUMBERS
 from claim_check.rows.rejects import InvalidRow
 
@@ -49,8 +50,12 @@ def pydantic_model(model: Any) -> Model:
     ]
     if by_alias:
         by_name = bool(config.get("validate_by_name") or config.get("populate_by_name"))
+        column_keys = {match_key(alias) for field in fields for alias in field.aliases}
         for name, info in declared.items():
             for other in _other_inputs(name, info, by_name=by_name, raw=bool(raw_fields & {name, "*"})):
+                is_path_start = not other.attribute
+                if is_path_start and match_key(other.name) in column_keys:  # that column already fills a field
+                    continue
                 if all(field.name != other.name for field in fields):
                     fields.append(other)
     names = {field.name for field in fields}

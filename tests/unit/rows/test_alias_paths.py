@@ -28,3 +28,12 @@ def test_a_default_does_not_replace_a_value_under_another_alias(alias, config, o
     run(lambda message, _: seen.extend(message.rows(model)), "\n".join(map(json.dumps, lines)).encode())
     assert [row.cents for row in seen] == [1, 2, 0, 0]
     assert seen == [model.model_validate(line) for line in lines]
+
+
+@pytest.mark.parametrize("column", ["price", "Price"])
+def test_the_start_of_a_path_does_not_take_a_column_that_fills_a_field(column):
+    price = pydantic.Field(0, validation_alias=AliasChoices("cents", NESTED))
+    model = pydantic.create_model("Sale", id=(int, ...), price=(int, price))
+    seen = []
+    run(lambda message, _: seen.extend(message.rows(model)), f"id,{column}\n1,5\n".encode())
+    assert [row.price for row in seen] == [5]
