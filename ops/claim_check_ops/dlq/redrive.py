@@ -197,7 +197,10 @@ class Redrive:
             report.completed += self._delete([step.message for step in done])
         to_send = [step for step in new if step.action != "done" and self._can_be_sent(step)]
         if options.max_messages is not None:
-            to_send = to_send[: options.max_messages - len(report.moved)]
+            allowed = options.max_messages - len(report.moved)
+            to_send, left_out = to_send[:allowed], to_send[allowed:]
+            # If a send fails, the limit isn't reached and the run goes on. Later messages mustn't overtake these.
+            self._waiting_groups.update(filter(None, (step.message.delivery.group_id for step in left_out)))
         if self._canary_due and to_send:
             canary = _most_frequent(to_send, ordered=self._source.ordered)
             to_send.remove(canary)

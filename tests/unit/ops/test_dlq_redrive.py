@@ -713,3 +713,24 @@ def test_an_archived_message_can_be_redriven_after_thirty_days(world: DlqWorld) 
     world.retention_seconds = 90 * DAY
     report = world.redriver(canary_seconds=None, settle_seconds=0.0).run()
     assert len(report.moved) == len(sent)
+
+
+def test_no_fifo_message_overtakes_an_archived_one_that_the_limit_left_out():
+    world = DlqWorld(fifo=True)
+    sent = []
+    for group in ("rejected", "g", "g", "g", "g"):
+        sent.append(world.send(group=group))
+        world.moved_by_sqs(sent[-1])
+        world.clock.advance(1)
+    world.archive = FakeArchive(faults=world.faults)
+    for _ in range(3):
+        reader = world.reader()
+        (delivery,) = reader.take(1)
+        world.archive.put(ArchivedMessage.of(delivery, now=world.clock.now()))
+        reader.remove([delivery])
+        reader.give_back()
+    world.queue.refuse_entries[encode(sent[0].envelope)] = (100, True)
+
+    report = world.redriver(canary_seconds=None, settle_seconds=0.0, max_messages=2).run()
+
+    assert [copy.message_id for copy in report.moved] == [sent[1].envelope.message_id]
