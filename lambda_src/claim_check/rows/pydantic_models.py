@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from contextlib import suppress
 from datetime import date, datetime, time
 from types import UnionType
@@ -50,7 +51,8 @@ def pydantic_model(model: Any) -> Model:
     ]
     if by_alias:
         by_name = bool(config.get("validate_by_name") or config.get("populate_by_name"))
-        column_keys = {match_key(alias) for field in fields for alias in field.aliases}
+        plain_fields = [field for field in fields if not _has_only_paths(declared[field.attribute])]
+        column_keys = {match_key(alias) for field in plain_fields for alias in field.aliases}
         for name, info in declared.items():
             for other in _other_inputs(name, info, by_name=by_name, raw=bool(raw_fields & {name, "*"})):
                 is_path_start = not other.attribute
@@ -102,19 +104,26 @@ def _field(name: str, info: FieldInfo, *, by_alias: bool, raw: bool) -> Field:
     )
 
 
+def _choices(info: FieldInfo) -> Sequence[object]:
+    alias = info.validation_alias
+    return alias.choices if isinstance(alias, pydantic.AliasChoices) else [alias]
+
+
+def _has_only_paths(info: FieldInfo) -> bool:
+    return all(isinstance(choice, pydantic.AliasPath) for choice in _choices(info))
+
+
 def _other_inputs(name: str, info: FieldInfo, *, by_name: bool, raw: bool) -> list[Field]:
     """Return a `Field` for each input key that can supply an optional field with an ``AliasPath``.
 
     The keys hold values of different shapes, so each value must be passed to pydantic under its original key.
     Otherwise, the field would silently get its default.
     """
-    alias = info.validation_alias
-    choices = alias.choices if isinstance(alias, pydantic.AliasChoices) else [alias]
-    paths = [choice for choice in choices if isinstance(choice, pydantic.AliasPath)]
+    paths = [choice for choice in _choices(info) if isinstance(choice, pydantic.AliasPath)]
     if not paths or info.is_required():
         return []
     inputs = [Field(str(path.path[0]), ANY, required=False, nullable=True) for path in paths]
-    if by_name and len(paths) == len(choices):
+    if by_name and _has_only_paths(info):
         inputs.append(_field(name, info, by_alias=False, raw=raw))
     return inputs
 
