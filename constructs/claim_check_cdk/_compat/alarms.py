@@ -31,7 +31,7 @@ class AlarmsById(dict[str, cloudwatch.Alarm]):
 
     @property
     def alarms(self) -> AlarmsById:
-        """This same mapping. In 0.1, ``S3Ingest.alarms`` was a construct that had an ``alarms`` attribute."""
+        """Return this mapping itself, so that 0.1 programs can still read ``S3Ingest.alarms.alarms``."""
         warn("S3Ingest.alarms.alarms", "use S3Ingest.alarms")
         return self
 

@@ -76,7 +76,8 @@ class DuplicateEvents:
     def calls_again(self, error: Exception) -> bool:
         """Record the duplicate events in ``error``, and return whether to call the handler again.
 
-        Another call helps only if a duplicate comes from a call site that hasn't been seen before.
+        On the next call, ``stage`` doesn't raise at the recorded call sites. So another call helps only if a duplicate
+        comes from a new call site.
         """
         duplicates = _duplicates_in(error)
         new = {duplicate.place: duplicate for duplicate in duplicates if duplicate.place not in self._uncaught}

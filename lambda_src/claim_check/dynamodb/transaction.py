@@ -84,8 +84,8 @@ class PendingWrites:
         identities: The item that each write affects, in the same order.
         size: The total size of the reads and writes, in bytes.
         reads: The results of `Transaction.get`, by item.
-        read_again: For each item, the threads or tasks that have read it since its last write. Only they can replace
-            that write.
+        read_again: For each item, the threads or tasks that have read it since it was last written. Only these threads
+            or tasks may write the item a second time.
     """
 
     def __init__(self) -> None:

@@ -69,8 +69,8 @@ def for_decoder(delivery: Delivery) -> Received | None:
 def _own_envelope(document: object) -> Envelope | None:
     """Return the document as an envelope, or None if it isn't a valid one.
 
-    Other producers use the same field names, so an invalid envelope raises an error only after every other format has
-    been tried.
+    This doesn't raise, because other producers use the same field names. The caller reports an invalid envelope only
+    after it has tried every other format.
     """
     if is_envelope(document):
         with suppress(PermanentError):

@@ -255,7 +255,7 @@ class Payload:
 
 @contextmanager
 def verified(payload: Payload | None, *, last_attempt: bool = False) -> Iterator[None]:
-    """Verify the unread rest of a payload when the block exits, and then close the payload.
+    """When the block exits, verify the part of the payload that wasn't read, and then close the payload.
 
     If a read of the payload failed, the read's error is raised instead of the block's error. If the block raises a
     permanent error, or raises an unexpected error in the message's last attempt, the rest of the payload is verified

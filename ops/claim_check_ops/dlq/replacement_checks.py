@@ -99,7 +99,11 @@ def is_in_the_queue(row: InboxRow, now: float) -> bool:
 
 
 def check_row(row: InboxRow, message: DeadLetteredMessage, new: Envelope, *, now: float) -> None:
-    """Check that the event is idle and unfinished, and that its load can verify the new file."""
+    """Raise an error unless the event's file can be replaced.
+
+    The event must be unfinished, and no consumer may be processing it. If it's partly loaded, the load must be able to
+    compare the new file with the items that it has committed.
+    """
     if error := unknown_state_of(row):
         raise error
     if is_erased(row):

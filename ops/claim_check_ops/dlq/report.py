@@ -140,7 +140,7 @@ class Report:
         return [copy for copy in self.moved if copy.outcome == "failed"]
 
     def outcomes(self) -> dict[str, int]:
-        """Count the copies by outcome, with a separate count for each error code."""
+        """Count the redriven messages by outcome, with a separate count for each error code."""
         return dict(sorted(Counter(copy.outcome_text for copy in self.moved).items()))
 
     def update(self, inbox: InboxReader) -> None:
