@@ -21,6 +21,9 @@ from demo.scenario import Show
 
 TENANT: Final = "tenant-drill"
 EVENT_TYPE: Final = "DocumentUploaded"
+TAMPERED_EVENT_TYPE: Final = "DocumentScanned"
+"""A redrive takes its canary from the most common event type. A tampered canary would fail, and stop the drill."""
+
 PARALLEL: Final = 4
 
 Kind = Literal[
@@ -118,10 +121,10 @@ class Filler:
         """Publish the events that will fail, and send the invalid messages directly through SQS."""
         each = self.mix.each
         counts: dict[Kind, int] = {
+            "tampered": each,
             "large claim": self.mix.claims,
             "inline": self.mix.inline,
             "payload gone": each,
-            "tampered": each,
             "done meanwhile": each,
         }
         kinds = [kind for kind, count in counts.items() for _ in range(count)]
@@ -168,17 +171,19 @@ class Filler:
             self._event_published(message_id, self._small(message_id), "application/json")
             return Put(kind, message_id)
         head = message_id.encode()  # makes each payload unique
-        published = self._event_published(
-            message_id, head + self._noise[: size - len(head)], "application/octet-stream"
-        )
+        content = head + self._noise[: size - len(head)]
+        event_type = TAMPERED_EVENT_TYPE if kind == "tampered" else EVENT_TYPE
+        published = self._event_published(message_id, content, "application/octet-stream", event_type)
         claim = published.payload if isinstance(published.payload, Claim) else None
         return Put(kind, message_id, size, claim)
 
-    def _event_published(self, message_id: str, content: bytes, content_type: str) -> Published:
+    def _event_published(
+        self, message_id: str, content: bytes, content_type: str, event_type: str = EVENT_TYPE
+    ) -> Published:
         return self._producer.publish(
             Event(
                 tenant_id=TENANT,
-                event_type=EVENT_TYPE,
+                event_type=event_type,
                 payload=content,
                 content_type=content_type,
                 message_id=message_id,
