@@ -279,7 +279,7 @@ def write(
         Unavailable: The write conflicted or was throttled, or DynamoDB failed or didn't respond.
         ClaimCheckError: Retrying won't fix the error. The class passed as ``invalid`` is raised if DynamoDB rejects the
             item, and the class passed as ``refused`` otherwise. Both default to `Unavailable`, because such an error
-            usually lies in the permissions or the configuration rather than in the message.
+            is usually caused by permissions or configuration, not by the message.
     """
     call: Any = client.put_item if change.action == "Put" else client.update_item
     try:
