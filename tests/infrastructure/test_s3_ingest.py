@@ -575,6 +575,33 @@ def test_a_stack_name_in_a_bucket_name_resolves_to_the_buckets_own_stack() -> No
     assert "storage" in json.dumps(name)
 
 
+@pytest.mark.parametrize(
+    "name",
+    [cdk.Fn.join("-", [cdk.Aws.STACK_NAME, "inbox"]), cdk.Fn.sub("${AWS::StackName}-inbox")],
+    ids=["join", "sub"],
+)
+def test_a_bucket_name_computed_from_another_stacks_name_is_imported_from_that_stack(name: str) -> None:
+    app = cdk.App(context=flags())
+    bucket = s3.Bucket(cdk.Stack(app, "storage"), "Inbox", bucket_name=name)
+    stack = cdk.Stack(app, "processing")
+    ingest(stack, bucket=bucket, through="eventbridge")
+
+    template = Template.from_stack(stack)
+    (watched,) = only(template, "AWS::Events::Rule")["EventPattern"]["detail"]["bucket"]["name"]
+
+    assert "storage" in json.dumps(watched)
+    assert "AWS::StackName" not in json.dumps(watched)
+    assert "-inbox" not in json.dumps(template.to_json()), "a grant or setting computes the name in the wrong stack"
+
+
+def test_s3_notifications_reject_a_bucket_name_computed_from_another_stacks_name() -> None:
+    app = cdk.App(context=flags())
+    bucket = s3.Bucket(cdk.Stack(app, "storage"), "Inbox", bucket_name=cdk.Fn.sub("${AWS::StackName}-inbox"))
+
+    with pytest.raises(InvalidSettingsError, match="give the bucket a literal bucket_name"):
+        ingest(cdk.Stack(app, "processing"), bucket=bucket)
+
+
 def test_a_bucket_that_already_has_a_notification_configuration_is_rejected() -> None:
     def make(stack: cdk.Stack) -> object:
         bucket = s3.Bucket(stack, "Bucket")
