@@ -253,6 +253,15 @@ echo '{"upload": {"url": "https://s3/key?signature=SECRET", "headers": {"if-none
 """
 
 
+def test_the_curl_client_prints_its_usage_without_arguments() -> None:
+    command = ["bash", EXAMPLES / "uploads" / "upload_file.sh"]
+
+    result = subprocess.run(command, capture_output=True, text=True, check=False)  # noqa: S603 - our own example
+
+    assert result.returncode == 2
+    assert "API_URL FILE CONTENT_TYPE TENANT MESSAGE_ID" in result.stderr
+
+
 def test_the_curl_client_keeps_credentials_out_of_its_command_line(tmp_path: Path) -> None:
     curl, seen = tmp_path / "curl", tmp_path / "seen"
     curl.write_text(CURL)

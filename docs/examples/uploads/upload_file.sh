@@ -2,6 +2,7 @@
 # Uploads a file straight to S3 and publishes it: upload_file.sh API_URL FILE CONTENT_TYPE TENANT MESSAGE_ID
 # Needs curl 7.82 or newer, jq, and credentials in AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY, AWS_SESSION_TOKEN, AWS_REGION.
 set -euo pipefail
+[[ $# -ge 5 ]] || { echo "Usage: $0 API_URL FILE CONTENT_TYPE TENANT MESSAGE_ID" >&2; exit 2; }
 api=$1 file=$2 content_type=$3 tenant=$4 message_id=$5
 
 declaration=$(jq -n --arg tenantId "$tenant" --arg eventType EvidenceFiled --arg messageId "$message_id" \
