@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class DeadLetteredNotification(DeadLetteredMessage):
-    """An ingest's dead-lettered S3 notification, with the object events that it contains."""
+    """An S3 event notification that an `S3Ingest` dead-lettered, with the object events parsed from its body."""
 
     events: Sequence[ObjectEvent] = ()
 
@@ -44,7 +44,7 @@ class DeadLetteredNotification(DeadLetteredMessage):
 
 
 class NotificationInspector:
-    """Parses dead-lettered messages in the same way as their ingest."""
+    """Parses dead-lettered S3 event notifications in the same way as the `S3Ingest` that first received them."""
 
     def __init__(self, settings: IngestSettings, origins: Origins) -> None:
         """Create an inspector. ``origins`` identifies the ingest's messages in a shared dead-letter queue."""

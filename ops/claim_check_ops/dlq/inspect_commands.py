@@ -85,27 +85,29 @@ def list_(
     archive_bucket: ArchiveBucket = None,
     as_json: AsJson = False,
 ) -> None:
-    """List dead-lettered messages, grouped by error, with the next command to run for each group.
+    """List dead-lettered messages, grouped by error, with the next command to run for each error.
 
     Listing changes nothing. Messages are received and made visible again right away, even after Ctrl-C. From a FIFO
-    queue, SQS returns at most ten messages per message group.
+    queue, SQS returns at most ten messages per message group ID.
 
     The filters are the same as for `redrive`, and apply only to the messages that were read (see --all).
 
-    The command judges whether a group can be redriven from the group's first ten messages. To check every message, run
-    `redrive` without --go. If SQS itself dead-lettered a message, the reason comes from the inbox, and is `Untraced` if
-    the inbox has no record of the message.
+    For each error, the output says whether its messages can be redriven. That answer is based on only the first ten
+    messages with the error. To check every message, run `redrive` without --go.
+
+    If SQS itself dead-lettered a message, the reason comes from the inbox. The reason is `Untraced` if the inbox has no
+    record of the message.
 
     Redrive a message before its deadline, which is when it's deleted from the dead-letter queue or the archive, or
     becomes too old for a redrive. In the JSON, `redriveLeftDays` counts down to that deadline, whereas
     `retentionLeftDays` is how long the payload and the inbox row are kept.
 
-    Your handler's errors are grouped by type and line, and other errors by their message. An ingest has no inbox, so
-    its groups show only error codes.
+    Your handler's errors are grouped by type and line, and other errors by their message. An S3 ingest has no inbox, so
+    only error codes are shown for its messages.
 
-    With --reveal, each group names its first ten files, and --messages names the file of every message. Names are shown
-    for files uploaded to a drop location, an ingest's objects, and other producers' objects, but not for payloads that
-    the library has stored.
+    With --reveal, the first ten files are named for each error, and --messages names the file of every message. Names
+    are shown for files uploaded to a load_from location, an S3 ingest's objects, and other producers' objects. They
+    aren't shown for payloads that the library has stored.
 
     For a large archive, the oldest messages are read, and the count is a minimum (`countedAll` is false in the JSON).
     Pass --all to count everything.
@@ -294,9 +296,10 @@ def export(
 
 
 def _filters(selection: Selection) -> list[str]:
-    """Return the CLI options that reproduce a selection, for use in a group's suggested command.
+    """Convert a selection back to CLI options, for the commands that ``dlq list`` suggests.
 
-    ``--reason`` and ``--cause`` are left out, because each group has its own values for them.
+    ``--reason`` and ``--cause`` are left out, because ``dlq list`` suggests a separate command for each error, and
+    fills in those two options from that error.
     """
     values = {
         "--tenant": selection.tenants,

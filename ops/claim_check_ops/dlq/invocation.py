@@ -122,7 +122,12 @@ def unambiguous(
 
 
 def checked_selection(dlq: DeadLetterQueue, sample: Sample, selection: Selection) -> list[DeadLetteredMessage]:
-    """Return a sample's selected messages, after checking whether other tenants use the same IDs."""
+    """Return the messages in a sample that match the selection, and warn if another tenant uses a selected ID.
+
+    Raises:
+        InvalidSetting: The ID is ambiguous, because the other tenant's event is also dead-lettered and may be missing
+            from the sample.
+    """
     selected = selected_messages(sample, selection, dlq.runtime.now())
     if selection.can_be_ambiguous:
         check_other_tenants(dlq, list(selection.ids), selected, unseen=sample.unseen)

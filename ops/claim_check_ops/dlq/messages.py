@@ -86,11 +86,12 @@ class DeadLetteredMessage:
     Attributes:
         refusal: The error with which the consumer would reject the message before calling its handler, or the reason
             why the message can't be read.
-        dead_lettered: The reason that the consumer wrote into the message, or None if SQS moved it.
+        dead_lettered: The failure details that the consumer attached when it dead-lettered the message. None if SQS
+            moved the message instead.
         by_decoder: Whether the consumer passes the message to a custom decoder. If so, ``envelope`` and ``refusal``
             come from what the consumer recorded, and both are None if it recorded nothing.
-        of_files: Whether the message is an S3 notification about files uploaded to a drop location. Unless it names
-            exactly one file, ``envelope`` and ``refusal`` are None.
+        of_files: Whether the message is an S3 notification about files uploaded to one of the consumer's ``load_from``
+            prefixes. Unless it names exactly one file, ``envelope`` and ``refusal`` are None.
         replaced: Whether ``dlq replace`` has given the message's event another payload.
     """
 
@@ -294,9 +295,10 @@ class MessageInspector:
         return [replace(message, replaced=True) if message.id in replaced else message for message in messages]
 
     def _with_ids_of_files(self, messages: Sequence[DeadLetteredMessage]) -> list[DeadLetteredMessage]:
-        """Return the messages, with the event ID of each dropped file replaced by the ID in the file's inbox row.
+        """Return the messages, updating each one about an uploaded file to use the event ID from the file's inbox row.
 
-        The two IDs can differ if the row was written before ``once_per`` was set.
+        The ID that is derived from the message can differ from the row's ID if the row was written before ``once_per``
+        was set.
         """
         events = {
             message.id: message.envelope

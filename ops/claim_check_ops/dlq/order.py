@@ -17,9 +17,10 @@ GROUP_WAITS: Final = ("GroupWaits", "an earlier message in its group was not sen
 
 
 def with_waiting_groups(planned: Iterable[Planned], *, fifo: bool) -> list[Planned]:
-    """Mark each planned message that is behind a blocking message in its FIFO group as staying.
+    """Update a redrive plan so that it doesn't send messages whose FIFO group is blocked by an earlier message.
 
-    This makes the plan match the real redrive, which doesn't send those messages.
+    The action of those messages changes from ``send`` to ``stay``, which leaves them dead-lettered. This makes the plan
+    match the real redrive, which doesn't send them either.
     """
     code, text = GROUP_WAITS
     blocked = set[str | None]()

@@ -98,7 +98,10 @@ class Planned:
 
     @property
     def blocks_group(self) -> bool:
-        """Whether later messages in the FIFO group must wait, because this message stays for a temporary reason."""
+        """Whether this message can't be redriven yet, so that later messages in its FIFO group must wait too.
+
+        This is true only if the obstacle is temporary, such as an outage or a missing permission.
+        """
         return self.action == "stay" and self.code in _TEMPORARY
 
 
@@ -135,7 +138,7 @@ class RedrivePlanner:
             return pool.start(self._with_other_uploads, steps, wait=True)()
 
     def _with_other_uploads(self, step: Planned) -> Planned:
-        """Adjust the plan for a dropped file to account for other uploads with the same key."""
+        """Reconsider whether to redrive an uploaded file's message, given any other uploads to the same S3 key."""
         verdict = (
             None if step.action == "done" or step.message.replaced else uploads.verdict_on(self._dlq, step.message)
         )

@@ -144,9 +144,10 @@ class DeadLetterQueue:
     """A dead-letter queue, with the clients and settings that are needed to work on its messages.
 
     Attributes:
-        source_queue: The name of the queue whose messages are selected. The default is the consumer's queue, or every
-            queue if the dead-letter queue isn't the consumer's.
-        ingest: The ingest's settings, if the queue belongs to an ingest.
+        source_queue: Selects only the messages that came from the queue with this name. By default, that is the queue
+            of the consumer in ``settings``. If ``url`` isn't that consumer's dead-letter queue, the default is to
+            select messages from every queue.
+        ingest: The settings of the S3 ingest that owns the dead-letter queue, or None if a consumer owns it.
         monitor: The settings of the function that archives the messages, if they are known.
     """
 
@@ -230,9 +231,9 @@ class DeadLetterQueue:
         return get_queue(self.sqs, self.url)
 
     def count(self, source: Source, limit: int | None = None) -> int:
-        """Return a source's approximate message count, including hidden messages.
+        """Return the approximate number of messages in ``source``, which is the dead-letter queue or its archive.
 
-        ``limit`` applies only to an archive.
+        The queue's count includes in-flight messages. ``limit`` applies only to the archive.
         """
         if source.name == ArchiveSource.name and self.archive is not None:
             return self.archive.count(queue_name(self.url), limit)
@@ -240,10 +241,13 @@ class DeadLetterQueue:
 
     @contextmanager
     def sources(self, hidden: set[str]) -> Iterator[Sequence[Source]]:
-        """Yield the archive, whose messages are older, and then the queue. On exit, release all held messages.
+        """Open readers for the archive, if there is one, and the dead-letter queue, for use in a ``with`` block.
+
+        The archive's reader comes first in the list, because its messages are older. When the block ends, the messages
+        that are still in flight are made visible in the queue again.
 
         Args:
-            hidden: A set that gets the IDs of any messages that couldn't be released.
+            hidden: A set to which this method adds the IDs of any messages that it couldn't make visible again.
         """
         reader = DeadLetterReader(self.queue, self.url, runtime=self.runtime, parallel=min(self.parallel, 8))
         archive = [] if self.archive is None else [ArchiveSource(self.archive, queue_name(self.url))]

@@ -66,8 +66,9 @@ class RedriveOptions:
     """The options of a redrive.
 
     Attributes:
-        canary_seconds: How long to wait for the first copy to complete, or None to send no canary.
-        max_failures: The number of failed copies to tolerate. One more stops the redrive.
+        canary_seconds: How long to wait for the consumer to complete the first redriven message (the canary) before
+            sending the rest. None sends no canary.
+        max_failures: The number of redriven messages that may fail again. One more failure stops the redrive.
     """
 
     selection: Selection
@@ -93,8 +94,8 @@ class Redrive:
     ) -> None:
         """Prepare a redrive with the ID ``run``.
 
-        Messages that are dead-lettered more than five minutes from now aren't sent. ``heartbeat`` is called between
-        steps, and may raise `Stopped`.
+        The redrive skips messages that are dead-lettered while it runs, with a five-minute allowance for clock skew.
+        ``heartbeat`` is called between steps, and may raise `Stopped`.
         """
         self._heartbeat = heartbeat
         self._dlq = dlq
@@ -236,10 +237,12 @@ class Redrive:
         return True
 
     def _keep_position(self, step: Planned) -> bool:
-        """Keep a partial load's position, by renewing its inbox row if the row could expire before the copy arrives.
+        """Extend the TTL of a partly loaded event's inbox row, if the row could expire before the event is redelivered.
 
-        Returns False if the row is already gone. A PostgreSQL consumer deletes expired rows just before its gate, so
-        without the renewal, the load would restart from its first item.
+        The row records how far the load got. A PostgreSQL consumer deletes expired rows before it checks a message
+        against the inbox, so without the extension, the load would restart from its first item.
+
+        Returns False if the row is already gone.
         """
         row = step.message.row
         now = self._runtime.now()
@@ -269,10 +272,10 @@ class Redrive:
     # --- Sending ----------------------------------------------------------------------------------------------------
 
     def _send_canary(self, step: Planned) -> None:
-        """Send one copy, and wait until the consumer has completed it.
+        """Redrive one message as a test, and wait until the consumer has completed it.
 
-        If the event's inbox key is unknown, the redrive can see the consumer reject the copy, but not complete it. The
-        wait is then shorter, and a timeout isn't an error.
+        Success is read from the event's inbox row. If the row's key is unknown, the redrive can detect only a
+        rejection. In that case, the wait is limited to ``settle_seconds``, and a timeout isn't an error.
         """
         self._canary_due = False
         self._show("canary")
@@ -398,7 +401,10 @@ class Redrive:
     # --- Checking copies --------------------------------------------------------------------------------------------
 
     def _check_copies(self, *, now: bool = False) -> None:
-        """Check the outcome of the copies every few seconds, and stop if too many have failed."""
+        """Check the outcomes of the redriven messages, and stop the redrive if too many have failed.
+
+        Unless ``now`` is set, the call does nothing if the last check was less than `_CHECK_SECONDS` ago.
+        """
         if not now and self._runtime.monotonic() - self._checked_at < _CHECK_SECONDS:
             return
         self._report.update(self._dlq.inbox)
@@ -412,7 +418,7 @@ class Redrive:
             raise Stopped(f"{counted(len(failed), 'message')} failed again ({codes}). Fix the cause first")
 
     def _settle(self) -> None:
-        """Wait for the outcome of the last copies."""
+        """Wait up to ``settle_seconds`` for every redriven message to complete or fail."""
         self._show("waiting for outcomes")
         deadline = self._runtime.monotonic() + self._options.settle_seconds
         self._check_copies(now=True)

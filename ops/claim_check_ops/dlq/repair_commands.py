@@ -87,9 +87,10 @@ def replace_(
     is much smaller than the old one, or if a partner has since uploaded a newer file with the same key. Warnings
     don't stop --go.
 
-    The event keeps its IDs, tenant, type and version, occurredAt, domainRef, attributes, message group, and effect
-    token. On a FIFO queue, it runs after the messages that are already in its group. Other consumers are not
-    affected, so repeat the command for each one that needs the new file.
+    The event keeps its IDs, tenant, type and version, occurredAt, domainRef, attributes, and message group. It also
+    keeps `message.effect_token`, the idempotency key that handlers pass to external systems. On a FIFO queue, the event
+    runs after the messages that are already in its group. Other consumers are not affected, so repeat the command for
+    each one that needs the new file.
 
     The old message is deleted, along with its payload if the payload is inline. An old payload in S3 stays until it
     expires. A copy of the old message is dead-lettered as `Conflict` if it arrives before the event is completed. Once
@@ -104,21 +105,22 @@ def replace_(
     - Committed dates and numbers must keep their values. If a correction turns `01/02/2026` in an earlier row from
       February into January, the file is rejected.
     - If the handler runs several loads, the finished ones can't change at all.
-    - The items must carry their data. A load of offsets or keys continues only with the exact file that it started
-      with.
+    - Items can be compared only if they are whole records. If they are offsets or keys that `apply` uses to look up
+      the data, the load continues only with the exact file that it started with.
     - Data that `apply` takes from outside its items, such as a document's header, isn't compared. If you change it,
       only the remaining items get the new value.
 
-    For a file uploaded to a drop location, the partner's bucket isn't changed. The handler reads the new content, but
-    `message.payload` still names the partner's object, so a handler that fetches that object itself gets the old
-    content. `find` and `erase` still report the partner's object, unless the consumer has `keep_messages=False`.
+    If a partner uploaded the file to a load_from location, the partner's bucket isn't changed. The handler reads the
+    new content, but `message.payload` still names the partner's object, so a handler that fetches that object itself
+    gets the old content. `find` and `erase` still report the partner's object, unless the consumer has
+    `keep_messages=False`.
 
     You can't replace the file of:
 
     - An event that is running, completed, skipped, or erased, or so old that the inbox has forgotten it.
-    - A message that the consumer would reject with any file, a real conflict, or a message whose queue or event is
-      unknown.
-    - A webhook delivery, an ingest notification, or a dropped file with `payload_access="none"`.
+    - A message that the consumer would reject with any file, or whose queue or event is unknown.
+    - A message that was rejected as `Conflict` because it reused the ID of an event with different content.
+    - A webhook delivery, an S3 ingest's notification, or an uploaded file whose consumer has `payload_access="none"`.
     - A load that `tx.resumable` started, unless the file is identical to the original.
 
     The new file can't be empty, too large, or of the wrong type for the consumer, and the consumer's role must be

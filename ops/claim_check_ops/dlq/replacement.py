@@ -84,11 +84,11 @@ def may_need_another_file(message: DeadLetteredMessage) -> bool:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Result:
-    """The result of a replacement.
+    """The result of replacing a dead-lettered event's payload with a new file.
 
     Attributes:
         row: The inbox row from which the outcome was read.
-        not_deleted: The IDs of old messages that are still dead-lettered.
+        not_deleted: The IDs of the event's dead-lettered messages that carry the old payload and couldn't be deleted.
     """
 
     outcome: Outcome
@@ -97,7 +97,7 @@ class Result:
 
     @property
     def succeeded(self) -> bool:
-        """Whether the consumer has accepted the file, and no old message is left."""
+        """Whether the consumer accepted the new payload, and the event's dead-lettered messages were all deleted."""
         return self.outcome in {"completed", "loading"} and not self.not_deleted
 
     @property
@@ -109,16 +109,17 @@ class Result:
 
 
 class Replacement:
-    """A replacement that has passed all checks. Nothing is changed until `run`.
+    """A validated plan to replace a dead-lettered event's payload with a new file. Nothing is changed until `run`.
 
     Attributes:
         old: The event as it was dead-lettered.
         new: The event with the new file. Its claim's key and compression aren't final until the file is uploaded.
         row: The event's inbox row before the replacement.
-        is_dropped: Whether the event came from a dropped file.
-        is_received: Whether the consumer has already received this file from an earlier run, so that only the old
-            messages remain to be deleted.
-        warnings: Signs that the replacement is a mistake.
+        is_dropped: Whether the event came from a file that was uploaded to a ``load_from`` prefix.
+        is_received: Whether the consumer has already received the new file from an earlier run of the command. If so,
+            all that remains is to delete the event's dead-lettered messages.
+        warnings: Signs that the operator may not want to go ahead, such as a new file that is much smaller than the old
+            one.
     """
 
     def __init__(
@@ -156,10 +157,13 @@ class Replacement:
     def of(
         cls, dlq: DeadLetterQueue, named: Sequence[DeadLetteredMessage], file: Path, *, content_type: str | None = None
     ) -> Iterator[Self]:
-        """Check a replacement for the messages that match an ID, and keep the file open until the block ends.
+        """Check that ``file`` can replace a dead-lettered event's payload, and yield the planned `Replacement`.
+
+        ``named`` holds the dead-lettered messages that match the ID that the operator gave. The file stays open until
+        the ``with`` block ends.
 
         Raises:
-            InvalidSetting: The file cannot be replaced.
+            InvalidSetting: The payload cannot be replaced.
         """
         messages = checks.messages_of_one_event(named)
         old = checks.checked_event(dlq, messages[0])

@@ -34,9 +34,10 @@ def content_type_for(name: str, old_type: str) -> str:
 
 
 def dropped_original(delivery: Delivery, old: Envelope, settings: ConsumerSettings) -> PinnedClaim | None:
-    """Return the claim for the file in a drop location that an event came from, or None for any other event.
+    """Return the claim for the uploaded file that an event came from, or None if the event has another origin.
 
-    The claim points to the original upload, even if the event's payload has since been replaced.
+    An uploaded file is an object under one of the consumer's ``load_from`` prefixes. The claim points to the original
+    upload, even if the event's payload has since been replaced.
     """
     if isinstance(old.payload, PinnedClaim):
         return old.payload
@@ -47,9 +48,10 @@ def dropped_original(delivery: Delivery, old: Envelope, settings: ConsumerSettin
 
 
 def note_for(delivery: Delivery, old: Envelope, *, bucket: str) -> dict[str, Any]:
-    """Return the value of the `REPLACEMENT` field, which records the sender's original object.
+    """Return the value of the new message's `REPLACEMENT` field, which records where the original payload is in S3.
 
-    The reference to an object outside the consumer's bucket is carried over through repeated replacements.
+    The location is recorded for an uploaded file, and for any object outside the consumer's ``bucket``. If the payload
+    was already replaced once, the value is copied from the old message, so the location isn't lost.
     """
     if isinstance(old.payload, PinnedClaim):
         return payload_document(old.payload)

@@ -37,7 +37,7 @@ _OUTCOMES: Final[dict[Outcome, str]] = {
 
 
 def show_plan(replacement: Replacement, *, as_json: bool) -> None:
-    """Print what a replacement would do."""
+    """Print the dry run of ``dlq replace``: what replacing the event's payload would do, and any warnings."""
     lines = [*_consequences(replacement), *_warnings(replacement)]
     lines.append("Nothing was changed. To replace the file, add --go.")
     terminal.show({"dryRun": True, **_document(replacement)}, _table(replacement), *lines, as_json=as_json)
@@ -54,7 +54,7 @@ def _warnings(replacement: Replacement) -> list[str]:
 
 
 def show_result(replacement: Replacement, result: Result, *, as_json: bool) -> None:
-    """Print the result of a replacement."""
+    """Print the outcome of ``dlq replace``, with any error and any dead-lettered messages that it couldn't delete."""
     document = {
         "dryRun": False,
         **_document(replacement),

@@ -1,4 +1,7 @@
-"""Warnings about a replacement that looks like a mistake, but could be intended."""
+"""Warnings that ``dlq replace`` shows before it replaces a payload, such as when the new file is much smaller.
+
+They don't stop the command, because the operator may intend the change.
+"""
 
 from __future__ import annotations
 

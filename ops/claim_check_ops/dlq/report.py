@@ -1,4 +1,4 @@
-"""The report of a redrive, including the outcome of each copy that it sent."""
+"""The report of a redrive, including whether each redriven message then completed or failed again."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ class Moved:
 
     @property
     def outcome_text(self) -> str:
-        """The outcome for display, including the error code if the copy failed."""
+        """The outcome for display, including the error code if the redriven message failed again."""
         if self.outcome == "failed":
             return f"failed: {self.code}"
         return "paused" if self.paused else self.outcome
@@ -97,11 +97,12 @@ class Report:
 
     Attributes:
         not_deleted: The IDs of messages that were sent or are obsolete, but couldn't be deleted.
-        came_back: The number of copies that were dead-lettered again.
+        came_back: The number of redriven messages that were dead-lettered again.
         unseen: The approximate number of messages that couldn't be received, because they wait behind others in their
             FIFO groups, or another process holds them.
-        other_queues: The number of messages that were left out, for each other queue that they came from.
-        seconds: The time between sending the first and the last copy.
+        other_queues: The number of messages that were skipped because they came from another source queue, keyed by
+            that queue's name.
+        seconds: The time between sending the first and the last message.
     """
 
     run: str
@@ -120,7 +121,7 @@ class Report:
 
     @property
     def succeeded(self) -> bool:
-        """Whether every message was read, every selected one was handled, and no copy is known to have failed."""
+        """Whether all messages were read, all selected ones were handled, and none is known to have failed again."""
         undone = any(stayed.code != "AlreadyCompleted" for stayed in self.stayed)
         return not (self.stopped or undone or self.not_deleted or self.came_back or self.unseen or self.failed)
 
@@ -136,7 +137,7 @@ class Report:
 
     @property
     def failed(self) -> list[Moved]:
-        """The redriven messages whose copies failed."""
+        """The redriven messages that failed again in the consumer."""
         return [copy for copy in self.moved if copy.outcome == "failed"]
 
     def outcomes(self) -> dict[str, int]:

@@ -14,10 +14,13 @@ if TYPE_CHECKING:
 
 
 class ConsumerRole:
-    """A consumer's IAM role. The simulator checks its policies, but not bucket policies or KMS key policies."""
+    """Checks whether a consumer's IAM role may read a payload, by calling the IAM policy simulator.
+
+    The check covers the role's own policies, but not bucket policies or KMS key policies.
+    """
 
     def __init__(self, arn: str | None = None) -> None:
-        """Check the role with this ARN. Without an ARN, every result is unknown."""
+        """Store the ARN of the consumer's role. Without an ARN, `may_read` always returns None, meaning unknown."""
         self._arn = arn
         self._unknown = None if arn else "it was not checked"
         self._answers: dict[tuple[str, ...], bool | None] = {}

@@ -42,7 +42,8 @@ def check_other_tenants(
     """Warn if another tenant has an unfinished or deleted event with one of these IDs.
 
     Raises:
-        InvalidSetting: The other tenant's event is also dead-lettered, and its message may not have been received.
+        InvalidSetting: The other tenant's event is also dead-lettered, and this command couldn't read every
+            dead-lettered message (``unseen`` isn't 0). The operator may have meant one of the unread messages.
     """
     in_doubt = {
         identity: tenants

@@ -25,13 +25,13 @@ LOAD_GIVEN_UP: Final = "LoadGivenUp"
 
 
 class Verdict(NamedTuple):
-    """What a redrive should do with a dropped file's message, given the other uploads of that file.
+    """Whether to redrive an uploaded file's dead-lettered message, given the other uploads to the same S3 key.
 
     If the action is ``send``, the redrive's other checks still apply.
 
     Attributes:
-        if_named: Set if the message is sent only when the operator names it with ``--id``. The text describes the
-            consequence of sending the message.
+        if_named: A warning that describes the consequence of sending the message. If it's set, the message is sent only
+            when the operator selects it with ``--id``.
     """
 
     action: Literal["send", "stay", "done"]
@@ -53,7 +53,7 @@ _STATE_IT: Final = 'pass once_per="upload" to load_from'
 
 
 def dropped_in(settings: ConsumerSettings, message: DeadLetteredMessage) -> PinnedClaim | None:
-    """Return the dropped file that a message refers to, or None if it isn't a file that the consumer loads."""
+    """Return the claim for a message's file if it was uploaded to a ``load_from`` prefix, and otherwise None."""
     if message.envelope is None or isinstance(message.refusal, UntrustedReference):
         return None
     return dropped_original(message.delivery, message.envelope, settings)
@@ -66,19 +66,26 @@ def once_per_of(settings: ConsumerSettings, message: DeadLetteredMessage) -> Onc
 
 
 def is_by_name(settings: ConsumerSettings, message: DeadLetteredMessage) -> bool:
-    """Return whether a message refers to a file that is loaded once per name."""
+    """Return whether a message's file was uploaded to a ``load_from`` location that has ``once_per="name"``.
+
+    In such a location, all uploads to the same S3 key count as one event.
+    """
     return once_per_of(settings, message) == "name"
 
 
 def may_take_over(settings: ConsumerSettings, message: DeadLetteredMessage) -> bool:
-    """Return whether a message's upload may take over an inbox row that has different content."""
+    """Return whether a message's file may replace another upload to the same S3 key as the payload of their event.
+
+    This requires ``once_per="name"``, under which both uploads share one inbox row. The row must also allow the change.
+    For example, the row must not be completed.
+    """
     if message.row is None or not isinstance(message.claim, PinnedClaim):
         return False
     return is_by_name(settings, message) and why_not_replaced(message.row) is None
 
 
 def current_upload(dlq: DeadLetterQueue, dropped: PinnedClaim) -> KnownFile | None:
-    """Return the object that is currently stored under a dropped file's key, or None if there is none.
+    """Return the object that is now stored under an uploaded file's S3 key, or None if there is none.
 
     Raises:
         AccessDenied, Unavailable: The request to S3 failed.
@@ -102,9 +109,9 @@ def described(newer: KnownFile) -> str:
 
 
 def verdict_on(dlq: DeadLetterQueue, message: DeadLetteredMessage) -> Verdict | None:
-    """Decide what a redrive should do with a dropped file's message, given the other uploads of that file.
+    """Decide whether to redrive an uploaded file's dead-lettered message, given the other uploads to the same S3 key.
 
-    Returns None if the other uploads make no difference, or if the message isn't about a dropped file.
+    Returns None if the other uploads make no difference, or if the message isn't about an uploaded file.
     """
     dropped = dropped_in(dlq.settings, message)
     if dropped is None or message.origin != "own":
@@ -125,9 +132,10 @@ def verdict_on(dlq: DeadLetterQueue, message: DeadLetteredMessage) -> Verdict | 
 
 
 def _if_unstated(message: DeadLetteredMessage, current: KnownFile | None) -> Verdict | None:
-    """Return the verdict for a file whose location has no ``once_per`` setting.
+    """Decide whether to redrive an uploaded file's message when its ``load_from`` location doesn't set ``once_per``.
 
-    In such a location, a newer upload with the same key may be either a correction or the next day's data.
+    Without that setting, a newer upload to the same S3 key may be either a correction or the next day's data. Returns
+    None if there is no newer upload.
     """
     if current is None or current.event.message_id == message.event_id:
         return None
@@ -152,10 +160,10 @@ def _if_unstated(message: DeadLetteredMessage, current: KnownFile | None) -> Ver
 
 
 def _already_doubled(message: DeadLetteredMessage, newer: KnownFile) -> str:
-    """Return a phrase that tells the operator to undo duplicate items, or "" if there can't be any.
+    """Return a phrase that warns the operator of records that may have been loaded twice, or "" if none can have been.
 
-    Items may be duplicated if the message's upload and the newer upload have both committed items. The caller completes
-    the sentence.
+    That can happen if the consumer has committed records from both the message's file and a newer upload to the same S3
+    key. The phrase ends in "and", so the caller must complete the sentence.
     """
     row = message.row
     if row is None or not row.position.items or not newer.has_committed or newer.event.message_id == message.event_id:

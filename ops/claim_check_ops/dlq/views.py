@@ -98,7 +98,10 @@ class Groups:
     """Groups messages by cause for ``dlq list``, keeping counts and only the first few messages of each group."""
 
     def __init__(self, dlq: DeadLetterQueue, *, reveal: bool = False) -> None:
-        """Start with no groups. With ``reveal``, each group's document lists the names of its first files."""
+        """Create an empty collection of dead-lettered messages, to be grouped by the cause of their failure.
+
+        With ``reveal``, the JSON for each cause lists the S3 addresses of up to ten of its messages' files.
+        """
         self._dlq = dlq
         self._reveal = reveal
         self.planner = RedrivePlanner(dlq)
@@ -106,7 +109,7 @@ class Groups:
 
     @property
     def has_files(self) -> bool:
-        """Whether any message refers to a named file."""
+        """Whether any message refers to an S3 object whose name ``--reveal`` can show, such as an uploaded file."""
         return any(group.files for group in self._groups.values())
 
     def add(self, message: DeadLetteredMessage) -> None:
@@ -202,7 +205,11 @@ def _load_document(message: DeadLetteredMessage, command: Callable[..., str], *,
 
 
 def _about_uploads(planned: Sequence[Planned]) -> list[str]:
-    """Return a sentence for each way in which other uploads affect these messages."""
+    """Explain the redrive decisions that depend on another upload to the same S3 key as a message's file.
+
+    For example, a message may be safe to delete because a newer upload has superseded its file. Messages with the same
+    action and code share one sentence.
+    """
     by_code: dict[str, list[Planned]] = defaultdict(list)
     for step in planned:
         if step.is_about_uploads:
@@ -228,7 +235,7 @@ def _can_be_sent_back(planned: Sequence[Planned]) -> str:
 
 
 def group_lines(document: Document) -> Iterator[str]:
-    """Yield the output lines that describe a group and suggest its next commands."""
+    """Yield the ``dlq list`` output for the messages that failed with one error, including the commands to run next."""
     yield from wrapped(": ".join(filter(None, (f"{document['messages']:,} {document['reason']}", document["error"]))))
     for line in group_facts(document):
         yield from wrapped(line, indent=4)

@@ -108,7 +108,10 @@ class Erasure:
             self._found_hashes.add(key.rpartition("#")[2])
 
     def _select_object(self, key: str) -> bool:
-        """Return whether an object is selected, and note its event as found."""
+        """Return whether the S3 object with this key is to be erased.
+
+        If so, remember the hash of its event ID, so that the ID isn't later reported as matching nothing.
+        """
         if not self._selection.has_object(key):
             return False
         if self._ids and (parts := parse_object_key(key)):

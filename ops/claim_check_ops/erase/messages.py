@@ -124,10 +124,11 @@ def _note_payloads(
 
 
 def _may_have_tenant(message: DeadLetteredMessage, selection: Selection, foreign: ForeignMessages | None) -> bool:
-    """Return whether an unparsed message might belong to the tenant, although its body doesn't say so.
+    """Return whether an unparsed message might belong to a tenant that is being erased, without naming that tenant.
 
-    The body mentions no selected tenant or event ID, but the consumer can still assign a tenant through its decoder, a
-    drop location, or its default tenant for foreign messages.
+    The body mentions no selected tenant or event ID, but the consumer can still assign a tenant in three ways. A custom
+    decoder can choose the tenant. An uploaded file gets the tenant of its ``load_from`` prefix. A message in another
+    producer's format gets the default tenant in ``foreign``.
     """
     if message.envelope is not None or message.origin == "other":
         return False

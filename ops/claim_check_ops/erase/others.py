@@ -29,7 +29,7 @@ class Owner:
     name: str
 
     def rows(self, keys: Collection[str]) -> Mapping[str, InboxRow | OutboxRow]:
-        """Read the rows with these keys from the owner's table."""
+        """Read the rows with these keys from the inbox or outbox table that ``table`` names."""
         store = inbox_table(self.table) if self.kind == "inbox" else outbox_table(self.table)
         return store.rows(list(keys))
 
@@ -47,7 +47,11 @@ def owners_of(functions: Iterable[Deployment]) -> defaultdict[Owner, set[str]]:
 
 
 def needed_payloads(others: Mapping[Owner, Collection[str]], bucket: str, keys: Iterable[str]) -> dict[str, str]:
-    """Return the object keys that another owner's events still need, each mapped to that owner's name."""
+    """Return the payload keys that must not be erased, because another consumer or outbox destination needs them.
+
+    ``others`` maps each consumer or destination outside the erasure to the buckets that it uses. The result maps each
+    needed key to the name of a consumer or destination that needs it.
+    """
     parsed = {key: parts for key in keys if (parts := parse_object_key(key))}
     needed: dict[str, str] = {}
     for owner in sorted(owner for owner, buckets in others.items() if bucket in buckets):

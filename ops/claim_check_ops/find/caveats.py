@@ -1,4 +1,8 @@
-"""Picks the gaps in a search that could change its result. Only those gaps are shown, except in JSON output."""
+"""Chooses which warnings about incomplete coverage ``claim-check find`` prints.
+
+Each `Gap` describes something that the search didn't cover, such as a table that it couldn't read. The text output
+shows only the gaps that could affect the answer. The JSON output lists all of them.
+"""
 
 from __future__ import annotations
 
@@ -14,9 +18,10 @@ if TYPE_CHECKING:
 
 
 def caveats_among(gaps: Sequence[Gap], events: Sequence[FoundEvent], selection: Selection) -> list[Gap]:
-    """Return the gaps that could hide or explain a match.
+    """Return the warnings about what ``find`` didn't search (``gaps``) that are relevant to this search.
 
-    All gaps are returned if the search found no events, or if any requested ID has no match.
+    A warning is relevant if it could explain why an event is missing, or why a file hasn't been received. All warnings
+    are returned if the search found no events, or if any requested ID has no match.
     """
     matches = [[event for event in events if _has_id(event, identity)] for identity in selection.ids]
     if not events or not all(matches):
@@ -32,10 +37,10 @@ def _has_id(event: FoundEvent, identity: str) -> bool:
 
 
 def _matters_to_id(gap: Gap, matches: Sequence[FoundEvent]) -> bool:
-    """Return whether a gap matters for an ID that already has matches.
+    """Return whether to warn about something that wasn't searched (``gap``), although the ID already has matches.
 
-    A gap can still matter, because the same event may also be in another consumer or outbox. A dropped file can't be
-    missed in that way, because files are listed from their bucket whether or not they were received.
+    The warning can still matter, because the same event may also be in another consumer or outbox. An uploaded file is
+    different: ``find`` lists it straight from S3, so it shows up even for a consumer that has no record of it.
     """
     here = [event for event in matches if event.place == gap.place]
     could_be_missing = not here and not all(event.file for event in matches)
@@ -47,10 +52,11 @@ def _matters_to_id(gap: Gap, matches: Sequence[FoundEvent]) -> bool:
 
 
 def _matters_to_list(gap: Gap, selection: Selection) -> bool:
-    """Return whether a gap matters in a search without IDs.
+    """Return whether to warn about something that wasn't searched (``gap``), in a search without ``--id``.
 
-    One kind of gap only says which S3 location a tenant's files are loaded from. That gap matters only in a search by
-    tenant, because the tenant's missing file may be in the wrong folder.
+    The reminder that a tenant's files are loaded only from a certain S3 prefix is shown only with ``--tenant``, because
+    that tenant's missing file may be in the wrong folder. The reminder that S3 ingests aren't searched is left out. All
+    other warnings are shown.
     """
     if gap.hint == "location":
         return bool(selection.tenants)

@@ -78,21 +78,22 @@ def find(
     to list a file that is OVERWRITTEN, TOO_OLD, or outside every load_from prefix. With --consumer, a file in another
     consumer's location is listed as IGNORED.
 
-    DynamoDB tables have no index by tenant or time, so each search scans the inbox and outbox tables, whatever
-    --since says, and you pay for the rows read. Unfinished events are read first, and so are the rows that you name
-    with both --tenant and --id.
+    Each search scans the inbox and outbox tables, because the DynamoDB tables have no index by tenant or time. You pay
+    for the rows read, and --since doesn't reduce their number. Unfinished events are read before the scan, so that
+    --max-rows cuts off finished events first. If you pass both --tenant and --id, those rows are also read before the
+    scan.
 
-    A search has these gaps:
+    A search has these limitations:
 
     - Messages that wait in a consumer's queue are counted, but not read.
     - Only 1,000 messages are read from each dead-letter queue, as `dlq list` does, and only ten from each FIFO group.
-    - domainRef is `(unknown)` for events in progress, sent outbox rows that no consumer has completed, and completed
-      events whose message wasn't kept.
-    - Ingest notifications and direct uploads that were never completed aren't listed. Erased events can't be found by
-      tenant.
+    - domainRef is `(unknown)` for events in progress, and for sent outbox rows that no consumer has completed. It's
+      also unknown for a completed event if the inbox didn't store its message, such as with `keep_messages=False`.
+    - S3 ingest notifications aren't listed, and neither are direct uploads that were never completed.
+    - Erased events can't be found by tenant.
 
     With --json, the `complete` field distinguishes an incomplete search from one that matched nothing, and
-    `notSearched` lists every gap.
+    `notSearched` lists everything that the search didn't cover.
 
     Exits with 0 if events were found, 1 if none were or the search is incomplete, and 2 on a usage error.
     """

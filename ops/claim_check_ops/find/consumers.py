@@ -89,7 +89,7 @@ class ConsumerSearch:
             self._events[row.key] = self._of_row(row)
 
     def add_file(self, file: KnownFile, event: FoundEvent) -> None:
-        """Add a dropped file to the results, unless its message was already found in the dead-letter queue.
+        """Add an uploaded file to the results, unless its message was already found in the dead-letter queue.
 
         Call this method for a file whose content has no inbox row.
         """
@@ -103,7 +103,7 @@ class ConsumerSearch:
         self._events[row.key] = self._with_file(event, bucket, key)
 
     def count_waiting(self) -> None:
-        """Record the number of messages in the consumer's queue as a gap in the search.
+        """Add a warning that says how many messages are still in the consumer's queue, and so weren't searched.
 
         The search doesn't receive those messages, because that would delay them and use up their attempts.
         """
@@ -151,7 +151,10 @@ class ConsumerSearch:
             self.reading.gaps.append(Gap(kind="failed", place=self.name, text=text, count=len(sample.hidden)))
 
     def events(self) -> list[FoundEvent]:
-        """Return the matching events in the time range, and record the gaps that apply to this consumer."""
+        """Return the matching events in the time range, and add warnings about events that the search may have missed.
+
+        For example, a warning is added if the time range goes back so far that inbox rows may have expired.
+        """
         foreign = self.settings.foreign
         tenants = self.reading.selection.tenants
         if foreign is not None and foreign.tenant_id and tenants and foreign.tenant_id not in tenants:
@@ -182,7 +185,11 @@ class ConsumerSearch:
         self.reading.gaps.append(replace(gap, command=self.command(*command)))
 
     def _selection_for(self, bucket: str | None, key: str | None) -> Selection:
-        """Return the search criteria for an S3 object's event, without the ID filter if ``--id`` names the object."""
+        """Return the search criteria to apply to the event that refers to this S3 object.
+
+        ``--id`` can be a file name instead of an event ID. If it names this object, the event has already matched, so
+        the returned criteria accept any event ID.
+        """
         selection = self.reading.selection
         return self._any_id if is_named(address_of(self.settings, bucket, key), selection.ids) else selection
 

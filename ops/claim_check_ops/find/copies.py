@@ -16,7 +16,11 @@ OBSOLETE: Final = "an obsolete copy is in the DLQ"
 
 
 def note_about_copy(message: DeadLetteredMessage) -> str | None:
-    """Return a note to show with the event's row if the message is a leftover copy, or None if it's a real failure."""
+    """Return a note for an outdated dead-lettered message, or None if the message is a current failure.
+
+    A message is outdated if its event has since been completed, retried through another message, or given a new
+    payload. ``find`` shows the note next to the state from the event's inbox row.
+    """
     row = message.row
     if row is None:
         return None

@@ -35,9 +35,10 @@ _ONLY_BY_NAME: Final = frozenset({"overwritten", "tooOld"})
 
 
 def read_files(consumer: ConsumerSearch, inbox: InboxReader, *, all_locations: Sequence[DropLocation]) -> None:
-    """Add a consumer's files that have no inbox row to its results.
+    """List the files under a consumer's ``load_from`` prefixes, and add any without an inbox row to the search results.
 
-    ``all_locations`` covers every consumer, so that a file that another consumer loads isn't reported as ignored.
+    ``all_locations`` holds the prefixes of every consumer, so that a file isn't reported as ignored when another
+    consumer loads it.
     """
     reading = consumer.reading
     for location in consumer.settings.load_from:

@@ -1,4 +1,4 @@
-"""Searches one outbox."""
+"""Searches an outbox table for the pending, failed, and sent events that match the criteria of ``claim-check find``."""
 
 from __future__ import annotations
 

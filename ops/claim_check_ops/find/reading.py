@@ -1,4 +1,4 @@
-"""The state that all parts of a search share: the criteria, the row limit, and the list of gaps."""
+"""The shared state of a ``find`` search: its criteria, its row limit, and its warnings about what wasn't searched."""
 
 from __future__ import annotations
 
@@ -81,9 +81,10 @@ class Reading:
 
     @contextmanager
     def part(self, place: str, store: str, *, optional: bool = False) -> Iterator[Meter]:
-        """Wrap the reading of one store. If it fails or hits the row limit, record a gap and let the search continue.
+        """Wrap the search of one table, queue, or S3 location, so that a failure there doesn't end the whole search.
 
-        A gap in an ``optional`` store doesn't make the search incomplete, because such a store holds no events.
+        If the block fails or hits the row limit, a warning is added to ``gaps``. The warning also marks the search as
+        incomplete, unless ``optional`` is set. Set ``optional`` for a place that holds no events.
         """
         self.on_progress(f"{place}: searching {store}")
         try:
@@ -98,7 +99,8 @@ class Reading:
     def in_range(self, place: str, events: Iterable[FoundEvent], *, command: str) -> list[FoundEvent]:
         """Return the events that were active in the time range.
 
-        If there are older unfinished events, record a gap that suggests ``command`` for listing them.
+        If any unfinished events are older than the range, add a warning that gives their number and suggests running
+        ``command`` to list them.
         """
         begun = [event for event in events if event.first_seen_at < (math.inf if self.before is None else self.before)]
         since = self.since or 0.0
@@ -108,7 +110,7 @@ class Reading:
         return [event for event in begun if event.time >= since]
 
     def note_expiry(self, place: str, ttl_seconds: int, *, exception: str = "") -> None:
-        """Record a gap if the time range goes back so far that rows may have expired."""
+        """Add a warning that events may be missing, if the time range goes back so far that rows may have expired."""
         horizon = self.now - ttl_seconds
         if (self.since or 0.0) < horizon:
             text = (

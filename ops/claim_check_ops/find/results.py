@@ -104,7 +104,9 @@ class Gap:
         text: An explanation in full sentences, without the component's name.
         count: The number of affected messages or events, if known.
         command: A command that shows more.
-        hint: The topic of the gap, if it only suggests another place to look.
+        hint: Set if this is only a reminder of where else to look. ``location`` says which S3 prefix a tenant's files
+            are loaded from. ``ingest`` says that an S3 ingest wasn't searched. ``default tenant`` says which tenant is
+            assigned to messages that have none.
         expired_before: For an ``expired`` gap, the time before which finished events may be missing.
     """
 

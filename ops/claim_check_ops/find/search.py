@@ -97,7 +97,10 @@ def search(
 
 
 def _possible_names(ids: Collection[str], events: Iterable[FoundEvent]) -> list[str]:
-    """Return the IDs that matched no event, and so may be file names. Only such IDs justify listing a whole bucket."""
+    """Return the ``--id`` values that matched no event, and so may be the names of uploaded files.
+
+    Finding a file by name can require listing a whole bucket, so the caller does that only for these values.
+    """
     known = {identity for event in events for identity in event.ids}
     return [identity for identity in ids if identity not in known]
 
@@ -171,7 +174,10 @@ def _with_domain_refs(events: Sequence[FoundEvent]) -> Iterable[FoundEvent]:
 
 
 def _other_tenants(reading: Reading, consumers: Sequence[ConsumerSearch]) -> list[str]:
-    """Return known tenants with similar names, to suggest if a requested tenant wasn't seen and may be misspelled."""
+    """Suggest corrections for a ``--tenant`` value that the search never encountered, because it may be misspelled.
+
+    Returns the known tenants whose names are closest to that value, best match first.
+    """
     wanted = set(reading.selection.tenants)
     seen = set(reading.tenants_seen)
     if wanted <= seen or any(gap.kind == "failed" for gap in reading.gaps):

@@ -18,7 +18,11 @@ if TYPE_CHECKING:
 
 
 def stray_files(reading: Reading, consumers: Sequence[ConsumerSearch], names: Collection[str]) -> list[FoundEvent]:
-    """Return the named files that are outside every ``load_from`` prefix, in the buckets that the search covers."""
+    """Find files that match ``names``, but were uploaded outside every ``load_from`` prefix and so aren't loaded.
+
+    ``names`` holds the file names, keys, or S3 addresses that the operator passed to ``find --id``. A bucket is
+    searched only if it has a ``load_from`` location that matches the tenant and event type filters.
+    """
     locations = [location for consumer in consumers for location in consumer.settings.load_from]
     places = {
         location.bucket: consumer.name
