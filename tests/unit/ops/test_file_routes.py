@@ -56,7 +56,7 @@ def faults(monkeypatch):
     ],
     ids=["all keys", "one", "two", "narrower", "unknown condition", "other state", "disabled twin", "other bucket"],
 )
-def test_locations_with_enabled_rules_have_no_fault(faults, rules):
+def test_no_problem_is_reported_if_enabled_eventbridge_rules_cover_every_upload_prefix(faults, rules):
     assert faults(*rules) == []
 
 

@@ -65,14 +65,14 @@ def test_conflicting_message_is_still_listed_after_the_event_completes(world):
     assert lines(world) == [("COMPLETED", None, None, None), CONFLICT]
 
 
-def test_conflicting_message_is_obsolete_once_its_content_replaces_the_file(world):
+def test_find_marks_a_conflicting_message_obsolete_after_dlq_replace_loads_the_same_content(world):
     world.fail()
     world.fail(CORRECTED)
     world.replace(CORRECTED)
     assert lines(world) == [("COMPLETED", None, OBSOLETE, None)]
 
 
-def test_failed_replacement_is_listed_instead_of_the_earlier_conflict(world):
+def test_find_lists_only_the_new_error_when_a_payload_from_dlq_replace_fails_too(world):
     still_wrong = csv_file(row8=-1)
     world.fail()
     world.fail(still_wrong)

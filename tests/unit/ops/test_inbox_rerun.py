@@ -436,7 +436,7 @@ def test_rerunning_a_skipped_event_raises_already_staged_like_a_first_delivery(c
     assert bookings == ["left out"]
 
 
-def test_a_completed_event_whose_rerun_was_skipped_is_still_rerun_in_full(command: Command) -> None:
+def test_a_second_rerun_repeats_the_side_effects_after_the_first_rerun_failed_and_was_skipped(command: Command) -> None:
     world, bookings = command.world, []
     sent = world.send()
     command.complete(sent)
@@ -460,7 +460,7 @@ def test_a_corrected_handler_gets_attributes_that_the_first_one_did_not_read(com
     assert seen == [{"region": "north"}]
 
 
-def test_a_handler_that_is_rerun_cannot_stage_other_content_under_the_same_id(command: Command) -> None:
+def test_rerun_fails_with_conflict_if_the_handler_reuses_an_outbox_id_with_new_content(command: Command) -> None:
     world, outbox = command.world, InMemoryOutbox()
     identity = {"event_type": "Indexed", "tenant_id": TENANT, "message_id": "indexed-1"}
     with outbox.transaction() as first_run:

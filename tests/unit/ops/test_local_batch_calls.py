@@ -29,13 +29,15 @@ def document(action: object, **more: object) -> dict[str, Any]:
         (["sqs:ReceiveMessage"], ["sqs:ReceiveMessage"]),
     ],
 )
-def test_single_message_action_gains_its_batch_action(action: object, wanted: object) -> None:
+def test_with_batch_calls_adds_the_batch_variant_of_each_sqs_action_to_an_iam_policy(
+    action: object, wanted: object
+) -> None:
     widened = with_batch_calls(document(action))
     assert widened == document(wanted)
     assert with_batch_calls(widened) == widened
 
 
-def test_effect_resource_and_condition_are_preserved() -> None:
+def test_adding_batch_actions_keeps_the_effect_resource_and_condition_of_a_statement() -> None:
     widened = with_batch_calls(document("sqs:SendMessage", Effect="Deny", Resource=["a", "b"], Condition=CONDITION))
     (statement,) = widened["Statement"]
     assert statement.pop("Action") == ["sqs:SendMessage", "sqs:SendMessageBatch"]

@@ -114,7 +114,7 @@ def test_negligible_compression_ratio_does_not_change_the_estimate():
 
 
 @pytest.mark.parametrize("days, is_too_short", [(1, True), (7, False)])
-def test_output_names_the_settings_for_a_short_retention(days, is_too_short):
+def test_plan_suggests_zero_redrive_rounds_and_says_if_the_retention_is_still_too_short(days, is_too_short):
     printed = " ".join(CliRunner().invoke(app, ["plan", "--rate", "1", "--retention-days", str(days)]).output.split())
     assert "RetentionTerms(redrive_rounds=0)" in printed
     assert ("do not reach" in printed) is is_too_short

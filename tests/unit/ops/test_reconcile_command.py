@@ -108,7 +108,7 @@ def test_options_override_the_deployed_settings(command: Command) -> None:
     assert (document["unknown"], len(document["samples"])) == (30, 20)
 
 
-def test_keep_completed_counts_the_payloads_that_would_be_deleted(command: Command) -> None:
+def test_dry_run_with_the_keep_completed_option_reports_how_many_payloads_would_be_deleted(command: Command) -> None:
     command.world.put("e")
     command.world.completed("e", "documents")
     assert "would be deleted" not in command.run().output
@@ -186,7 +186,7 @@ def test_the_deployed_reconciler_is_found_or_selected_by_bucket_or_function() ->
     assert reconciler_settings(Inventory(), DEPLOYED).name == "nightly"
 
 
-def test_without_a_reconciler_the_inboxes_of_the_buckets_consumers_are_used() -> None:
+def test_reconcile_takes_inbox_tables_from_the_consumers_if_no_reconciler_is_deployed() -> None:
     found = find(consumer("b"), consumer("a"), {"OTHER": "x"})
     assert found.inboxes == {"a": "a-inbox", "b": "b-inbox"}
     assert (found.name, found.bucket) == ("by-hand", BUCKET)

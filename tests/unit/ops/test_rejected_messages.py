@@ -109,7 +109,7 @@ def test_skipping_a_conflict_by_id_skips_the_rejected_message_not_the_original(p
     assert findings(pipeline) == []
 
 
-def test_skip_rejects_an_id_if_both_the_original_and_its_conflict_are_failing(pipeline):
+def test_skip_rejects_an_id_shared_by_two_failing_messages_with_different_content(pipeline):
     world = pipeline.world
     for content in (b"1", b"2"):
         world.send_body(encode(world.envelope(content, identity="bad")), group=content.decode())
@@ -117,7 +117,7 @@ def test_skip_rejects_an_id_if_both_the_original_and_its_conflict_are_failing(pi
     assert "2 failed events" in pipeline.run("inbox", "skip", "bad", "--tenant", TENANT, "--go", code=2)
 
 
-def test_a_rejection_disappears_once_the_consumer_accepts_the_message(pipeline):
+def test_the_inbox_stops_reporting_a_message_as_rejected_once_the_consumer_accepts_it(pipeline):
     key, _ = block(pipeline, "UnsupportedVersion")
     sqs_id = pipeline.world.table.rows[key].sqs_message_id
     pipeline.settings = replace(pipeline.settings, event_types={})
@@ -182,7 +182,7 @@ def test_erase_removes_the_copy_of_a_rejected_message(pipeline, monkeypatch, ids
     assert (rows[key].message, rows[key].message_id, rows[key].last_code) == (None, None, "Erased")
 
 
-def test_erase_reports_a_copy_whose_tenant_is_unknown(pipeline, monkeypatch):
+def test_erase_reports_the_inbox_row_of_a_rejected_message_whose_tenant_is_unknown(pipeline, monkeypatch):
     key, _ = block(pipeline, "InvalidEnvelope")
     report = erase(pipeline, monkeypatch, TENANT)
     assert "whose tenant is unknown" in report

@@ -58,7 +58,7 @@ def test_redrive_and_delete_leave_another_consumers_messages_in_a_shared_dlq(com
     assert world.dead_ids() == [theirs]
 
 
-def test_source_queue_selects_another_queues_messages_but_never_as_completed(command):
+def test_redrive_sends_a_message_from_another_queue_even_if_this_consumer_completed_the_event(command):
     theirs = completed_here_and_dead_lettered_by(command.world, "former")
     command.world.dead()
     (planned,) = command.run("redrive", "--source-queue", "former", "--to", "documents", "--json")["plan"]
@@ -66,7 +66,7 @@ def test_source_queue_selects_another_queues_messages_but_never_as_completed(com
 
 
 @pytest.mark.parametrize("by_event", [False, True])
-def test_the_command_that_an_erasure_suggests_deletes_only_the_other_queues_message(command, by_event):
+def test_erase_suggests_a_dlq_command_that_deletes_only_the_message_from_another_source_queue(command, by_event):
     world = command.world
     completed_here_and_dead_lettered_by(world, "former")
     (theirs,) = replace(world.dlq(), source_queue="former").sample().messages
@@ -87,7 +87,7 @@ def test_a_message_of_unknown_origin_never_counts_as_completed(command):
 
 
 @pytest.mark.parametrize("action", ["delete", "redrive"])
-def test_an_id_that_several_tenants_have_needs_its_tenant(command, action):
+def test_delete_and_redrive_require_the_tenant_option_if_several_tenants_share_the_id(command, action):
     world = command.world
     envelope = world.envelope(b"{}", identity="1001", inline=True)
     world.die(*(world.send(replace(envelope, tenant_id=tenant)) for tenant in ("acme", "acme-eu")))
@@ -99,7 +99,7 @@ def test_an_id_that_several_tenants_have_needs_its_tenant(command, action):
 
 
 @pytest.mark.parametrize("option", ["--tenant", "--type"])
-def test_a_dash_does_not_match_messages_whose_tenant_or_type_is_unknown(command, option):
+def test_passing_a_dash_as_the_tenant_or_type_filter_does_not_select_unparsable_messages(command, option):
     command.world.put_dead("{")
     command.run("delete", f"{option}=-", "--go", code=2)
     assert len(command.world.dead_ids()) == 1
@@ -140,7 +140,7 @@ def test_the_error_filter_matches_only_whole_words(command):
     assert command.run("redrive", "--error", "orders.py:42", "--json")["messages"] == 4
 
 
-def test_a_redrive_fails_while_a_killed_one_still_hides_messages(command, monkeypatch):
+def test_redrive_reports_failure_if_an_earlier_run_left_messages_in_flight(command, monkeypatch):
     world = command.world
     world.dead(20)
     world.reader().take(10)

@@ -165,7 +165,7 @@ def test_wait_reads_the_inbox_of_the_destinations_consumer(command, arguments, v
 
 
 @pytest.mark.parametrize("option", ["--pipeline", "--consumer"])
-def test_either_pipeline_or_consumer_selects_the_pipeline(command, option):
+def test_send_accepts_the_pipeline_name_in_either_the_pipeline_or_the_consumer_option(command, option):
     assert command.run("good.csv", option, CONSUMER, variables={}).exit_code == 0
     assert "There is no pipeline typo" in command.run("good.csv", option, "typo", variables={}).stderr
 

@@ -45,7 +45,7 @@ def block(pipeline, *, inline=True, age=0):
     return sent, published
 
 
-def test_a_rerun_fails_if_its_event_is_skipped_again_and_can_then_be_repeated(pipeline):
+def test_rerun_fails_if_the_event_is_skipped_again_but_a_second_rerun_succeeds(pipeline):
     world = pipeline.world
     block(pipeline)
     pipeline.run("inbox", "skip", "e-1", "--go")
@@ -66,7 +66,7 @@ def test_a_rerun_fails_if_its_event_is_skipped_again_and_can_then_be_repeated(pi
     assert len(pipeline.seen) == 1
 
 
-def test_a_rerun_that_blocks_its_group_says_how_to_free_it(pipeline):
+def test_a_failed_rerun_prints_the_skip_command_that_unblocks_the_fifo_group(pipeline):
     world = pipeline.world
     block(pipeline)
     pipeline.run("inbox", "skip", "e-1", "--go")
@@ -117,7 +117,7 @@ def test_send_wait_succeeds_only_if_the_handler_does(code, exit_code):
 
 
 @pytest.mark.parametrize("inline, queued, why", [(True, 0, "Stale"), (False, SOURCE_SECONDS, "ShortLived")])
-def test_a_rerun_works_until_the_date_that_skip_states(pipeline, inline, queued, why):
+def test_a_skipped_event_can_be_rerun_only_until_the_deadline_printed_by_inbox_skip(pipeline, inline, queued, why):
     clock = pipeline.world.clock
     _, published = block(pipeline, inline=inline, age=2 * DAY)
     last = published + TTL_SECONDS - queued
@@ -157,7 +157,7 @@ def test_skip_needs_no_access_to_the_queue(pipeline, monkeypatch):
     assert pipeline.row().last_code == SKIPPED
 
 
-def test_export_rejects_an_id_that_a_skipped_and_a_blocking_tenant_share(pipeline):
+def test_export_rejects_an_id_shared_by_a_skipped_event_and_a_failing_event_of_another_tenant(pipeline):
     world = pipeline.world
     for tenant in ("acme", "globex"):
         world.send(replace(world.envelope(f'"{tenant}"'.encode(), identity="e-1", inline=True), tenant_id=tenant))
@@ -195,7 +195,7 @@ def test_a_dlq_group_shows_only_the_text_that_its_errors_have_in_common():
     assert [group["error"] for group in groups.documents(lambda *_: "")] == ["line …: column … is bad"]
 
 
-def test_skip_says_when_the_group_continues_and_show_prints_its_note(pipeline):
+def test_inbox_skip_prints_when_the_fifo_group_will_resume_and_saves_the_operator_note(pipeline):
     block(pipeline)
     assert "--note REASON" in pipeline.run("inbox", "list")
     assert "add --note REASON --go" in pipeline.run("inbox", "skip", "e-1")

@@ -450,7 +450,7 @@ def after_a_skip(*rows: InboxRow, depth: dict[str, object] = IN_FLIGHT) -> Compo
     return seen(*rows, variables={"CLAIM_CHECK_DLQ_URL": ""}, queues={QUEUE: depth}, metrics=metrics)
 
 
-def test_group_waiting_for_a_skipped_message_is_only_a_note() -> None:
+def test_status_reports_no_problem_while_a_fifo_group_waits_to_resume_after_inbox_skip() -> None:
     found = after_a_skip(row("COMPLETED", "a", last_code="Skipped"))
     what = f"a message was skipped; its group continues at the next attempt, by {iso(START + 840)}"
     assert found.findings == [Finding(what, severity="note")]
@@ -464,7 +464,9 @@ def test_stall_is_still_a_problem_if_no_recent_skip_explains_it() -> None:
     assert problems(after_a_skip(row("COMPLETED", "a", last_code="Skipped", updated_at=START - 901)))
 
 
-def test_stall_mentions_a_possible_skip_if_the_scan_hits_its_row_limit(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_stalled_queue_warning_mentions_skipped_messages_if_the_inbox_scan_was_cut_short(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     monkeypatch.setattr(lookup, "MAX_ROWS", 1)
     found = after_a_skip(row("COMPLETED", "a"), row("COMPLETED", "b"), row("COMPLETED", "c", last_code="Skipped"))
     assert any("if you just skipped one, its group continues within 15 minutes" in what for what in problems(found))

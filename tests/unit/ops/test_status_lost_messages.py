@@ -41,7 +41,7 @@ def test_unfinished_event_without_a_queued_message_is_a_problem(rows):
     [{"visible": []}, {"visible": [0] * 5}, {"visible": [1] * 9}, {"in_flight": [1] * 9}],
     ids=["no metrics", "metrics from before the failure", "visible", "in flight"],
 )
-def test_loss_is_only_a_note_until_the_metrics_confirm_it(metrics):
+def test_a_missing_message_has_severity_note_until_queue_metrics_confirm_the_loss(metrics):
     assert lost(failed(), **metrics) == [("note", 1)]
 
 

@@ -10,7 +10,7 @@ from claim_check.testing import InMemoryOutbox, run
 
 
 @pytest.mark.parametrize("failing_call", range(1, 9))
-def test_a_caught_outage_is_not_hidden_by_a_later_event_at_the_same_memory_address(monkeypatch, failing_call):
+def test_no_event_is_lost_if_the_handler_swallows_an_outage_while_staging_events_without_ids(monkeypatch, failing_call):
     outbox = InMemoryOutbox()
     calls = []
     row_of = Outbox._row

@@ -189,7 +189,9 @@ def test_the_cli_list_warns_about_pending_rows_that_were_rejected(world: OutboxW
     assert json.loads(run("list", "--json").stdout) == {"rows": []}
 
 
-def test_the_cli_lists_a_backoff_and_retry_all_ends_it(world: OutboxWorld, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_cli_shows_a_row_in_backoff_and_retrying_all_rows_makes_the_row_due_at_once(
+    world: OutboxWorld, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr("time.time", world.clock.now)
     delayed = world.stage("o-2")
     delay(world, "o-2")

@@ -265,7 +265,7 @@ def test_random_histories_publish_every_committed_event_in_order(part: int) -> N
     assert SEEN["duplicates"] > 0 or not EVERYTHING, "a rare event"
 
 
-def test_random_histories_also_hold_with_parallel_sends(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_outbox_invariants_hold_in_randomized_simulations_with_parallel_sends(monkeypatch: pytest.MonkeyPatch) -> None:
     """Stalls only move the clock: the other actors of a history are not made for threads."""
     monkeypatch.setattr(History, "meanwhile", lambda history: history.world.clock.advance(STALL_SECONDS))
     for seed in range(HISTORIES // 4):
@@ -307,7 +307,9 @@ BREAKS: Final[dict[str, tuple[type[object], str, object]]] = {
 
 
 @pytest.mark.parametrize("rule", list(BREAKS))
-def test_breaking_any_protocol_rule_fails_some_random_history(rule: str, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_randomized_simulations_detect_the_violation_of_each_outbox_protocol_rule(
+    rule: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
     kind, name, broken = BREAKS[rule]
     monkeypatch.setattr(kind, name, broken)
     for seed in range(300, 500):  # 312 is the first one in which a relay needs to be the owner

@@ -219,7 +219,7 @@ def test_staging_into_a_full_fifo_group_raises_outbox_full(fifo: OutboxWorld, mo
     fifo.stage("o-4", group="another")
 
 
-def test_a_group_entry_whose_row_did_not_fit_does_not_block_the_group(fifo: OutboxWorld) -> None:
+def test_an_event_that_exceeds_the_transaction_limit_does_not_block_its_fifo_group(fifo: OutboxWorld) -> None:
     tx = Transaction(Deadline(fifo.clock.runtime(), 60))
     for number in range(98):
         tx.put(ORDERS, {"pk": f"o-{number}"})
@@ -504,7 +504,7 @@ def test_on_poison_decides_whether_a_failed_row_blocks_its_group(
     assert fifo.states() == states
 
 
-def test_a_row_older_than_before_send_is_failed_at_once_and_blocks_no_other(world: OutboxWorld) -> None:
+def test_a_row_past_the_send_deadline_fails_at_once_and_newer_rows_are_still_sent(world: OutboxWorld) -> None:
     world.stage("old")
     world.clock.advance(BEFORE_SEND_SECONDS + 1)
     world.stage("new")
@@ -514,7 +514,7 @@ def test_a_row_older_than_before_send_is_failed_at_once_and_blocks_no_other(worl
     assert (world.row("old").state, world.row("old").last_code) == ("FAILED", TOO_OLD)
 
 
-def test_a_row_exactly_as_old_as_before_send_is_sent(world: OutboxWorld) -> None:
+def test_a_row_exactly_at_the_send_deadline_is_still_sent(world: OutboxWorld) -> None:
     world.stage("o-1")
     world.clock.advance(BEFORE_SEND_SECONDS)
     world.sweep()
@@ -522,7 +522,7 @@ def test_a_row_exactly_as_old_as_before_send_is_sent(world: OutboxWorld) -> None
 
 
 @pytest.mark.parametrize("on_poison, sent", [("block", []), ("continue", ["young"])])
-def test_an_overdue_first_row_fails_and_on_poison_decides_if_its_group_continues(
+def test_an_overdue_row_blocks_its_fifo_group_unless_the_poison_policy_is_continue(
     on_poison: OnPoison, sent: list[str]
 ) -> None:
     fifo = OutboxWorld(fifo=True, on_poison=on_poison)

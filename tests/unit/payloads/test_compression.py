@@ -191,7 +191,7 @@ def test_key_fingerprint_and_deduplication_id_do_not_depend_on_compression():
     assert ours.message.deduplication_id == plain.message.deduplication_id
 
 
-def test_a_shortened_object_without_a_checksum_is_a_conflict(monkeypatch):
+def test_republishing_raises_payload_conflict_if_the_object_is_truncated_and_has_no_checksum(monkeypatch):
     world = Fakes()
     claim = producer_of(world).publish(event()).payload
     head = world.objects.head(bucket=BUCKET, key=claim.key)

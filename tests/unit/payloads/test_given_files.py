@@ -86,7 +86,7 @@ def test_nothing_is_written_for_a_buffer_at_eof():
 
 
 @everywhere
-def test_a_download_that_was_already_published_is_rejected(take):
+def test_a_streaming_body_that_was_already_read_to_the_end_is_rejected_as_a_payload(take):
     body = StreamingBody(urllib3.HTTPResponse(io.BytesIO(CONTENT), preload_content=False), len(CONTENT))
     assert take(body).content_length == len(CONTENT)
     with pytest.raises(InvalidEvent, match=r"already at EOF.*Fix: open it again"):

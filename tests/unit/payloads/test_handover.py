@@ -153,7 +153,7 @@ def test_a_generator_can_reuse_an_open_file(way, kind, sources, contents):
 
 @pytest.mark.parametrize("way", LAZY)
 @pytest.mark.parametrize("kind", ["scratch_path", "reopened_scratch_file"])
-def test_a_rewritten_path_never_gives_an_event_later_content(way, kind, sources, contents):
+def test_an_event_keeps_its_original_content_or_fails_if_its_file_is_overwritten(way, kind, sources, contents):
     outcomes = WAYS[way](getattr(sources, kind)(contents))
     if way in ONE_BY_ONE:
         assert outcomes == contents

@@ -205,7 +205,7 @@ class Pipe(io.RawIOBase):
         return self._left.read(min(size, 50_000) if size >= 0 else size)
 
 
-def test_an_upload_makes_head_start_part_and_complete_requests(setup: Setup) -> None:
+def test_a_multipart_upload_makes_the_expected_s3_calls_and_sets_the_object_metadata(setup: Setup) -> None:
     claim = setup.put()
     assert setup.calls == UPLOAD
     info = setup.objects.head(bucket=BUCKET, key=claim.key)
@@ -295,7 +295,7 @@ def test_memory_use_does_not_grow_with_the_number_of_parts(tmp_path: Path) -> No
 # --- What is there already --------------------------------------------------------------------------------------------
 
 
-def test_the_same_event_again_uploads_nothing(setup: Setup) -> None:
+def test_storing_the_same_payload_again_makes_only_a_head_request(setup: Setup) -> None:
     claim = setup.put()
     setup.calls.clear()
     assert setup.put() == claim
@@ -355,7 +355,9 @@ def test_an_upload_that_takes_longer_than_before_send_is_aborted(setup: Setup) -
 
 @pytest.mark.parametrize("when", ["before", "after"])
 @pytest.mark.parametrize("name", ["start_upload", "upload_part", "complete_upload_if_absent"])
-def test_a_request_whose_response_was_lost_is_retried_on_its_own(setup: Setup, name: str, when: Any) -> None:
+def test_a_lost_response_retries_only_the_affected_request_and_not_the_whole_upload(
+    setup: Setup, name: str, when: Any
+) -> None:
     setup.faults.fail(name, Unavailable("no answer"), when=when, times=2)
     claim = setup.put()
     assert setup.objects.content(BUCKET, claim.key) == CONTENT
@@ -587,7 +589,7 @@ def test_rewinding_a_body_rewinds_its_progress(tmp_path: Path) -> None:
     assert told == [CHUNK_BYTES, 2 * CHUNK_BYTES, 3 * CHUNK_BYTES, CHUNK_BYTES]
 
 
-def test_bytes_without_a_part_size_give_a_source_without_parts() -> None:
+def test_opening_bytes_without_a_part_size_does_not_split_the_payload_into_parts() -> None:
     with payload_source.opened(b"abc", max_bytes=3) as source:
         assert source == PayloadSource(3, hashlib.sha256(b"abc").hexdigest(), content=b"abc")
         assert not source.side_by_side

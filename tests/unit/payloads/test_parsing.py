@@ -179,7 +179,7 @@ def test_the_memory_size_suggested_for_large_json_is_exactly_enough():
     assert results_of(read, records, memory_size_mib=advice) == [records.count(b"{")]
 
 
-def test_an_explicit_limit_or_memory_access_overrides_the_memory_check(world):
+def test_the_memory_budget_is_ignored_with_an_explicit_read_limit_or_in_memory_access_mode(world):
     lengths = []
     for read, access in [(lambda m: m.read(limit=2 * MIB), "stream"), (lambda m: m.text(), "memory")]:
         world.send(world.envelope(bytes(2 * MIB)))
@@ -201,7 +201,7 @@ SHAPES = {
 
 
 @pytest.mark.parametrize("shape", SHAPES)
-def test_the_estimate_for_json_is_near_what_python_allocates(shape):
+def test_the_estimated_memory_for_parsing_json_is_close_to_the_measured_peak(shape):
     content = json.dumps([SHAPES[shape](row) for row in range(3000)], ensure_ascii=False).encode()
     tracemalloc.start()
     try:

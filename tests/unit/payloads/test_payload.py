@@ -80,7 +80,7 @@ def test_common_libraries_can_read_a_payload_in_a_pipeline_an_ingester_and_a_sto
 
 
 @pytest.mark.parametrize("name", FORMATS)
-def test_no_library_hides_a_tampered_payload(world, name):
+def test_a_tampered_payload_is_dead_lettered_as_a_checksum_mismatch_in_every_file_format(world, name):
     make, read, _ = FORMATS[name]
     sent = world.send(world.envelope(make()))
     world.objects.corrupt(BUCKET, sent.envelope.payload.key, damaged(make()))
@@ -130,7 +130,7 @@ def test_seeking_takes_one_get_and_a_temporary_file_that_is_then_closed(world, t
     assert [file.closed for file in temporary_files] == [True]
 
 
-def test_a_second_pass_needs_no_disk_and_a_small_payload_no_second_get(world, temporary_files):
+def test_rereading_a_payload_uses_no_disk_and_downloads_again_only_if_the_payload_is_large(world, temporary_files):
     def twice(message):
         return [b"".join(message.open()), message.read()]
 
@@ -196,7 +196,7 @@ class TestAnyOrderOfReads:
         assert found == self.results([io.BytesIO(content) for _ in range(3)], steps)
 
     @given(wrong=st.lists(st.booleans(), min_size=1, max_size=4), place=st.integers(0, 99), steps=steps)
-    def test_verified_covers_the_bytes_of_every_request(self, wrong, place, steps):
+    def test_verification_fails_if_a_reader_saw_a_corrupt_byte_from_any_s3_request(self, wrong, place, steps):
         """Some requests return a wrong byte: either no reader has seen it, or the payload does not verify."""
         content = noise(100)
         changed = content[:place] + bytes([content[place] ^ 1]) + content[place + 1 :]
@@ -213,7 +213,7 @@ class TestAnyOrderOfReads:
 
 
 @pytest.mark.parametrize("hashed", [True, False], ids=["with SHA-256", "of an Extended Client"])
-def test_a_good_second_request_does_not_excuse_the_bytes_of_a_bad_first_one(hashed):
+def test_a_corrupt_first_download_raises_checksum_mismatch_even_if_the_second_is_intact(hashed):
     payload = payload_of(damaged(LARGE), LARGE, claimed=LARGE, hashed=hashed)
     stream = open_stream(payload)
     assert stream.read(2 * MIB) != LARGE[: 2 * MIB]
@@ -223,7 +223,7 @@ def test_a_good_second_request_does_not_excuse_the_bytes_of_a_bad_first_one(hash
     payload.close()
 
 
-def test_a_second_pass_that_is_not_finished_is_verified_too():
+def test_a_partial_reread_of_a_payload_fails_verification_if_the_second_download_is_corrupt():
     payload = payload_of(LARGE, damaged(LARGE), claimed=LARGE)
     assert open_stream(payload).read() == LARGE
     open_stream(payload).read(2 * MIB)

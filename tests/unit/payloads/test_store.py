@@ -45,7 +45,9 @@ def test_a_stored_file_can_be_read_back_from_its_claims_json(payloads: PayloadSt
     assert read(payloads, claim) == PDF
 
 
-def test_equal_content_is_one_object_unless_messages_have_ids(payloads: PayloadStore, objects: InMemoryObjects) -> None:
+def test_identical_payloads_share_one_s3_object_unless_their_message_ids_differ(
+    payloads: PayloadStore, objects: InMemoryObjects
+) -> None:
     claims = [payloads.put(PDF), payloads.put(io.BytesIO(PDF)), payloads.put(PDF, message_id="m-1")]
     assert claims[0] == claims[1] == payloads.put(PDF)
     assert len(objects.keys(BUCKET)) == 2

@@ -60,7 +60,7 @@ def test_an_empty_payload_decodes_to_an_empty_string(read, content):
 
 
 @pytest.mark.parametrize("bad", [b"secr\xe9t\n", b"secret\xc3"], ids=["Latin-1", "cut short"])
-def test_invalid_bytes_are_dead_lettered_at_once_with_their_line(read, bad):
+def test_invalid_utf8_is_dead_lettered_at_once_and_the_error_gives_the_line_number(read, bad):
     result = run(lambda message, _: read(message), "thé\n".encode() * 300_000 + bad)
     assert (result.dead_lettered, result.attempts) == ("InvalidPayload", 1)
     assert str(result.error).startswith("payload: line 300001 is not valid utf-8. Fix: ")

@@ -226,7 +226,7 @@ def test_the_body_is_never_read_more_than_a_chunk_at_a_time() -> None:
     assert source.largest <= CHUNK_BYTES
 
 
-def test_standard_library_readers_work_on_it() -> None:
+def test_a_verified_stream_works_with_text_io_wrapper_and_copyfileobj() -> None:
     content = b"one,1\r\ntwo,2\r\n" * 5000
     stream, _ = stream_of(content, pieces=[3, 1000, 7])
     assert list(io.TextIOWrapper(io.BufferedReader(stream), newline=""))[1] == "two,2\r\n"

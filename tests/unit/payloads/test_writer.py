@@ -94,7 +94,7 @@ def test_a_retry_returns_the_same_version_id() -> None:
     assert setup.put().version_id == "v1"
 
 
-def test_an_object_exactly_before_send_seconds_old_is_reused(setup: Setup) -> None:
+def test_an_existing_object_exactly_at_the_age_limit_is_reused(setup: Setup) -> None:
     first = setup.put()
     setup.clock.advance(BEFORE_SEND)
     assert setup.put() == first
@@ -200,7 +200,7 @@ def test_a_rejected_put_is_not_retried(setup: Setup) -> None:
     assert setup.calls == ["put_if_absent"]
 
 
-def test_an_unreadable_existing_object_names_the_missing_permission(setup: Setup) -> None:
+def test_the_error_names_the_missing_permission_if_an_existing_object_cannot_be_read(setup: Setup) -> None:
     setup.put()
     setup.objects.faults.fail("head", AccessDenied("S3 refused"))
     with pytest.raises(PublishError, match="s3:GetObject"):
@@ -213,7 +213,7 @@ def test_an_outage_while_checking_an_existing_object_is_retried(setup: Setup) ->
     assert setup.put() == claim
 
 
-def test_a_denied_head_after_an_outage_advises_publishing_again(setup: Setup) -> None:
+def test_the_error_says_to_publish_again_if_put_object_fails_and_head_object_is_denied(setup: Setup) -> None:
     """Without s3:ListBucket, S3 denies access to a missing object."""
     setup.objects.faults.fail("put_if_absent", Unavailable("no answer"), times=99)
     setup.objects.faults.fail("head", AccessDenied("S3 refused"))

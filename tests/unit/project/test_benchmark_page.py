@@ -41,7 +41,7 @@ def run(tmp_path, monkeypatch):
     return run
 
 
-def test_the_page_compares_both_libraries_and_goals_appear_only_in_the_console(run, tmp_path, capsys) -> None:
+def test_the_benchmark_page_compares_both_libraries_but_omits_missed_performance_goals(run, tmp_path, capsys) -> None:
     assert run(lambda _: [NOTED, CHECK], lambda _: [MET, MISSED]) == 0
     text = (tmp_path / "benchmarks.md").read_text(encoding="utf-8").replace("\N{MULTIPLICATION SIGN}", "x")
     results = text[text.index("## Consuming") : text.index("## How it was measured")]

@@ -27,7 +27,7 @@ def test_a_figure_exactly_at_its_limit_passes() -> None:
     assert not BROKEN.passed
 
 
-def test_an_exact_figure_fails_for_any_other_value() -> None:
+def test_an_exact_benchmark_check_passes_only_if_the_measured_value_equals_the_expected_one() -> None:
     assert Figure.exactly("calls", 1, 1, how="").passed
     assert not Figure.exactly("calls", 0, 1, how="").passed
     assert not Figure.exactly("calls", "2 GetObject", "1 GetObject", how="").passed
@@ -46,7 +46,9 @@ def test_an_exact_figure_fails_for_any_other_value() -> None:
         ([HOLDS, Figure.unmeasured("memory", "no server")], 1),
     ],
 )
-def test_a_broken_check_or_an_unmeasured_figure_decides_the_exit_code(figures: list[Figure], code: int) -> None:
+def test_the_runner_exits_with_1_only_if_a_check_fails_or_a_measurement_is_missing(
+    figures: list[Figure], code: int
+) -> None:
     assert runner.exit_code(figures) == code
 
 

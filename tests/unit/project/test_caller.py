@@ -38,7 +38,7 @@ def test_tests_pass_in_a_shell_with_other_settings():
     assert done.returncode == 0, done.stdout
 
 
-def test_tests_do_not_overwrite_the_make_run_report():
+def test_the_report_path_is_outside_the_project_directory_during_tests():
     assert not command.REPORT.is_relative_to(command.PROJECT)
 
 

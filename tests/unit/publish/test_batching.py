@@ -50,7 +50,9 @@ def test_packing_respects_a_custom_size_limit() -> None:
 
 
 @given(GROUPS)
-def test_a_round_has_each_group_at_most_once_and_groups_keep_their_order(groups: list[str | None]) -> None:
+def test_items_of_one_fifo_group_are_split_across_successive_sends_in_their_original_order(
+    groups: list[str | None],
+) -> None:
     items = [Item(index, 1, group) for index, group in enumerate(groups)]
     found = rounds(items)
     assert sorted(item.index for one in found for item in one) == list(range(len(items)))

@@ -60,7 +60,7 @@ def test_a_file_that_is_flushed_after_the_yield_is_published_whole(producer, obj
     assert content_of(result.payload, objects) == b"all rows"
 
 
-def test_a_rewritten_file_does_not_give_an_earlier_event_the_later_rows(producer, objects, path):
+def test_publish_batch_rejects_an_event_whose_file_was_overwritten_for_the_next_event(producer, objects, path):
     def events():
         for content in (b"header\n", b"header\nrow\n"):
             path.write_bytes(content)

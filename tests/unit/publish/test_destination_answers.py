@@ -107,7 +107,7 @@ def test_a_batch_is_sent_again_after_a_truncated_response(service):
 
 
 @pytest.mark.parametrize("code", ["KMSThrottling", "KmsThrottled", "Throttled", "ThrottlingException"])
-def test_throttling_is_temporary_for_a_call_and_for_an_entry(service, code):
+def test_throttling_is_a_temporary_error_for_a_whole_batch_request_or_a_single_message(service, code):
     with pytest.raises(Unavailable, match=code):
         service.send(*[service.error(400, code)] * 3)
     assert service.send(service.refused(code)) == [SendResult(error_code=code)]
