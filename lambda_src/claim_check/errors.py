@@ -15,7 +15,7 @@
     ├── ReadRefused                 a table or bucket is missing or can't be read
     ├── ArchiveRefused              the dead-letter archive can't be read or written
     ├── InvalidArchivedMessage      an archived message can't be parsed
-    ├── InfrastructureUnavailable   an outage failed the whole batch; so does the invocation
+    ├── InfrastructureUnavailable   an outage failed the whole batch, so the invocation fails
     ├── TransactionLimit            a write is invalid or doesn't fit in the transaction
     └── ConsumeError                one message failed; `code` is its error code
         ├── PermanentError          dead-lettered immediately; raise it in your handler

@@ -2,8 +2,8 @@
 
 The committed rows can't be taken back, so the rest of the file has to be parsed by the same rules. An inbox row doesn't
 say which release began its load. So the handler first runs under the current rules. If the load can't be resumed that
-way, the handler is called again under the rules of earlier releases. Before anything is written, the load's digest has
-to confirm the file, the committed rows, and their values.
+way, the handler is called again under the rules of earlier releases. The inbox row stores hashes of the file, the
+committed rows, and their parsed values. Nothing is written under earlier rules unless those hashes match.
 
 Release 0.4 guessed the meaning of many values that later releases reject. Releases 0.5 and 0.6 differ from the current
 rules only in how they read whole numbers with an exponent.
@@ -23,17 +23,18 @@ _PARTS_OF_DIGEST_IN_0_4: Final = 3
 
 @dataclass(slots=True)
 class RowRules:
-    """The parsing rules that `rows()` follows, and what happened when they were applied.
+    """Which release's parsing rules `rows()` follows, and flags that record what happened during parsing.
 
     Attributes:
-        release: The earlier release whose rules these are, or None for the current rules.
+        release: The earlier release whose rules are followed, or None for the current rules.
         has_guessed: Whether the handler read a file without specifying its format.
-        has_read_exponent: Whether the handler read a whole number with an exponent.
-        has_read_disputed_number: Whether releases read one of those numbers differently.
-        may_count_differently: Whether releases could yield different rows, because such a number was read and
-            ``max_rejects`` allows rows to be skipped.
-        have_failed: Whether a file was invalid, or a load's items differed from the committed ones.
-        are_confirmed: Whether the load's digest matched, so that any later failure isn't caused by the rules.
+        has_read_exponent: Whether the handler read a whole number with an exponent, such as ``1.23E+15``.
+        has_read_disputed_number: Whether the handler read such a number that release 0.5 rejects and 0.6 accepts.
+        may_count_differently: Whether the number of rows may depend on the release. That's the case if
+            ``has_read_disputed_number`` is true and ``max_rejects`` allows invalid rows to be skipped.
+        have_failed: Whether a file was invalid, or a resumed load read different items than it had committed earlier.
+        are_confirmed: Whether a resumed load has reread its committed items, and they matched the hash in the inbox
+            row. If so, a later failure isn't caused by the rules.
     """
 
     release: str | None = None
@@ -46,12 +47,16 @@ class RowRules:
 
     @property
     def is_lenient(self) -> bool:
-        """Whether these are the rules of release 0.4."""
+        """Whether `rows()` parses files as release 0.4 did, guessing at values that later releases reject."""
         return self.release == "0.4"
 
     @property
     def cannot_resume(self) -> bool:
-        """Whether the load failed under these rules before the digest of its committed items was confirmed."""
+        """Whether resuming a load failed in a way that another release's parsing rules might fix.
+
+        That's the case if the file was invalid or yielded different items, and the committed items hadn't yet been
+        found to match the hash in the inbox row.
+        """
         return self.have_failed and not self.are_confirmed
 
 

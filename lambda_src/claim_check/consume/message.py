@@ -171,7 +171,10 @@ class Message:
         return str(payload.sha256)
 
     def remaining_seconds(self) -> float:
-        """Return the seconds left before reading the payload or using the transaction raises `DeadlineExceeded`."""
+        """Return the number of seconds until the handler's deadline.
+
+        After the deadline, reading the payload or using the transaction raises `DeadlineExceeded`.
+        """
         return self._deadline.remaining()
 
     def open(self) -> VerifiedStream:

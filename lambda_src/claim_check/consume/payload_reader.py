@@ -80,8 +80,8 @@ def check_content_type(content_type: str, settings: ConsumerSettings) -> None:
 def _type_with_charset(claim: Claim | UnverifiedClaim, stored: StoredObject) -> str:
     """Return the payload's content type.
 
-    For a file uploaded to a drop location, the charset is added from the S3 object, because notifications don't include
-    it.
+    If the payload is an uploaded file from a watched S3 prefix, the charset in the S3 object's ``Content-Type`` is
+    appended. This is needed because S3 notifications don't include the charset.
     """
     if isinstance(claim, PinnedClaim) and (charset := charset_of(stored.content_type)):
         return f"{claim.content_type}; charset={charset}"

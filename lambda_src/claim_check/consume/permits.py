@@ -49,7 +49,7 @@ def read_ahead_bytes(settings: ConsumerSettings) -> int:
 
 
 class _Usage:
-    """The reservations that one process's threads hold, and those that they're waiting for."""
+    """The memory and disk space that one process's threads have reserved, and the space that they're waiting for."""
 
     def __init__(self) -> None:
         self.held: dict[Permit, Amount] = {}
@@ -84,7 +84,11 @@ class Permits:
 
     @contextmanager
     def hold(self, content_length: int, deadline: Deadline) -> Iterator[Permit | None]:
-        """Provide a message's permit, or None if its initial reservation isn't available before the deadline."""
+        """Reserve a message's initial memory or disk space, and release all of its space when the block ends.
+
+        Yield the `Permit` that tracks the message's reservation, or None if the space isn't available before the
+        deadline.
+        """
         advance = self.need(content_length)
         permit = Permit(self, deadline, advance)
         try:
@@ -117,10 +121,12 @@ class Permits:
             return True
 
     def wait(self, permit: Permit, need: Amount, *, seconds: float) -> bool:
-        """Wait until a permit's reservation can be changed to ``need``. Return False if time runs out.
+        """Wait until the memory and disk space in ``need`` can be reserved for the message that owns ``permit``.
+
+        The new amount replaces the message's previous reservation. Return True on success, or False if time runs out.
 
         Raises:
-            StartOver: Waiting would deadlock, because every permit with a reservation is waiting for more.
+            StartOver: Waiting would deadlock, because every message that holds space is waiting for more.
         """
         ends_at = time.monotonic() + seconds
         with self._changed:
@@ -139,7 +145,7 @@ class Permits:
                 self._changed.notify_all()
 
     def release(self, permit: Permit) -> None:
-        """Release a permit's whole reservation."""
+        """Release all the memory and disk space that is reserved for the message that owns ``permit``."""
         if permit not in self._held:
             return
         if self._held[permit].memory >= _COLLECT_FROM_BYTES:
@@ -164,9 +170,9 @@ class Permits:
         )
 
     def _holders(self) -> dict[Permit, Amount]:
-        """Return the current reservations, by permit.
+        """Return how much memory and disk space each message has reserved, keyed by the message's `Permit`.
 
-        Permits that are past their deadline are left out, so that a hung handler can't block later messages.
+        Messages that are past their deadline are left out, so that a hung handler can't block later messages.
         """
         return {
             permit: amount
@@ -239,7 +245,7 @@ class Permit(Room):
         self._in_use = True
 
     def start_over(self) -> None:
-        """Release the reservation, and then wait for the largest amount that the handler has asked for."""
+        """Release this message's memory and disk space, then wait to reserve as much as its handler needed at peak."""
         self._permits.release(self)
         self._least = self._wanted
         self._wait_for(self._wanted)

@@ -2,7 +2,8 @@
 
 The usual path is `Processor.process`, `_take_lease`, and `_attempt`. A duplicate goes to `_not_taken` instead, and its
 payload is never read. A consumer that has lost its lease gets `LostLease` from its next inbox write, and `process`
-catches that error. `claim_check.consume.inbox` explains why nothing can be committed in either case.
+catches that error. `claim_check.consume.inbox` explains why neither a duplicate nor a consumer without a lease can
+commit.
 
 An error in a message or a handler is never raised: every path returns an `Outcome`. `acceptance` decides whether a
 message is rejected, and `failures` decides whether it's retried.
@@ -90,7 +91,7 @@ class _Task:
 
 @former(arguments=True)
 class Processor:
-    """Takes individual messages through the protocol."""
+    """Processes a single message: validates it, takes its lease, calls the handler, and records the result."""
 
     def __init__(
         self,
@@ -264,7 +265,7 @@ class Processor:
         return outcome
 
     def _retry_time(self, lease: Lease, task: _Task) -> RetryTime | None:
-        """Return the state of the retry period, assuming that the attempt fails now.
+        """Return when the message's ``retry_for`` period began and how long it lasts, assuming the attempt fails now.
 
         Return None if ``retry_for`` isn't set.
         """
@@ -375,7 +376,7 @@ class Processor:
     # --- Dead-lettering ---------------------------------------------------------------------------------------------
 
     def _give_up(self, task: _Task, reason: Reason, row: InboxRow) -> Outcome:
-        """Dead-letter a message through the row of its event."""
+        """Dead-letter a message, and record that in its event's inbox row."""
         return self._dead_letter(task, reason, partial(self._inbox.start_dead_lettering, row, envelope=task.envelope))
 
     def _dead_letter(self, task: _Task, reason: Reason, start: Callable[..., InboxRow | None]) -> Outcome:

@@ -59,10 +59,16 @@ class Loader(Protocol):
         """The position that the handler has reached, including items skipped because they were already committed."""
 
     def finish(self, error: Exception | None) -> None:
-        """Finish the loads after the handler has returned or raised ``error``."""
+        """Run the loads' final checks, after the handler has returned or raised ``error``.
+
+        For ``tx.resumable``, this also commits the finished items, or adds their writes to the handler's final commit.
+        """
 
     def place_of_write(self, index: int) -> str | None:
-        """Describe the item that made write number ``index`` in the handler's final commit, or return None."""
+        """Return a label, such as ``item 7``, for the load item that caused a write. Return None if no item did.
+
+        ``index`` is the write's position in the handler's final commit.
+        """
 
 
 @dataclass(kw_only=True, slots=True)
@@ -128,13 +134,13 @@ class Progress:
         return Position() if self._loader is None else self._loader.reached
 
     def call(self, handler: Callable[..., object], message: object, transaction: Any) -> None:
-        """Call a handler, and finish its loads.
+        """Call a handler, and then run the final checks and commits of any loads that it started.
 
         If a load fails, this call fails too, even if the handler catches the error. The handler may raise a different
         error in its place.
 
         Raises:
-            InvalidSetting: The handler returned before reaching the position that was already committed.
+            InvalidSetting: The handler returned after loading fewer items than earlier attempts had committed.
         """
         self._handlers_transaction = transaction
         self.attach(transaction)
@@ -168,7 +174,10 @@ class Progress:
             )
 
     def note_refusal(self, index: int) -> None:
-        """Set `place` to the item whose write was rejected in the handler's final commit."""
+        """Record which load item caused a rejected write, so that the error message can name that item.
+
+        ``index`` is the write's position in the handler's final commit. The item's label is stored in `place`.
+        """
         self.place = None if self._loader is None else self._loader.place_of_write(index)
 
     def other_items(self, text: str) -> Exception:
@@ -184,7 +193,7 @@ class Progress:
         return InvalidSetting(text)
 
     def loader(self, kind: type[_Loader], *arguments: object) -> _Loader:
-        """Return this call's loader, creating it on first use.
+        """Return the object that runs the loads of this handler call, creating it from ``kind`` on first use.
 
         Raises:
             InvalidSetting: The handler used both ``tx.load`` and ``tx.resumable``.

@@ -27,8 +27,9 @@ class LostRace(Exception):
 
     Attributes:
         error: The error that fails the attempt if the handler isn't called again.
-        condition: The handler's own condition that failed. The failure counts as a race only if the handler's next call
-            uses a different condition. None if an item read with ``tx.get`` changed, which is certainly a race.
+        condition: The handler's own write condition that failed. If the same condition fails again in the next call,
+            calling the handler again hasn't helped, so ``error`` is raised. None if an item read with ``tx.get``
+            changed, which is certainly a race.
     """
 
     def __init__(self, error: ConsumeError, *, condition: object = None) -> None:

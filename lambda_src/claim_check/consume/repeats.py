@@ -1,7 +1,11 @@
 """Decides when to call a handler again within the same attempt.
 
-The reasons are a race with another writer, a transaction conflict, an outbox event that was already staged, a first
-checksum mismatch, and a payload that first needs memory or a temporary file. A repeated call doesn't use up an attempt.
+A repeated call doesn't use up an attempt. The handler is called again in these cases:
+
+- It lost a race with another writer, or its transaction had a conflict.
+- It staged an outbox event that was already staged.
+- The payload's checksum didn't match, for the first time in this attempt.
+- It was stopped because it couldn't safely wait for memory, disk space, or another download of the payload.
 """
 
 from __future__ import annotations

@@ -38,10 +38,10 @@ class RetryTime:
 
     @property
     def is_over(self) -> bool:
-        """Whether the current attempt began after the period ended.
+        """Whether the current attempt began after the ``retry_for`` period ended.
 
-        Using the attempt's start guarantees one attempt after the period. So a message still succeeds if an outage ends
-        just before the period does.
+        Comparing the attempt's start time guarantees one attempt after that period. So a message still succeeds if an
+        outage ends just before the period does.
         """
         return self.attempt_began > self.since + self.seconds
 
@@ -51,7 +51,7 @@ class RetryTime:
         return max(0.0, self.now - self.since)
 
     def shortened(self, delay: int) -> int:
-        """Cap a delay so that the next attempt comes no later than just after the period ends."""
+        """Cap a retry delay, so that the next attempt comes at the latest just after the ``retry_for`` period ends."""
         return min(delay, max(1, math.floor(self.seconds - self.elapsed) + 1))
 
 
@@ -60,7 +60,8 @@ class ScheduledRetry(RetryLater):
 
     Attributes:
         cutoff: A delivery that first failed before this time, in seconds since the epoch, is out of retries. None if
-            the delivery is only waiting for a slow endpoint.
+            the delivery was postponed because its endpoint is slow. The endpoint hasn't failed in that case, so the
+            delivery can't run out of retries.
     """
 
     def __init__(self, text: str, *, seconds: float, cutoff: float | None) -> None:
@@ -68,7 +69,10 @@ class ScheduledRetry(RetryLater):
         self.cutoff = cutoff
 
     def after(self, first_failure: float) -> Exception:
-        """Return this error, or `ScheduleOver` if the delivery first failed before the cutoff."""
+        """Return `ScheduleOver` if the webhook delivery is out of retries. Otherwise, return this error.
+
+        The delivery is out of retries if the time ``first_failure`` is earlier than ``self.cutoff``.
+        """
         if self.cutoff is None or first_failure >= self.cutoff:
             return self
         return ScheduleOver(f"{self}, and the retry period has ended")

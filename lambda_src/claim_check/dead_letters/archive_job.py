@@ -269,9 +269,10 @@ class DeadLetterJob:
                 return
 
     def _note_rows(self, state: _Pass) -> None:
-        """Bring the scan's redrive deadline forward if the inbox row of a remaining message expires sooner.
+        """Lower ``state.deadline`` if the inbox row of a dead-lettered message expires before that time.
 
-        A row can expire first if it was written when the retention period was shorter.
+        ``state.deadline`` is the earliest time by which one of the remaining messages must be redriven. The job reports
+        it in a metric. A row can expire first if it was written when the retention period was shorter.
         """
         if self._inbox is None or not state.original_ids or self._late(state):
             return

@@ -44,7 +44,8 @@ _SCHEMA: Final = """
 def _temporary_database(resources: ExitStack) -> sqlite3.Connection:
     """Open a temporary SQLite database.
 
-    The database is stored on disk, which limits its memory use to 2 MB. If the disk is full, it's kept in memory.
+    The database is stored on disk, which limits its memory use to 2 MB. If the disk has 100 MiB or less free, the
+    database is kept in memory instead.
     """
     path = ":memory:"
     with suppress(OSError):

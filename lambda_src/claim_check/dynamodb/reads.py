@@ -98,7 +98,8 @@ class Read:
     """An item as ``tx.get`` read it.
 
     Attributes:
-        size: The bytes that comparing the item adds to the transaction.
+        size: How many bytes this read adds to the transaction. The commit includes the item's values, in a condition
+            that checks that the item is unchanged.
     """
 
     def __init__(self, table: str, key: Mapping[str, Any], item: Mapping[str, Any] | None) -> None:
@@ -116,9 +117,11 @@ class Read:
         return _tracking(items.checked_item(self._item), self._looked_up)
 
     def copy_of(self, written: Mapping[str, Any] | None) -> dict[str, Any] | None:
-        """Return a copy of ``written``, the item that the handler put after this read, or None if it deleted the item.
+        """Return a copy of ``written``, for a handler that reads an item again after writing it.
 
-        The copy records which absent attributes are looked up in it.
+        ``written`` is the item that the handler put. If the handler deleted the item, ``written`` and the result are
+        None. When the handler looks up a missing attribute in the copy, the name is recorded, so that the commit can
+        check that no other writer has added that attribute.
         """
         return None if written is None else _tracking(items.as_stored(written), self._looked_up)
 

@@ -55,10 +55,12 @@ def _caller() -> object:
 
 
 def _check_is_list(argument: str, value: object) -> None:
-    """Detect a string, bytes, or a mapping that was passed to `append` in place of a list.
+    """Warn or raise if a string, bytes, or a mapping was passed to `append` in place of a list.
 
-    `append` would split such a value into its elements. A string of several characters raises `TransactionLimit`, and
-    the other values cause a warning.
+    `append` would split such a value into its elements. For example, ``"paid"`` would be appended as four letters.
+
+    Raises:
+        TransactionLimit: The value is a string of two or more characters. The other values only cause a warning.
     """
     if not isinstance(value, str | bytes | bytearray | memoryview | Mapping):
         return
@@ -104,9 +106,10 @@ class PendingWrites:
 class Transaction(BaseTransaction, RacingTransaction):
     """Your handler's DynamoDB writes, committed atomically with the inbox row after the handler returns.
 
-    A transaction can read and write up to 99 items and 4 MB. It can write each item only once, unless `get` reads the
-    item before each `put`. To write more, use `load`. Limits, values, and expressions are checked as you add each
-    write. The write is copied at that point, so changing your objects afterward has no effect on it.
+    A transaction can read and write up to 99 items and 4 MB. For more items or more data, use `load`. Normally, each
+    item can be written only once. To `put` the same item several times, call `get` before each `put`. Limits, values,
+    and expressions are checked as you add each write. The write is copied at that point, so changing your objects
+    afterward has no effect on it.
     """
 
     def __init__(self, deadline: Deadline, reader: ItemReader | None = None) -> None:
@@ -164,7 +167,8 @@ class Transaction(BaseTransaction, RacingTransaction):
         compares every attribute that the item had, and checks that any missing attributes you looked up or wrote are
         still missing. It doesn't detect other new attributes, but `put` preserves them.
 
-        Reading an item again returns what you've put since, and your next `put` replaces that write.
+        If you `get` an item, `put` it, and `get` it again, the second `get` returns the version that you put. You can
+        then `put` the item again, and only that last version is written.
 
         Args:
             table: The table to read from. The consumer needs the ``get`` grant on it.
@@ -396,8 +400,9 @@ class Transaction(BaseTransaction, RacingTransaction):
     def _reads_hold(self, *, despite: TableWrite | None = None) -> bool:
         """Return whether all items that the handler read are unchanged.
 
-        If the write ``despite`` is to one of those items, the result is True only if the write's condition is also
-        false.
+        ``despite`` is a write whose condition failed at commit. If the handler read that write's item, this method
+        checks that the condition still fails. If the condition now holds, the item must have changed and then changed
+        back, so the result is False.
         """
         assert self._reader is not None  # noqa: S101 - there are no reads without one
         checks = {identity: read.check() for identity, read in self._pending.reads.items()}
@@ -417,8 +422,9 @@ class Transaction(BaseTransaction, RacingTransaction):
     def _own_version(self, identity: object) -> TableWrite | None:
         """Return this transaction's put or delete of an item, if the transaction read the item first. Otherwise, None.
 
-        If the transaction is for a load's batch of several items, always return None, because splitting the batch is
-        safer.
+        In a load's batch of several items, always return None. Reading or writing the item a second time then raises an
+        error, and the load retries with smaller batches. That's safer than combining the writes of different load
+        items.
         """
         if self._batch_items > 1 or identity not in self._pending.reads or identity not in self._pending.identities:
             return None
@@ -529,8 +535,8 @@ class Transaction(BaseTransaction, RacingTransaction):
     def _extend_append(self, index: int, write: TableWrite, if_full: ConsumeError | None) -> None:
         """Merge an append into the earlier append at ``index``.
 
-        The lower of the two ``most`` limits applies. If both appends have an ``if_full`` error, the error that goes
-        with the lower limit is used.
+        Each append has a maximum list length, ``most``, and the merged append uses the lower one. If both appends have
+        an ``if_full`` error, the error that goes with the lower maximum is used.
         """
         self._check_open()
         with self._left_out.watching(write.identity, is_write=True):

@@ -1,6 +1,8 @@
-"""Decides whether a file should *adopt* an earlier event. This module does no I/O.
+"""Decides whether an uploaded file should *adopt* an earlier event. This module does no I/O.
 
-To adopt is to continue the event under which the file was received before ``once_per`` was set on its drop location.
+Setting ``once_per`` on a watched S3 prefix changes how the event IDs of its files are computed. So a file that was
+received before the change may already have an inbox row under another ID. To adopt that earlier event is to reuse its
+ID and inbox row, so that the file isn't loaded twice.
 """
 
 from __future__ import annotations
@@ -34,15 +36,16 @@ class History(Enum):
 
     @property
     def needs_search(self) -> bool:
-        """Whether the rows of earlier uploads must be searched to decide which event to adopt."""
+        """Whether to search the file's earlier uploads for an event whose ID and inbox row should be reused."""
         return self in {History.UNKNOWN, History.NOTHING_COMMITTED, History.HALF_ADOPTED}
 
 
 def history_of(file: KnownFile, notified: Envelope) -> History:
-    """Classify the inbox row of a file.
+    """Return the `History` member that describes the state of an uploaded file's inbox row.
 
-    ``notified`` is the event from the notification, whose ID is derived from the file's name or content. ``file`` is
-    the result of looking up that ID, so it has a different ID if the inbox links to an earlier event.
+    ``notified`` is the event from the S3 notification, whose ID is derived from the file's name or content. ``file`` is
+    the result of looking up that ID in the inbox. The inbox may hold a link there, which is a row that only points to
+    an earlier event's row. In that case, ``file`` has the earlier event's ID.
     """
     is_linked = file.event.message_id != notified.message_id
     if needs_adoption(file):
@@ -55,7 +58,7 @@ def history_of(file: KnownFile, notified: Envelope) -> History:
 
 
 def event_to_adopt(history: History, file: KnownFile, found: KnownFile | None) -> KnownFile | None:
-    """Return the earlier event that a file should continue, or None.
+    """Return the earlier event whose ID and inbox row should be reused for an uploaded file, or None.
 
     If ``history.needs_search`` is true, ``found`` is the result of searching the file's earlier uploads.
     """

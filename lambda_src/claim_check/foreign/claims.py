@@ -54,7 +54,10 @@ def event_id_in(message: Fields) -> Any:
 
 
 def read_claim(message: Fields, reference: Fields, foreign: ForeignMessages) -> dict[str, Any]:
-    """Convert a hand-written claim check to envelope fields. Raises the same errors as `read_reference`."""
+    """Convert a claim check from a producer that doesn't use this library to envelope fields.
+
+    Raises the same errors as `read_reference`.
+    """
     message_id = event_id_in(message) or message.identifier("id")
     if message_id is None:
         raise InvalidEnvelope(f"{', '.join(EVENT_IDS)} or id: the claim has no id. {_FIX}")
@@ -118,7 +121,10 @@ def read_reference(message: Fields, reference: Fields, foreign: ForeignMessages)
 
 
 def without_claim(document: Mapping[str, Any]) -> dict[str, Any]:
-    """Return a copy of a message without the fields that `read_reference` reads."""
+    """Return a copy of a message without the claim's fields, such as the payload's bucket, key, size, and SHA-256.
+
+    These are the fields that `read_reference` reads.
+    """
     message = Fields(document)
     if _count_marks(message) == len(_MARKS):
         return _without_claim_fields(document)

@@ -1,6 +1,7 @@
 """Handles S3 notifications that don't map to exactly one event.
 
-Such a notification is about no file, several files, or a repeated upload.
+A notification may list several files, or no file that should be loaded. It may also report a file that was uploaded
+before.
 """
 
 from __future__ import annotations
@@ -23,10 +24,10 @@ if TYPE_CHECKING:
 
 
 class DropProcessor:
-    """A `MessageProcessor` that passes each file in a notification to the event processor as a separate message.
+    """A `MessageProcessor` that splits an S3 notification into one message for each file.
 
-    Each file has its own inbox row and is dead-lettered separately. The notification is acknowledged once all of its
-    files are.
+    Each of those messages is passed to ``events``, has its own inbox row, and is dead-lettered separately. The
+    notification is acknowledged only after the messages for all of its files have been acknowledged.
     """
 
     def __init__(self, events: MessageProcessor[Envelope], telemetry: Telemetry, uploads: RepeatedUploads) -> None:

@@ -1,7 +1,9 @@
-"""Recognizes messages about files that are dropped into a bucket (``load_from``), and builds an event for each file.
+"""Recognizes messages about files that are uploaded to a bucket (``load_from``), and builds an event for each file.
 
-Such a message is either an S3 notification, or an envelope that a catch-up or a rerun sent. In both cases it only
-identifies the object. The tenant, event type, and event ID are derived from the object and the consumer's settings.
+Such a message is usually an S3 notification. It can also be an envelope from the CLI: ``catch-up`` sends envelopes for
+files that are already in the bucket, and ``inbox rerun`` sends them for files to process again. In every case, the
+message only identifies the object. The tenant, event type, and event ID are derived from the object and the consumer's
+settings.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Finds the event under which a file was received before ``once_per`` was set on its location."""
+"""Finds the event ID and inbox row that an uploaded file got before ``once_per`` was set on its S3 prefix."""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""Builds an envelope from a foreign message's fields and the consumer's defaults."""
+"""Builds an envelope for a message from a producer that doesn't use this library.
+
+The values come from the message's fields and the consumer's defaults.
+"""
 
 from __future__ import annotations
 

@@ -1,13 +1,13 @@
-"""Finds the inbox row of a file that was uploaded to a drop location.
+"""Finds the inbox row of a file that was uploaded to a drop location (an S3 prefix that is watched for uploads).
 
 With ``once_per``, the row is normally keyed by the file's name or content. But a file that was received before the
-option was set has a row keyed by its upload. That earlier event is *adopted*, so that its load resumes and the handler
-keeps seeing the same ID. Adoption stops the old row from expiring, and stores a link to that row under the key for the
-name or content.
+option was set has a row keyed by its S3 version ID, or by its ETag in an unversioned bucket. That earlier event is
+*adopted*: its ID and row are reused, so that its load resumes and the handler keeps seeing the same ID. Adoption stops
+the old row from expiring, and stores a link to that row under the key for the name or content.
 
 To find the old row, the consumer tries the IDs of the object's 100 newest versions, and looks for the object key among
-the unfinished rows. That costs a few requests the first time it sees each name. A finished upload whose content is gone
-can't be found this way, which is why ``catch-up --go`` creates the links in advance.
+the unfinished rows. That costs a few requests the first time it sees each name. The search misses a completed row if S3
+no longer has that version of the object. This is why ``catch-up --go`` creates the links in advance.
 """
 
 from __future__ import annotations
@@ -29,7 +29,12 @@ ReadRows = Callable[[Sequence[str]], Mapping[str, "InboxRow"]]
 
 
 class KnownFile(NamedTuple):
-    """A file's event, under the ID that the inbox uses for it, and its inbox row if it has one."""
+    """An uploaded file's event and inbox row.
+
+    Attributes:
+        event: The file's event. Its ID is the one that the inbox uses, which may come from an earlier upload.
+        row: The event's inbox row, or None if there is no row.
+    """
 
     event: Envelope
     row: InboxRow | None
@@ -41,7 +46,10 @@ class KnownFile(NamedTuple):
 
     @property
     def has_other_content(self) -> bool:
-        """Whether the row is for other content, from either a different upload or ``dlq replace``."""
+        """Whether the inbox row was written for different content than this file has.
+
+        The row's content may have come from another upload, or from ``dlq replace``.
+        """
         return self.row is not None and self.row.event_fingerprint != self.event.fingerprint
 
     @property
@@ -56,7 +64,11 @@ class KnownFile(NamedTuple):
         return row is not None and (row.position.loops > 0 or (row.state == "COMPLETED" and row.payload_bytes != 0))
 
     def replacement_records(self) -> list[str]:
-        """Return the inbox keys of the markers that would exist if ``dlq replace`` had replaced this file's content."""
+        """Return the inbox keys to look up to find out whether ``dlq replace`` has replaced this file's content.
+
+        That command leaves a marker row for the content that it replaces. If a row exists under any of these keys, this
+        file's content was replaced.
+        """
         if self.row is None or not self.has_other_content:
             return []
         fingerprints = {self.event.fingerprint, *([PINNED_FINGERPRINT] if self.is_own_upload else [])}
@@ -69,7 +81,7 @@ def with_id(event: Envelope, identity: str) -> Envelope:
 
 
 def as_upload(event: Envelope) -> Envelope:
-    """Return the event that a file would have without ``once_per``."""
+    """Return a copy of an uploaded file's event, with the ID and claim that apply when ``once_per`` isn't set."""
     claim = PinnedClaim(**asdict(event.payload))
     return replace(with_id(event, identity_of(claim, "upload")), payload=claim)
 
@@ -107,14 +119,18 @@ def _following_link(event: Envelope, row: InboxRow | None) -> Envelope:
 
 
 def look_up(inbox: Inbox, consumer: str, event: Envelope) -> KnownFile:
-    """Look up an event's inbox row for a consumer, following a link if there is one."""
+    """Look up an event's inbox row for a consumer.
+
+    The row may be a link, which only points to the row of an earlier upload of the same file. In that case, return the
+    earlier row, and the event with the earlier ID.
+    """
     row = inbox.look(row_key(consumer, event))
     linked = _following_link(event, row)
     return KnownFile(linked, row if linked is event else inbox.look(row_key(consumer, linked)))
 
 
 def needs_adoption(file: KnownFile) -> bool:
-    """Return whether a file's row was written without ``once_per`` and hasn't been adopted yet."""
+    """Return whether a file's inbox row predates ``once_per``, and still has to be converted by `adopt`."""
     row = file.row
     return row is not None and (
         row.ttl != NEVER or (row.event_fingerprint == PINNED_FINGERPRINT and file.is_own_upload)
@@ -124,10 +140,13 @@ def needs_adoption(file: KnownFile) -> bool:
 def adopt(
     inbox: Inbox, consumer: str, earlier: KnownFile, *, event: Envelope, replacing: InboxRow | None = None
 ) -> None:
-    """Make ``event`` continue the event of an earlier upload. This is safe to repeat.
+    """Reuse the ID and inbox row of an earlier upload for ``event``. This is safe to repeat.
 
-    The row of ``earlier`` must not be leased. If ``event`` already has a row, pass that row as ``replacing``. It must
-    not be leased either, and is overwritten with a link unless it's the row being adopted.
+    The earlier row is changed so that it never expires. If ``event`` has a different inbox key, a link is stored under
+    that key. A link is a row that only points to the earlier row.
+
+    The row of ``earlier`` must not be leased. If ``event`` already has a row, pass that row as ``replacing``. That row
+    must not be leased either. The link overwrites it, unless it's the earlier row itself.
 
     Raises:
         LostLease: One of the rows changed concurrently.

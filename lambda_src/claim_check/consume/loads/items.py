@@ -32,10 +32,14 @@ _SLICE_ITEMS: Final = 50
 
 @runtime_checkable
 class RowSource(Protocol):
-    """The extra information that the result of ``message.rows()`` provides to a load."""
+    """The methods through which ``tx.load`` gets raw cells, line numbers, and the format from ``message.rows()``."""
 
     def __claim_check_sources__(self) -> Iterator[_Row]:
-        """Yield each valid row with its raw cells, line number, and parsed ambiguous values."""
+        """Yield a tuple for each valid row: the row, its raw cells, its line number, and its readings.
+
+        The readings are a string that records how ambiguous cells were parsed, such as whether ``01/02/2026`` was taken
+        to be in January or February.
+        """
 
     def __claim_check_rebuild__(self, sources: list[str], lines: list[int]) -> list[Any]:
         """Build new items from the raw cells of these lines."""
@@ -48,13 +52,16 @@ class RowSource(Protocol):
 class Batch:
     """A run of consecutive items in a load.
 
-    The details of rows are kept in parallel lists, because a tuple for each item would slow down garbage collection.
+    If the items are rows from ``message.rows()``, then ``sources``, ``lines``, and ``row_readings`` have one entry for
+    each item. Otherwise, those lists are empty. They are separate lists because a tuple for each item would slow down
+    garbage collection.
 
     Attributes:
-        sources: Each item's raw cells, if the items come from ``message.rows()``. Otherwise, it's empty.
-        lines: Each item's line number, if the items come from ``message.rows()``.
-        row_readings: How each item's ambiguous cells were parsed, if the items come from ``message.rows()``.
-        encoded: The bytes that the items add to the digest, which don't depend on where batches are split.
+        sources: Each row's raw cells.
+        lines: Each row's line number.
+        row_readings: How each row's ambiguous cells, such as the date ``01/02/2026``, were parsed.
+        encoded: The items, serialized for hashing. A resumed load uses the hash to check that its items haven't
+            changed. The bytes for an item don't depend on where batches are split.
         seconds: How long it took to read the items.
     """
 
@@ -100,7 +107,7 @@ def _rebuilt(rows: RowSource, batch: Batch) -> list[_Row]:
 
 
 def _add_rows(rows: Iterator[_Row], batch: Batch) -> bytes:
-    """Add rows to a batch, and return their encoding."""
+    """Add rows to a batch, and return their raw cells as bytes for hashing."""
     entries = list(rows)
     if not entries:
         return b""

@@ -1,9 +1,10 @@
 """`tx.load`: applies items in batches, and commits each batch with its position in the inbox row.
 
-The position counts the items of all the handler's loads, and includes a digest of them. A later attempt reads those
-items again without applying them, and compares the digest before it writes anything. If the file has changed since, the
-items must also be whole records rather than offsets or keys. If the file or its specified format has changed, ambiguous
-dates and numbers must be parsed as they were before.
+The position counts the items of all the handler's loads, and includes a digest (hash) of those items. A later attempt
+reads the committed items again without applying them, and compares the digest before it writes anything. If the payload
+file has been replaced since the last commit, the items must be whole records. Offsets or keys are rejected, because
+they can stay the same while the data that they refer to changes. If the file or its specified format has changed,
+ambiguous dates and numbers must be parsed as they were before.
 """
 
 from __future__ import annotations
@@ -95,9 +96,10 @@ class _Digest(NamedTuple):
     """The parts of `Position.digest`.
 
     Attributes:
-        items: A hash of the committed items. For ``message.rows()`` it covers the raw cells, so the model can be
-            corrected without changing it.
-        readings: A hash of the values that the items' ambiguous dates and numbers were parsed as.
+        items: A hash of the committed items. For ``message.rows()``, the raw cells are hashed, so correcting the
+            handler's row model doesn't change the hash.
+        readings: A hash of how ambiguous dates and numbers were parsed, such as whether ``01/02/2026`` was taken to be
+            in January or February.
         file: A hash of the payload that the last committed item came from.
         formats: A hash of the formats passed to ``message.rows()``. It's omitted if there were none.
         staged_only: The encoded `StagedOnly` state. It's appended to ``formats``, because release 0.5 rejects a digest
@@ -152,10 +154,16 @@ class Loads:
             progress.failure = duplicate_with_other_writes(None)
 
     def place_of_write(self, index: int) -> None:
-        """Return None, because ``tx.load`` never writes items in the handler's own transaction."""
+        """Return None, because no item of ``tx.load`` is responsible for a write in the handler's final commit.
+
+        Each batch of items is committed in its own transaction. See `Loader.place_of_write`.
+        """
 
     def run(self, items: Iterable[Any], apply: Callable[..., object], size: int | None) -> int:
-        """See `BaseTransaction.load`."""
+        """Run one ``tx.load`` call: apply and commit the items in batches, and return the number of items.
+
+        See `BaseTransaction.load` for the arguments and errors.
+        """
         progress = self._progress
         if progress.failure is not None:
             raise progress.failure
@@ -230,8 +238,8 @@ class Loads:
     def _forget_duplicates_now_caught(self, skipped: Batch, apply: Callable[..., object]) -> None:
         """Check whether the handler has been fixed to catch `AlreadyStaged`, and if so, clear the recorded duplicates.
 
-        To find out, this applies each item that staged a duplicate event again, in a transaction that is never
-        committed.
+        To find out, this calls ``apply`` once more on each item that is recorded as having staged a duplicate event.
+        The call uses a transaction that is never committed.
         """
         if self._staged_only is None or not self._progress.has_failed_before:
             return
@@ -272,10 +280,10 @@ class Loads:
     def _commit_or_put_back(
         self, batch: Batch, source: ItemSource, apply: Callable[..., object], size: BatchSize, *, began: float
     ) -> bool:
-        """Commit a batch and return True, or return its items to ``source`` for a smaller batch and return False.
+        """Try to commit a batch. Return True if it was committed, or False if it must be retried in smaller batches.
 
-        After a race with another writer or a transaction conflict, the items are also returned to ``source``, but the
-        error is raised.
+        Before a retry, the items are put back into ``source`` and ``size`` is reduced. The same happens after a race
+        with another writer or a transaction conflict, but then the error is raised.
         """
         progress = self._progress
         put_back = source.preserve(batch)

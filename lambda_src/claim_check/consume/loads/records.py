@@ -1,7 +1,8 @@
-"""Checks whether a load's items contain their own data, so that equal items from two files produce equal writes.
+"""Checks whether a load's items are whole records, rather than offsets or keys that only refer to data.
 
-Items such as offsets and keys only refer to data. ``apply`` looks that data up elsewhere, so the load's digest doesn't
-cover it.
+A load that resumes with a replaced file compares a hash of its committed items, to prove that their data is unchanged.
+That works only for whole records. An offset or a key can stay the same while the data that ``apply`` looks up with it
+changes.
 """
 
 from __future__ import annotations

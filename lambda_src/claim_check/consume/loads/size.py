@@ -36,7 +36,13 @@ class BatchSize:
         self._quickest_seconds = math.inf
 
     def grow(self, items: int, *, seconds: float, capacity: int | None) -> None:
-        """Adjust the size after a commit, given how long the batch took and how many such items would have fit."""
+        """Choose the number of items in the next batch, after a batch was committed.
+
+        Args:
+            items: The number of items in the committed batch.
+            seconds: How long it took to read and apply those items.
+            capacity: An estimate of how many such items fit in one transaction, or None if there is no limit.
+        """
         limits: list[float] = [self._most, math.ceil(items * self._growth)]
         if capacity is not None:
             limits.append(capacity)

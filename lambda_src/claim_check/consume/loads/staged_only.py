@@ -1,9 +1,9 @@
 """Lets a load skip outbox events that were already staged, provided that the load writes nothing but events.
 
 Skipping is safe only if the handler writes nothing else, in any batch or after the last batch, because then nothing is
-applied twice. A load can span several attempts, so whether it has written only events is stored with its position. This
-state is stored only once an event has been committed, so that the positions of other loads keep their format. A load
-that is interrupted before its first event is assumed to have other writes.
+applied twice. A load can span several attempts, so its position in the inbox row records whether it has written only
+events. That record is added only once an event has been committed. So a load that stages no events stores its position
+in the usual format. A load that is interrupted before its first event is assumed to have written more than events.
 """
 
 from __future__ import annotations
@@ -22,7 +22,10 @@ _TYPE_HASH_LENGTH: Final = 8
 
 
 class Duplicate(NamedTuple):
-    """The first item that staged a duplicate event of a given type without catching `AlreadyStaged`."""
+    """Identifies the first load item that tried to stage an already staged outbox event, for one event type.
+
+    The item is recorded only if the handler didn't catch `AlreadyStaged`. The library then skips the event.
+    """
 
     type_hash: str
     item_index: int
@@ -35,7 +38,9 @@ class StagedOnly(NamedTuple):
 
     Attributes:
         has_events: Whether the loads have committed any events.
-        duplicates: The first duplicate of each event type, since a handler may be fixed for only some types.
+        duplicates: For each event type, the first item whose duplicate event was skipped because the handler didn't
+            catch `AlreadyStaged`. Types are tracked separately, because a later version of the handler may catch the
+            error for only some types.
     """
 
     has_events: bool
@@ -46,14 +51,18 @@ NOTHING_WRITTEN: Final = StagedOnly(has_events=False)
 
 
 def with_state(text: str, state: StagedOnly | None) -> str:
-    """Append the encoded state to one part of a stored digest."""
+    """Append a `StagedOnly` value to ``text``, so that the value can be stored in the inbox row.
+
+    ``text`` is the last of the dot-separated hashes in `Position.digest`. It's returned unchanged if ``state`` is None
+    or has no events.
+    """
     if state is None or not state.has_events:
         return text
     return text + _MARK + ",".join(f"{type_hash}-{index}" for type_hash, index in state.duplicates)
 
 
 def without_state(stored: str) -> tuple[str, StagedOnly | None]:
-    """Split the result of `with_state` back into the digest part and the state."""
+    """Split a string built by `with_state` into the original text and the appended `StagedOnly` value, if any."""
     text, mark, listed = stored.partition(_MARK)
     if not mark:
         return text, None
@@ -63,12 +72,14 @@ def without_state(stored: str) -> tuple[str, StagedOnly | None]:
 
 
 def state_after(state: StagedOnly | None, batch: BaseTransaction, *, first_index: int, items: int) -> StagedOnly | None:
-    """Return the state that the loads will have once a batch is committed, or None if they have other writes.
+    """Return the `StagedOnly` value to store when a batch is committed.
+
+    Return None if this batch or an earlier batch writes anything besides outbox events with explicit IDs.
 
     Raises:
-        AlreadyStaged: The loads would have both a duplicate event and other writes. Also raised if a batch of several
-            items contains the first duplicate of an event type, so that the batch is split to find the item
-            responsible.
+        AlreadyStaged: The loads would both skip a duplicate event and write something besides such events. Also raised
+            if a batch of several items contains the first duplicate of an event type, so that the batch is split to
+            find the item responsible.
     """
     event_types = sorted(batch._uncaught_duplicates)  # noqa: SLF001 - private to hide it from handlers
     if state is None or batch._writes_more_than_events():  # noqa: SLF001 - private to hide it from handlers
@@ -84,9 +95,10 @@ def state_after(state: StagedOnly | None, batch: BaseTransaction, *, first_index
 
 
 def state_after_trial(state: StagedOnly, trial: BaseTransaction, item_index: int) -> StagedOnly:
-    """Return the state after a committed item was applied again in the uncommitted transaction ``trial``.
+    """Remove an item's entries from ``state.duplicates`` if the handler now catches `AlreadyStaged` for that item.
 
-    If the handler caught `AlreadyStaged` this time, the duplicates recorded for the item are removed.
+    To test the handler, the caller has applied the item again in ``trial``, a transaction that is never committed.
+    Return the updated `StagedOnly` value.
     """
     if trial._uncaught_duplicates or not trial._has_done_work:  # noqa: SLF001 - private to hide it from handlers
         return state
@@ -94,7 +106,7 @@ def state_after_trial(state: StagedOnly, trial: BaseTransaction, item_index: int
 
 
 def has_duplicate(state: StagedOnly | None) -> bool:
-    """Whether a committed item skipped a duplicate event."""
+    """Whether a load has skipped an outbox event in a committed batch, because the event was already staged."""
     return state is not None and bool(state.duplicates)
 
 

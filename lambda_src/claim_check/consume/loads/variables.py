@@ -31,7 +31,10 @@ class Variables:
     """Watches the closure variables and module globals of a function."""
 
     def __init__(self, apply: Callable[..., object]) -> None:
-        """Watch ``apply``, and any functions from the same module that are in its closure."""
+        """Collect the functions whose variables will be checked for reassignment.
+
+        These are ``apply``, and any functions from the same module that are in its closure.
+        """
         self._functions: list[FunctionType] = []
         self._add(apply, module=None)
         self._reported: set[str] = set()
