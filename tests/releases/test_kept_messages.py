@@ -65,7 +65,7 @@ def test_release_0_2_recognizes_an_event_whose_message_is_compressed(pipeline, r
     assert rerun(pipeline, code=0)["messages"] == 1
 
 
-def test_release_0_6_reads_and_completes_a_dead_lettered_row_with_a_copy(pipeline, releases):
+def test_release_0_6_reads_and_completes_a_dead_lettered_row_holding_a_compressed_message(pipeline, releases):
     released = partial(releases.run, "0.6", pipeline.variables(handler="orders:handle"))
     pipeline.publish(ORDER)
     pipeline.consume(PermanentError("a bug"))

@@ -80,7 +80,7 @@ def test_the_load_ends_with_the_rows_that_0_4_would_have_stored(pipeline, releas
     assert sorted(map(summary, new_event.rows(TABLE.name))) != expected, "a new load has the current rules"
 
 
-def test_a_load_begun_by_0_5_keeps_rejecting_the_same_rows(pipeline, releases):
+def test_resuming_a_load_begun_by_0_5_stores_the_rows_that_0_5_would_have_stored(pipeline, releases):
     expected = begin(pipeline, releases, "shortened number", release="0.5")
     resume(pipeline, FILES["shortened number"])
     assert stored(pipeline) == expected
@@ -105,13 +105,13 @@ def test_a_load_reads_exponents_like_the_release_that_began_it(pipeline, release
     assert "911000000" not in str(new_event.rows(TABLE.name))
 
 
-def test_an_explicit_format_is_never_overridden_by_the_earlier_guess(pipeline, releases):
+def test_a_load_does_not_resume_with_a_date_format_other_than_the_one_0_4_guessed(pipeline, releases):
     begin(pipeline, releases, "one clear date")
     resume(pipeline, FILES["one clear date"], format=FileFormat(date_format="%m/%d/%Y"))
     assert len(stored(pipeline)) == INTERRUPTED_AT
 
 
-def test_an_explicit_format_that_matches_the_earlier_guess_finishes_the_load(pipeline, releases):
+def test_a_load_resumes_and_finishes_with_the_date_format_that_release_0_4_guessed(pipeline, releases):
     expected = begin(pipeline, releases, "one clear date")
     resume(pipeline, FILES["one clear date"], format=FileFormat(date_format="%d/%m/%Y"))
     assert stored(pipeline) == expected

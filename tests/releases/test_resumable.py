@@ -153,7 +153,7 @@ def test_nothing_is_committed_from_a_payload_that_fails_its_checksum():
     assert (world.table.applied, world.row(sent).last_code) == ([], "ChecksumMismatch")
 
 
-def test_an_outage_after_a_commit_with_a_lost_response_keeps_the_position():
+def test_a_load_keeps_its_committed_progress_when_commit_responses_are_lost():
     world = Fakes()
     sent = world.send()
     world.faults.fail("complete", Unavailable("no answer"), when="after", times=10**6)
@@ -210,7 +210,7 @@ def test_a_loop_that_collects_items_and_writes_them_together_loses_none(interrup
     assert [number for row in rows for number in row["numbers"]] == list(range(25))
 
 
-def test_testing_run_interrupts_by_default_and_exposes_a_total_in_a_local_variable():
+def test_testing_run_interrupts_loops_by_default_so_a_local_counter_comes_out_too_low():
     def handle(_, tx):
         total = 0
         for number in tx.resumable(range(10)):
@@ -222,7 +222,7 @@ def test_testing_run_interrupts_by_default_and_exposes_a_total_in_a_local_variab
     assert (result.attempts, result.rows("totals")) == (1, [{"id": "all", "rows": 2}])
 
 
-def test_a_handler_that_catches_the_pause_does_not_complete_the_event():
+def test_a_load_finishes_even_if_the_handler_swallows_the_exception_that_pauses_it():
     def handle(_, tx):
         try:
             for number in tx.resumable(range(1, 6)):
@@ -296,7 +296,7 @@ def test_the_deprecation_warning_names_the_risk_and_the_replacement():
     assert warnings[0].filename == __file__
 
 
-def test_a_loop_that_has_committed_commits_the_rest_when_it_ends():
+def test_a_long_resumable_loop_commits_its_last_items_as_soon_as_the_loop_ends():
     world = Fakes()
     sent = world.send()
 
@@ -331,7 +331,7 @@ def test_an_error_after_a_commit_keeps_the_finished_items():
     assert result.attempts == 3
 
 
-def test_a_resumed_loop_does_not_hide_that_an_event_was_staged_before():
+def test_staging_an_event_twice_fails_with_already_staged_even_after_the_load_resumes():
     outbox = InMemoryOutbox()
     world = Fakes()
     world.table.applied = outbox.writes
@@ -368,7 +368,7 @@ def test_nothing_is_committed_after_a_read_of_the_payload_has_failed_even_if_the
 
 
 @pytest.mark.parametrize("begins_as_loop", [True, False])
-def test_a_load_begun_with_resumable_or_load_must_be_finished_with_the_same_one(begins_as_loop):
+def test_a_half_finished_load_cannot_switch_between_tx_resumable_and_tx_load(begins_as_loop):
     world = Fakes()
     sent = world.send()
     forms = [loader(world, 5, seconds=1), lambda _, tx: tx.load(range(1, 6), save, 1)]

@@ -179,7 +179,7 @@ def test_two_loads_that_deadlock_on_their_counters_both_finish(database, url):
 
 
 @pytest.mark.parametrize("query", ["SELECT %(number)s", "SELECT count(*) FROM written WHERE number IN (%(number)s)"])
-def test_a_query_does_not_advance_the_position_past_collected_rows(database, url, query):
+def test_a_select_in_a_resumable_loop_does_not_lose_rows_buffered_for_a_later_insert(database, url, query):
     def handle(_, tx):
         collected = []
         for number in tx.resumable(range(30)):
@@ -193,7 +193,7 @@ def test_a_query_does_not_advance_the_position_past_collected_rows(database, url
 
 
 @pytest.mark.parametrize("writes_first", [False, True])
-def test_errors_do_not_keep_a_loop_that_has_committed_from_advancing(database, url, writes_first):
+def test_a_resumable_loop_finishes_despite_raising_retry_later_every_20_items(database, url, writes_first):
     def handle(_, tx):
         calls = iter(range(1, 100))
         for number in tx.resumable(range(60)):
@@ -208,7 +208,7 @@ def test_errors_do_not_keep_a_loop_that_has_committed_from_advancing(database, u
     assert written(database) == list(range(60))
 
 
-def test_a_loop_that_has_committed_commits_the_rest_when_it_ends(database, url):
+def test_an_interrupted_resumable_loop_commits_its_last_items_as_soon_as_the_loop_ends(database, url):
     def handle(_, tx):
         for number in tx.resumable(range(3)):
             insert(tx, number)
@@ -231,7 +231,7 @@ def with_parents_after_the_loop(tx):
 
 
 @pytest.mark.parametrize("load", [through_a_temporary_table, with_parents_after_the_loop])
-def test_a_short_loop_whose_writes_need_the_rest_of_the_transaction_still_works(database, url, load):
+def test_a_short_resumable_loop_can_use_temporary_tables_and_deferred_constraints(database, url, load):
     database.execute(b"ALTER TABLE written ADD PRIMARY KEY (number)")
     database.execute(b"CREATE TABLE child (number int REFERENCES written DEFERRABLE INITIALLY DEFERRED)")
     try:

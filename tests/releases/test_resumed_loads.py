@@ -88,7 +88,7 @@ def combinations():
 
 
 @pytest.mark.parametrize("store_url, release, state", list(combinations()), indirect=["store_url"])
-def test_an_earlier_release_leaves_an_unfinished_load_to_this_version(pipeline, releases, release, state):
+def test_an_earlier_release_rejects_an_unfinished_load_and_this_version_finishes_it(pipeline, releases, release, state):
     released = partial(releases.run, release, pipeline.variables(handler="orders:handle"))
     sqs = pipeline.aws.sqs
     interrupt(pipeline, ERRORS[state])

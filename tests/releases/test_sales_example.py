@@ -37,7 +37,7 @@ def test_a_report_without_a_header_is_stored(store, content):
     assert store(content)[1] == [("tea", 250), ("milk", 120)]
 
 
-def test_an_article_can_have_the_name_of_a_column(store):
+def test_a_sales_row_whose_product_name_equals_a_column_name_is_stored_as_data(store):
     assert store(b"article,250\ncents,120\n")[1] == [("article", 250), ("cents", 120)]
 
 
@@ -46,7 +46,7 @@ def test_a_report_that_is_too_large_for_memory_is_stored(store):
     assert store(content, "SELECT count(*), sum(cents) FROM sale")[1] == [(1500, 375_000)]
 
 
-def test_a_history_without_a_header_is_loaded_with_its_line_numbers(store):
+def test_a_sales_history_file_without_a_header_is_loaded_with_its_line_numbers(store):
     query = "SELECT line, article, sold FROM past_sale JOIN article_total USING (article) ORDER BY line"
     _, rows = store(b"tea,250\n\nmilk,120\ntea,250\n", query, event_type=HISTORY_EXPORTED)
     assert rows == [(1, "tea", 2), (3, "milk", 1), (4, "tea", 2)]
@@ -57,12 +57,12 @@ def test_a_history_without_a_header_is_loaded_with_its_line_numbers(store):
     [b"secret,-1", b"secret,0", b"secret,2,50", b"secret," + b"9" * 5000, b",120", b"Total,250", b'"secret,1'],
     ids=["negative", "zero", "three values", "too large", "no article", "total", "open quote"],
 )
-def test_a_bad_line_rejects_a_report_without_a_header(store, line):
+def test_a_headerless_report_with_an_invalid_line_is_dead_lettered(store, line):
     result, rows = store(b"tea,250\n" + line)
     assert (result.dead_lettered, rows) == ("InvalidReport", [])
     assert "line 2" in str(result.error)
     assert "secret" not in str(result.error)
 
 
-def test_a_title_that_looks_like_a_sale_is_not_stored(store):
+def test_a_title_line_above_the_csv_header_is_not_stored_as_a_sale(store):
     assert store(b"Report,2026\n\narticle,cents\ntea,250\n")[1] == [("tea", 250)]

@@ -21,7 +21,7 @@ HISTORY = b"line,article,cents\n1,tea,250\n2,tea,0\n3,tea,100\n"
 
 
 @pytest.mark.parametrize("tables", [TABLES, TABLES_OF_0_6], ids=["new", "0.6"])
-def test_shops_of_two_tenants_with_one_name_stay_apart(postgres_server, database, tables):
+def test_two_tenants_that_use_the_same_shop_name_get_separate_rows(postgres_server, database, tables):
     with database.connection() as connection:
         url = psycopg.conninfo.make_conninfo(postgres_server.url, dbname=connection.info.dbname)
     with psycopg.connect(url, autocommit=True) as connection:

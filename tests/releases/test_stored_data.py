@@ -110,7 +110,7 @@ def logged(pipeline, text):
     return [line for line in pipeline.telemetry.lines if text in line.event]
 
 
-def test_the_recorder_writes_every_sample_that_a_release_has(tmp_path):
+def test_recording_stored_data_fixtures_produces_every_file_kept_for_past_releases(tmp_path):
     record(tmp_path)
     shared.cache_clear()
     recorded = {path.name for path in (tmp_path / "stored").iterdir()}
@@ -172,14 +172,14 @@ def test_rows_in_every_state_are_erased(pipeline):
 
 
 @of_release("0.2", "inbox")
-def test_a_row_whose_handler_has_failed_with_the_code_erased_is_erased(pipeline):
+def test_erase_deletes_an_inbox_row_even_if_its_error_code_is_already_erased(pipeline):
     change_item(pipeline, "inbox", "dead-lettering", lastCode={"S": "Erased"})
     command(pipeline, f"erase --tenant {TENANT} --go")
     assert list(wiring.inbox_table(pipeline.table("inbox")).tenant_rows(TENANT)) == []
 
 
 @of_each_release("malformed_messages")
-def test_a_message_without_an_event_id_is_dead_lettered_once_under_its_existing_row(pipeline):
+def test_a_message_without_an_event_id_is_dead_lettered_once_and_reuses_its_inbox_row(pipeline):
     ids = [message["MessageId"] for message in pipeline.in_flight]
     pipeline.consume(foreign="")
     assert pipeline.in_flight == []
@@ -190,7 +190,7 @@ def test_a_message_without_an_event_id_is_dead_lettered_once_under_its_existing_
 
 @pytest.mark.parametrize("change", [{"state": LATER_STATE}, {"consumer": None}], ids=["state", "format"])
 @of_release("0.2", "inbox")
-def test_the_message_of_an_unknown_inbox_row_is_dead_lettered_and_the_row_stays(pipeline, change):
+def test_an_inbox_row_in_an_unrecognized_format_is_kept_and_its_message_is_dead_lettered(pipeline, change):
     item = change_item(pipeline, "inbox", "dead-lettering", **change)
     pipeline.consume()
     assert (sorted(pipeline.handled), pipeline.in_flight) == (["failed", "in-progress"], [])
@@ -215,7 +215,7 @@ def test_dead_lettered_messages_are_listed_with_their_reasons(pipeline):
 
 
 @of_each_release("dead_letters")
-def test_a_redriven_copy_has_no_reason_and_is_processed(pipeline):
+def test_a_redriven_message_loses_its_dead_letter_attributes_and_is_processed(pipeline):
     command(pipeline, f"{REDRIVE} --id rejected")
     (copy,) = pipeline.in_flight = pipeline.receive(pipeline.queue_url)
     assert copy["MessageAttributes"].keys() == {"eventType", "tenantId", "redrive"}
@@ -224,7 +224,7 @@ def test_a_redriven_copy_has_no_reason_and_is_processed(pipeline):
 
 
 @of_each_release("dead_letters")
-def test_the_rows_of_deleted_messages_are_marked(pipeline, tmp_path, monkeypatch):
+def test_dlq_delete_sets_the_error_code_of_the_inbox_rows_to_deleted(pipeline, tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     command(pipeline, "dlq delete --id conflict --id rejected --tenant acme --go")
     assert len(command(pipeline, "inbox list --code Deleted")["rows"]) == 2
@@ -276,7 +276,7 @@ def test_a_failed_row_can_be_discarded(pipeline):
 
 
 @of_each_release("fifo_outbox")
-def test_outbox_rows_keep_possibly_sent_and_their_deduplication_ids(pipeline):
+def test_old_outbox_rows_keep_their_possibly_sent_flag_and_deduplication_id(pipeline):
     pending = {row.message_id: row for row in pipeline.failed_rows().rows("PENDING")}
     assert [name for name, row in pending.items() if row.possibly_sent] == ["unanswered"]
     with pytest.raises(AlreadyStaged):
@@ -329,7 +329,7 @@ def test_earlier_failures_of_a_notification_count_toward_max_attempts(pipeline):
 
 
 @of_release("0.2", "ledger")
-def test_the_notification_of_an_unknown_ledger_row_is_dead_lettered_and_the_row_stays(pipeline):
+def test_a_ledger_row_in_an_unrecognized_state_is_kept_and_its_message_is_dead_lettered(pipeline):
     item = change_item(pipeline, "ledger", "kept", state=LATER_STATE)
     pipeline.aws.s3.put_object(Bucket=pipeline.name, Key="kept", Body="5")
     pipeline.notify("kept", 5)
@@ -361,7 +361,7 @@ def test_an_unfinished_ledger_reconciliation_resumes(pipeline):
 
 
 @of_each_release("reconciler_checkpoint")
-def test_the_reconciler_keeps_its_times_and_counts(pipeline):
+def test_the_reconciler_restores_its_schedule_and_counts_from_an_old_checkpoint(pipeline):
     pipeline.ahead = pipeline.an_hour_later
     report = pipeline.reconciler().run_if_due(remaining_seconds=900)
     assert (report.status, report.counts["completed"], report.counts["unknown_bytes"]) == ("waiting", 1, 15)
@@ -410,7 +410,7 @@ def test_an_upload_never_shares_an_idempotency_key_with_another_event(pipeline):
 
 @pytest.mark.parametrize("name, identity", [("completed", "completed"), ("unconfirmed", "upload:unconfirmed")])
 @of_release("0.1", "uploads")
-def test_an_upload_stored_by_two_releases_keeps_its_confirmed_idempotency_key(pipeline, name, identity):
+def test_an_upload_confirmed_under_0_1_keeps_its_idempotency_key_after_a_0_2_upload(pipeline, name, identity):
     pipeline.ahead = 0
     pipeline.restore(json.loads((RELEASES["0.2"] / "uploads.json").read_text(encoding="utf-8")))
     assert pipeline.post("/events", declaration(name))[1]["idempotencyKey"] == identity

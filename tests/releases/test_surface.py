@@ -175,7 +175,7 @@ def test_a_new_public_name_is_in_the_reference():
     assert undocumented_additions() == []
 
 
-def test_an_undocumented_member_is_noticed_unless_its_class_is_internal(monkeypatch):
+def test_the_api_check_reports_a_new_undocumented_member_only_on_a_public_class(monkeypatch):
     for path in ("claim_check.Message", "claim_check.consume.inbox.Inbox", "claim_check.aws.s3.S3ObjectStore"):
         monkeypatch.setattr(pkgutil.resolve_name(path), "weight", 1, raising=False)
     assert undocumented_additions() == ["claim_check.Message.weight"]

@@ -215,7 +215,7 @@ GRANTS = {
 
 
 @pytest.mark.parametrize("grant", GRANTS.values(), ids=GRANTS)
-def test_lambda_does_not_stop_a_handler_that_may_publish_its_next_page(grant):
+def test_recursive_loops_are_allowed_for_a_handler_that_can_publish_to_its_own_queue(grant):
     pipeline = pipeline_in(new_stack())
     grant(pipeline)
     # Lambda counts the rounds of a loop in a header, which 0.3 didn't send to SQS.
@@ -230,7 +230,7 @@ def test_synthesis_reports_that_it_allowed_a_recursive_loop():
     assert infos_of(stack).count("RecursiveLoop = Allow") == 1
 
 
-def test_a_recursive_loop_is_allowed_for_an_alias_that_was_granted_before_it_consumed():
+def test_recursive_loops_are_allowed_if_grant_publish_precedes_add_consumer_on_an_alias():
     stack = new_stack()
     queue = MessageQueue(cdk.Stack(stack.node.root, "Data"), "Queue", function_timeout=cdk.Duration.minutes(3))
     pipeline = ClaimCheckPipeline(stack, "Pipeline", queue=queue)
@@ -283,7 +283,7 @@ def function_that_imports_numpy(folder):
 
 
 @pytest.mark.parametrize("supply", [add_layer, override_code, assign_code])
-def test_a_module_that_may_come_from_elsewhere_is_neither_error_nor_warning(tmp_path, supply):
+def test_a_missing_import_is_not_reported_if_a_layer_or_code_override_may_supply_it(tmp_path, supply):
     function = function_that_imports_numpy(tmp_path)
     supply(function)
     assert "numpy" not in warnings_of(function.stack)

@@ -110,7 +110,7 @@ def test_encryption_is_not_looked_up_if_the_write_succeeds():
     assert bucket.requests == ["written"]
 
 
-def test_a_write_that_is_still_denied_with_headers_raises_after_one_retry():
+def test_a_write_still_denied_after_one_retry_with_encryption_headers_raises():
     bucket = Bucket(SSE_S3)
     bucket.required = SSE_KMS
     for _ in range(2):

@@ -125,7 +125,7 @@ def test_transient_and_permanent_cancellations_raise_different_errors(
     ],
 )
 @pytest.mark.parametrize("call", ["put_item", "transact_write_items"])
-def test_other_write_failures_map_to_the_right_error(  # noqa: PLR0917 - parameters
+def test_transient_write_errors_raise_unavailable_and_permanent_ones_raise_commit_failed(  # noqa: PLR0917 - parameters
     dynamodb: Any,
     tables: Stubber,
     call: str,

@@ -79,7 +79,7 @@ def test_message_age_is_emitted_as_the_maximum(capsys: pytest.CaptureFixture[str
     assert document["MessageAgeSeconds"] == [400.0]
 
 
-def test_payload_retention_left_is_emitted_as_the_minimum(capsys: pytest.CaptureFixture[str]) -> None:
+def test_the_payload_retention_metric_emits_only_the_lowest_recorded_value(capsys: pytest.CaptureFixture[str]) -> None:
     telemetry, _ = make()
     for days in (30.0, 2.5, 12.0):
         telemetry.count(Metric.PAYLOAD_RETENTION_LEFT, days)

@@ -441,7 +441,7 @@ def test_over_tls_the_signature_does_not_hash_the_body_again() -> None:
     assert not {name.lower() for name in request.headers} & {"x-amz-checksum-crc32", "content-md5", "x-amz-trailer"}
 
 
-def test_over_tls_a_part_is_hashed_once_and_a_completion_signs_its_condition() -> None:
+def test_a_tls_multipart_upload_hashes_each_part_once_and_signs_the_if_none_match_header() -> None:
     client = new_client()
     sent = Sent(client, b"<CompleteMultipartUploadResult><Bucket>b</Bucket></CompleteMultipartUploadResult>")
     PARTS["upload_part"](S3ObjectStore(client))

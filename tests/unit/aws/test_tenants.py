@@ -171,7 +171,9 @@ def test_many_prefixes_fit_in_the_policy_and_each_applies_only_to_its_own_bucket
         (DropLocation("drops", "acme", "in/", ".xml"), "in/*"),
     ],
 )
-def test_the_suffix_separates_tenants_whose_prefixes_overlap(other: DropLocation, keys: str) -> None:
+def test_a_tenant_policy_includes_the_key_suffix_only_if_another_tenants_prefix_overlaps(
+    other: DropLocation, keys: str
+) -> None:
     services = Services()
     load_from = [DropLocation("drops", "acme", "in/", ".csv"), other]
     services.objects_of = tenant_objects(services.clients, role=ROLE, bucket="bucket", load_from=load_from)

@@ -169,7 +169,7 @@ MANY_FILTERS = st.lists(FILTERS, min_size=10, max_size=25, unique=True)
 
 
 @given(MANY_FILTERS)
-def test_no_key_has_more_than_nine_partial_matches_in_a_rule(filters):
+def test_filters_are_split_so_that_no_rule_has_a_wildcard_complexity_above_nine(filters):
     groups = spread_over_rules(filters)
     assert sorted(map(str, filters)) == sorted(str(one) for group in groups for one in group)
     assert max(partial_matches(group, key) for group in groups for key in EVERY_KEY) <= 9

@@ -35,7 +35,7 @@ def plans() -> st.SearchStrategy[RetentionPlan]:
 # --- Worked rows (DESIGN section 4) ---------------------------------------------------------------------------------
 
 
-def test_two_14_day_queues_without_a_redrive_need_30_days() -> None:
+def test_two_14_day_queues_without_a_redrive_need_30_days_of_payload_retention() -> None:
     plan = RetentionPlan(
         source=14 * DAY, dlq=14 * DAY, redrive_rounds=0, before_send=DAY, processing=18 * 60, triage=0, audit=0
     )
@@ -59,32 +59,32 @@ def test_the_error_for_a_short_expiration_includes_the_plans_table() -> None:
     assert plan.table() in refusal
 
 
-def test_the_archive_counts_once_per_redrive_round_and_appears_in_the_table() -> None:
+def test_archive_time_is_added_to_the_required_retention_once_per_redrive_round() -> None:
     plan = RetentionPlan(source=4 * DAY, dlq=14 * DAY, before_send=DAY, archive=31 * DAY, redrive_rounds=2)
     assert plan.seconds == DAY + 3 * 18 * DAY + DAY + 2 * 31 * DAY
     assert "  + 2 x archive               31 d   time in the dead-letter archive before each redrive" in plan.table()
 
 
 @pytest.mark.parametrize("archive, rounds", [(0, 1), (31 * DAY, 0)], ids=["no archive", "no redrive"])
-def test_the_archive_term_is_omitted_without_an_archive_or_a_redrive(archive: int, rounds: int) -> None:
+def test_archive_time_adds_no_retention_without_an_archive_or_without_a_redrive(archive: int, rounds: int) -> None:
     plan = RetentionPlan(source=4 * DAY, dlq=14 * DAY, archive=archive, redrive_rounds=rounds)
     assert "dead-letter archive" not in plan.table()
     assert plan.seconds == replace(plan, archive=0).seconds
 
 
-def test_triage_is_added_to_the_total_only_once() -> None:
+def test_triage_time_is_added_to_the_required_retention_only_once() -> None:
     plan = RetentionPlan(source=4 * DAY, dlq=14 * DAY, before_send=DAY, processing=HOUR, triage=30 * DAY)
     assert plan.seconds == DAY + 2 * (18 * DAY + HOUR) + 30 * DAY
     assert plan.days == 68
 
 
-def test_delivery_time_counts_in_every_pass() -> None:
+def test_delivery_time_adds_to_the_retention_for_the_first_send_and_for_each_redrive() -> None:
     plan = RetentionPlan(source=4 * DAY, dlq=14 * DAY, delivery=23 * DAY, before_send=0, triage=0)
     assert plan.seconds == 2 * (23 + 4 + 14) * DAY
     assert EVENTBRIDGE_DELIVERY_SECONDS == DAY
 
 
-def test_the_table_shows_every_term_and_the_days() -> None:
+def test_the_retention_table_lists_each_duration_and_the_sum_rounded_up_to_days() -> None:
     plan = RetentionPlan(
         source=4 * DAY,
         dlq=14 * DAY,
@@ -111,7 +111,7 @@ def test_the_table_shows_every_term_and_the_days() -> None:
 
 
 @given(plan=plans())
-def test_the_terms_add_up_to_the_total_seconds(plan: RetentionPlan) -> None:
+def test_the_durations_listed_in_a_retention_plan_add_up_to_its_total(plan: RetentionPlan) -> None:
     assert sum(term.repeats * term.seconds for term in plan.terms()) == plan.seconds
 
 
@@ -121,14 +121,16 @@ def test_days_is_the_total_rounded_up(plan: RetentionPlan) -> None:
 
 
 @given(plan=plans(), given_seconds=SECONDS)
-def test_a_retention_is_rejected_only_if_it_is_shorter_than_the_plan(plan: RetentionPlan, given_seconds: int) -> None:
+def test_a_payload_expiration_is_rejected_only_if_shorter_than_the_required_retention(
+    plan: RetentionPlan, given_seconds: int
+) -> None:
     refused = plan.refusal(argument="expiration", given=given_seconds) is not None
     assert refused == (given_seconds < plan.days * DAY)
     assert plan.refusal(argument="expiration", given=plan.days * DAY) is None
 
 
 @given(plan=plans())
-def test_the_total_covers_every_pass_and_the_time_before_sending(plan: RetentionPlan) -> None:
+def test_the_required_retention_covers_all_time_in_queues_and_the_time_before_sending(plan: RetentionPlan) -> None:
     assert plan.passes * plan.pass_seconds + plan.before_send <= plan.seconds
     assert plan.pass_seconds >= max(plan.source, plan.dlq)
 
@@ -141,13 +143,13 @@ def test_longest_returns_the_plan_with_the_most_seconds(several: list[RetentionP
 
 
 @pytest.mark.parametrize("term", ["source", "dlq", "before_send", "delivery", "processing", "triage", "audit"])
-def test_a_negative_term_is_rejected_by_name(term: str) -> None:
+def test_a_negative_duration_raises_an_error_that_names_the_argument(term: str) -> None:
     changed: dict[str, Any] = {term: -1}
     with pytest.raises(ValueError, match=rf"{term} = -1: must be 0 or more"):
         replace(RetentionPlan(source=DAY, dlq=DAY), **changed)
 
 
-def test_all_negative_terms_are_reported_together() -> None:
+def test_all_negative_arguments_of_a_retention_plan_are_reported_in_one_error() -> None:
     with pytest.raises(ValueError, match=r"source = -1, redrive_rounds = -2"):
         RetentionPlan(source=-1, dlq=0, redrive_rounds=-2)
 

@@ -50,7 +50,7 @@ def test_tokens_pass_range_checks_and_count_as_unknown() -> None:
     assert known_bytes(Size.bytes(Token.as_number({"Ref": "Parameter"}))) is None
 
 
-def test_the_known_helpers_return_values_that_are_not_tokens() -> None:
+def test_concrete_strings_durations_and_sizes_are_converted_to_plain_values() -> None:
     assert known("x") == "x"
     assert known_seconds(Duration.minutes(2)) == 120
     assert known_seconds(Duration.millis(1500)) == 1

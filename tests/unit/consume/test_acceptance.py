@@ -235,7 +235,7 @@ def test_a_different_object_version_is_a_claim_mismatch(world: Fakes) -> None:
     assert world.row(sent).last_code == "ClaimMismatch"
 
 
-def test_an_inline_payload_is_a_mismatch_when_a_claim_was_recorded(world: Fakes) -> None:
+def test_an_inline_payload_fails_with_claim_mismatch_if_the_handler_expects_an_s3_claim(world: Fakes) -> None:
     recorded = claim_of(world.envelope())
     sent = world.send(world.envelope(b"{}", inline=True))
     world.deliver(world.consumer(handler(lambda _: recorded)))

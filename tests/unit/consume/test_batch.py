@@ -86,7 +86,7 @@ def test_a_message_is_no_longer_suspected_of_a_crash_after_an_ordinary_failure(w
 
 
 @pytest.mark.parametrize("failure", ["lost lease", "no answer"])
-def test_a_suspected_message_is_retried_later_if_deferring_it_fails(world: Fakes, failure: str) -> None:
+def test_a_message_suspected_of_a_crash_is_retried_later_if_deferring_it_fails(world: Fakes, failure: str) -> None:
     sent, _ = world.send(), world.send_body("{")
     world.seed_row(sent, "IN_PROGRESS", lease_until=world.clock.now() - 1)
     if failure == "no answer":

@@ -13,7 +13,7 @@ SHORT_SECONDS = 30 + LEASE_SLACK_SECONDS
 PATIENCE_SECONDS = 10
 
 
-def test_handlers_run_while_visibility_is_shortened_and_backoff_is_set_afterward() -> None:
+def test_the_call_that_shortens_visibility_runs_concurrently_with_the_handlers() -> None:
     world = Fakes()
     sent = world.send()
     failed = threading.Event()
@@ -32,7 +32,7 @@ def test_handlers_run_while_visibility_is_shortened_and_backoff_is_set_afterward
 
 
 @pytest.mark.parametrize("case, calls", [("quick", 1), ("FIFO", 2), ("redelivered", 2), ("after a slow batch", 2)])
-def test_shortening_is_skipped_only_for_first_deliveries_after_a_fast_batch(
+def test_the_visibility_timeout_is_not_shortened_for_new_messages_after_a_fast_batch(
     monkeypatch: pytest.MonkeyPatch, case: str, calls: int
 ) -> None:
     monkeypatch.setattr("claim_check.consume.batch.QUICK_SECONDS", PATIENCE_SECONDS)

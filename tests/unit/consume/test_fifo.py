@@ -275,7 +275,7 @@ def test_a_group_awaiting_a_retry_does_not_delay_other_groups_in_the_next_batch(
     assert applied(fifo) == ["other", "head", "tail", "late"]
 
 
-def test_a_message_suspected_of_a_crash_runs_last_along_with_its_followers(fifo: Fakes) -> None:
+def test_a_message_suspected_of_a_crash_runs_last_followed_by_the_rest_of_its_group(fifo: Fakes) -> None:
     _, crashing, _ = send(fifo, "a", "crashing", "c", group="g-1")
     send(fifo, "x", "y", group="g-2")
     fifo.seed_row(crashing, "IN_PROGRESS", lease_until=fifo.clock.now() - 1)
@@ -283,7 +283,7 @@ def test_a_message_suspected_of_a_crash_runs_last_along_with_its_followers(fifo:
     assert applied(fifo) == ["a", "x", "y", "crashing", "c"]
 
 
-def test_a_message_that_crashes_again_uses_no_attempts_of_other_messages(fifo: Fakes) -> None:
+def test_a_repeatedly_crashing_message_does_not_use_up_the_attempts_of_other_messages(fifo: Fakes) -> None:
     crashing, follower = send(fifo, "crashing", "b", group="g-1")
     (other,) = send(fifo, "x", group="g-2")
     fifo.seed_row(crashing, "IN_PROGRESS", lease_until=fifo.clock.now() - 1)
@@ -336,7 +336,7 @@ def test_order_is_preserved_when_a_handler_overruns_the_deadline(fifo: Fakes, mo
     assert applied(fifo) == ["slow", "b"]
 
 
-def test_losing_the_first_messages_lease_leaves_the_groups_visibility_unchanged(fifo: Fakes) -> None:
+def test_visibility_is_unchanged_for_a_group_whose_first_message_loses_its_lease(fifo: Fakes) -> None:
     head, tail = send(fifo, "head", "tail")
     fifo.faults.on("open", lambda: fifo.seed_row(head, "IN_PROGRESS", owner="thief", lease_until=1e12))
     assert len(fifo.deliver()) == 2
@@ -369,7 +369,7 @@ def test_the_visibility_timeout_is_not_shortened_if_it_is_already_short(fifo: Fa
     assert fifo.calls("change_visibility") == []
 
 
-def test_zero_remaining_time_shortens_visibility_to_the_lease_margin(fifo: Fakes) -> None:
+def test_the_visibility_timeout_is_still_a_few_seconds_when_the_function_has_no_time_left(fifo: Fakes) -> None:
     (sent,) = send(fifo, "a")
     fifo.deliver(fifo.consumer(visibility_seconds=QUEUE_SECONDS), remaining=0.0)
     assert fifo.queue.visibility_changes[0].seconds == LEASE_SLACK_SECONDS
@@ -530,7 +530,7 @@ def test_a_blocked_group_is_retried_at_least_every_15_minutes(fifo: Fakes) -> No
         fifo.pass_time()
 
 
-def test_a_half_dead_lettered_message_is_processed_after_switching_to_block_mode(fifo: Fakes) -> None:
+def test_a_message_whose_dead_lettering_was_interrupted_is_processed_in_block_mode(fifo: Fakes) -> None:
     """A deployment may turn `dead-letter` into `block` while a dead-lettering was left half done."""
     bad, _ = send(fifo, "bad", "b")
     fifo.seed_row(bad, "DEAD_LETTERING", lease_until=0.0, attempts=0, attempts_spent=5, last_code="Unreadable")
@@ -539,7 +539,7 @@ def test_a_half_dead_lettered_message_is_processed_after_switching_to_block_mode
 
 
 @pytest.mark.parametrize("when", ["before", "after"])
-def test_taking_it_up_again_survives_a_lost_answer(fifo: Fakes, when: Any) -> None:
+def test_block_mode_reopens_a_dead_lettering_row_even_if_the_first_inbox_write_fails(fifo: Fakes, when: Any) -> None:
     bad, _ = send(fifo, "bad", "b")
     fifo.seed_row(bad, "DEAD_LETTERING", lease_until=0.0, last_code="Unreadable")
     fifo.faults.fail("replace", Unavailable("no answer"), when=when)
@@ -547,7 +547,7 @@ def test_taking_it_up_again_survives_a_lost_answer(fifo: Fakes, when: Any) -> No
     assert applied(fifo) == ["bad", "b"]
 
 
-def test_taking_it_up_again_is_fenced(fifo: Fakes) -> None:
+def test_block_mode_does_not_reopen_a_row_that_another_consumer_just_dead_lettered(fifo: Fakes) -> None:
     bad, _ = send(fifo, "bad", "b")
     fifo.seed_row(bad, "DEAD_LETTERING", lease_until=0.0, last_code="Unreadable")
     fifo.faults.on("replace", lambda: fifo.seed_row(bad, "DEAD_LETTERED"))
@@ -572,7 +572,9 @@ OFFLOADED = pytest.mark.parametrize("inline", ["auto", "never"], ids=["inline", 
 
 @OFFLOADED
 @pytest.mark.parametrize("names", [("m-1", "m-2"), (None, None)], ids=["named", "drawn"])
-def test_an_identical_body_twice_is_two_messages(fifo: Fakes, inline: str, names: tuple[str | None, ...]) -> None:
+def test_publishing_the_same_body_under_two_event_ids_queues_two_messages(
+    fifo: Fakes, inline: str, names: tuple[str | None, ...]
+) -> None:
     """FIELD: measured amazon-sqs-extended-client 1.0.1#fifo-dedup: content-based ids swallow one, or neither."""
     publisher = producer(fifo, inline=inline)
     for name in names:
@@ -584,7 +586,7 @@ def test_an_identical_body_twice_is_two_messages(fifo: Fakes, inline: str, names
 
 @OFFLOADED
 @pytest.mark.parametrize("seconds, messages", [(0, 1), (DEDUPLICATION_SECONDS - 1, 1), (DEDUPLICATION_SECONDS, 2)])
-def test_a_retry_within_five_minutes_is_one_message_and_later_one_effect(
+def test_a_republished_event_is_applied_once_even_after_the_sqs_deduplication_window(
     fifo: Fakes, inline: str, seconds: int, messages: int
 ) -> None:
     first = producer(fifo, inline=inline).publish(movement("m-1"))

@@ -145,7 +145,7 @@ def test_a_handler_whose_body_would_never_run_is_rejected_at_startup(handler: Ca
     [plain(generator), plain(async_generator), Generating(), lambda *_: map(print, [1])],
     ids=["generator", "async generator", "callable object", "map"],
 )
-def test_a_handler_that_returns_unstarted_work_fails(handler: Callable[..., object]) -> None:
+def test_a_handler_that_returns_a_generator_or_lazy_iterator_fails(handler: Callable[..., object]) -> None:
     world = Fakes()
     sent = world.send()
     assert world.deliver(world.consumer(handler)) == [sent.sqs_message_id]
@@ -262,7 +262,9 @@ async def another_claim(envelope: Envelope) -> Claim:
 
 
 @pytest.mark.parametrize("wrap", [lambda one: one, functools.partial, plain])
-def test_expecting_accepts_an_async_claim_lookup(wrap: Callable[..., Callable[..., object]]) -> None:
+def test_the_expecting_decorator_accepts_an_async_claim_lookup_function(
+    wrap: Callable[..., Callable[..., object]],
+) -> None:
     world = Fakes()
     sent = world.send()
     assert world.deliver(world.consumer(wrap(expecting(another_claim)(plain(documents))))) == []
