@@ -188,7 +188,10 @@ def _outbox_sweep() -> _Handler:
 
 
 def _ingester() -> _Handler:
-    """Create the ingester. Its response lists the messages to redeliver."""
+    """Create the Lambda handler for `S3Ingest`, which processes SQS batches of S3 notifications.
+
+    The handler returns a partial batch response, which lists the messages that SQS should redeliver.
+    """
     from claim_check.aws.wiring import ingester
 
     ingest_settings = settings.IngestSettings.from_environment(os.environ)

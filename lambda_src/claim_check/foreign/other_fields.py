@@ -1,4 +1,7 @@
-"""Extracts the fields of a foreign message that are neither its payload nor its claim."""
+"""Extracts the metadata fields from a message that a producer sent without using this library.
+
+These are the fields that are neither the payload nor the claim, such as a CloudEvent's ``source``.
+"""
 
 from __future__ import annotations
 
@@ -20,7 +23,10 @@ _SUBJECT: Final = "Subject"
 
 
 def beside_payload(delivery: Delivery, envelope: Envelope) -> tuple[dict[str, Any], Mapping[str, MessageAttribute]]:
-    """Return a message's other fields and its attributes, unwrapping any SNS notification first."""
+    """Return the body fields that aren't part of the payload or claim, and the message's attributes.
+
+    If the message is wrapped in an SNS notification, the notification is unwrapped first.
+    """
     received = unwrapped(delivery)
     document = received.document or parsed(received.body.removeprefix(BYTE_ORDER_MARK))
     payload = envelope.payload
@@ -52,7 +58,11 @@ def _in_document(document: Any, envelope: Envelope) -> dict[str, Any]:
 
 
 def _in_event(event: Mapping[str, Any], envelope: Envelope, *, content: tuple[str, ...]) -> dict[str, Any]:
-    """Return an event's fields without its payload, keeping the extra fields of a nested claim or event."""
+    """Return the fields of a CloudEvent or an EventBridge event, without the payload.
+
+    ``content`` names the fields that carry the payload, such as ``detail``. Such a field may hold a claim or a nested
+    event instead. In that case, only the claim or the nested payload is removed, and the rest of the field is kept.
+    """
     fields = {name: value for name, value in event.items() if name not in content}
     for name in content:
         inner = event.get(name)

@@ -32,9 +32,10 @@ def record_of(delivery: Delivery, translate: Translate) -> dict[str, Any] | None
 
 
 def recorded_translator(delivery: Delivery) -> Translate | None:
-    """Return a stand-in for the decoder that replays its recorded result.
+    """Return a stand-in for the custom decoder, which replays the result recorded on a dead-lettered message.
 
-    Return None if there is no record, because SQS itself dead-lettered the message or the record didn't fit.
+    Return None if no result was recorded. That happens if SQS itself moved the message to the dead-letter queue, or if
+    adding the result would have made the message too large to send.
     """
     record = delivery.noted(ATTRIBUTE_DEAD_LETTERED).get(DECODED)
     if not isinstance(record, dict):

@@ -3,10 +3,10 @@
 The inbox row is read before the bucket, and updated only if the row hasn't changed since. So a slow consumer never
 replaces newer content with older content.
 
-Notifications arrive in any order, so with ``once_per="name"`` the bucket determines which upload is the latest. A
-notification for overwritten content is acknowledged, because the newer upload has its own notification. An upload's
-version may also have been deleted by the time its notification arrives. The event for that name then continues with the
-version that has become current again.
+Notifications arrive in any order, so with ``once_per="name"`` the consumer asks S3 which upload is the latest. A
+notification for overwritten content is acknowledged, because the newer upload has its own notification. If the uploaded
+version has been deleted, an older version becomes current again, and S3 sends no notification for that version. So the
+consumer processes the older version instead, provided that the inbox shows that a load has already begun.
 """
 
 from __future__ import annotations
@@ -84,9 +84,10 @@ _DUPLICATE: Final = Outcome(Metric.DUPLICATE, acknowledged=True)
 
 
 def why_not_replaced(row: InboxRow) -> str | None:
-    """Return the reason that an upload with different content can't continue a row's event.
+    """Return the reason that a new upload can't replace the different content that an inbox row was created for.
 
-    Return None if the row allows it. The caller must still check that the upload is the object's current version.
+    Return None if the row allows the replacement. The caller must still check that the new upload is the object's
+    current version.
     """
     if row.state == "COMPLETED":
         return COMPLETED
@@ -106,12 +107,16 @@ def _is_for_the_gate(file: KnownFile, delivery: Delivery) -> bool:
 
 
 def _has_begun(file: KnownFile) -> bool:
-    """Return whether a file's inbox row shows committed data, or is already for this file's content."""
+    """Return whether a load has begun for an uploaded file.
+
+    A load has begun if the file's inbox row shows committed data, or if the row has the same content fingerprint as the
+    file.
+    """
     return file.has_committed or (file.row is not None and not file.has_other_content)
 
 
 class _Standing(Enum):
-    """The status of an upload in its bucket."""
+    """Whether an upload is still the current content of its S3 key, or has since been overwritten or deleted."""
 
     CURRENT = auto()
     """The object still has this upload's content."""
@@ -127,7 +132,10 @@ class _Standing(Enum):
 
 
 class _StillDenied(PermanentError):
-    """A permanent `AccessDenied`, which dead-letters a message without using its event's row."""
+    """Dead-letters a message when S3 still denies access after all retries.
+
+    The code is that of `AccessDenied`, but this error is permanent. The uploaded file's inbox row is left unchanged.
+    """
 
     code = ErrorCode.ACCESS_DENIED
 
@@ -216,7 +224,12 @@ class RepeatedUploads:
     def _continue(
         self, reading: Reading[Envelope], file: KnownFile, row: InboxRow, *, is_current: bool
     ) -> Reading[Envelope] | Outcome:
-        """Let an upload continue a row's event. If that might be unsafe, return the reading with a `Conflict` error."""
+        """Prepare an existing inbox row for processing an upload, and return ``reading``, the parsed message.
+
+        If the row was created for different content, the row is updated to point to this upload. If processing the
+        upload might be unsafe, ``reading`` is returned with a `Conflict` error instead. If an operator has replaced
+        this upload and the replacement is fully loaded, the message is acknowledged as a duplicate.
+        """
         problem = None
         if any(self._inbox.look(key) for key in file.replacement_records()):
             if row.state == "COMPLETED":
@@ -234,9 +247,10 @@ class RepeatedUploads:
         return reading
 
     def _after_adoption(self, file: KnownFile, notified: Envelope) -> KnownFile:
-        """Adopt the event that the file had before ``once_per`` was set, if there is such an event.
+        """Link an uploaded file to the inbox row that it got before ``once_per`` was set, if there is such a row.
 
-        Return the file with the inbox row that it has afterward.
+        The link lets the file keep its event ID and its load progress. Return the file with the inbox row that it has
+        afterward.
         """
         history = history_of(file, notified)
         found = None
@@ -254,10 +268,11 @@ class RepeatedUploads:
     def _denied(
         self, reading: Reading[Envelope], file: KnownFile, error: AccessDenied, log: MessageLog
     ) -> Reading[Envelope] | Outcome:
-        """Fail a message with `AccessDenied` because the bucket couldn't be checked.
+        """Fail an uploaded file's message, because access was denied while looking for other uploads of the file.
 
         The handler must not run, because the file may already be loaded. Attempts are normally counted in the file's
-        inbox row. If that row is for different content or for an abandoned load, the SQS receive count is used instead.
+        inbox row. The SQS receive count is used instead in two cases: the row was created for different content, or the
+        row tracks a partial load whose message an operator has deleted.
         """
         row = file.row
         if row is None or not (file.has_other_content or is_abandoned_load(row)):

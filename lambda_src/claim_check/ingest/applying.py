@@ -84,10 +84,10 @@ class _Step:
 
     @property
     def result_if_gone(self) -> str | None:
-        """The metric to report if the object has disappeared, or None if the event should be tried again.
+        """The metric to report if the S3 object has disappeared, or None if the event should be tried again.
 
-        An attempt to apply the state in the event counts as superseded. An attempt to apply the bucket's current state
-        is tried again.
+        If this attempt was processing the version that the S3 event names, the event counts as superseded. If this
+        attempt was processing whichever version was current in the bucket, the event is tried again.
         """
         return Metric.INGEST_SUPERSEDED if self.exact else None
 

@@ -1,9 +1,10 @@
 """The ledger, which records the last change applied to each object, and the rules that compare an event with it.
 
-S3 orders the events of one key by a value called the *sequencer*. A row stores a sequencer, and a state that the object
-had at or after the event with that sequencer. A row is never replaced by an older state. If the row's state came from
-the event itself (`LedgerRow.exact`), a later event can be applied as it is. If the row's state was read from the
-bucket, that state may be newer than any event received so far, so the bucket has to be read again.
+S3 orders the events of one key by a value called the *sequencer*. A row stores an event's sequencer and the object's
+state: either its version and ETag, or that it was deleted. That state is at least as new as the event, and is never
+replaced by an older state. If the row's state came from the event itself (`LedgerRow.exact`), a later event can be
+applied as it is. If the row's state was read from the bucket, that state may be newer than any event received so far,
+so the bucket has to be read again.
 
 In a versioned bucket, an old version can still be read, and its event can have a later sequencer than the current
 version's event. So sequencers alone never decide between two versions: see `is_certainly_newer` and
@@ -240,10 +241,10 @@ def row_after(
     tombstone_seconds: int,
     pad: SequencerPad,
 ) -> LedgerRow:
-    """Return the row to write after a state has been applied.
+    """Return the ledger row that records that an S3 object's upload or deletion has been handled.
 
-    ``current`` is the applied state, or None for a deletion. ``exact`` is true if that state came from the event, and
-    false if it was read from the bucket.
+    ``current`` describes the object version that was handled, or is None for a deletion. ``exact`` is true if that
+    information came from the S3 event, and false if it was read from the bucket.
     """
     before = None if row is None else row.sequencer
     tombstone = LedgerRow(

@@ -88,7 +88,10 @@ def parse(body: str) -> list[Parsed]:
 
 
 def synthetic(*, bucket: str, key: str, seen: Seen) -> str:
-    """Return the message body of a reconciliation's synthetic event."""
+    """Return an SQS message body that stands in for an S3 notification about one object.
+
+    A reconciliation queues this synthetic event when it finds that the bucket and the ledger disagree about the object.
+    """
     fields = {_VERSION: 1, "bucket": bucket, "key": key, "seenEtag": seen.etag, "seenRevision": seen.revision}
     return json.dumps(fields, separators=(",", ":"))  # ASCII only, because SQS rejects some characters in keys
 

@@ -50,7 +50,7 @@ class MessageAttribute:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class OutgoingMessage:
-    """A message to be sent."""
+    """The body, attributes, FIFO IDs, and X-Ray trace header for one SQS ``SendMessage`` request or batch entry."""
 
     body: str
     attributes: Mapping[str, MessageAttribute]

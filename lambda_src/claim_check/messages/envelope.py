@@ -378,7 +378,7 @@ def compression_of(payload: Payload) -> Compression | None:
 def header(envelope: Envelope) -> dict[str, Any]:
     """Return all of an envelope's JSON fields except the payload.
 
-    The ``v`` field is always the envelope version for an uncompressed payload, even if this payload is compressed.
+    The version field ``v`` is always 1 here. `to_document` changes it to 2 if the payload is compressed.
     """
     document: dict[str, Any] = {
         "v": ENVELOPE_VERSION,

@@ -69,8 +69,9 @@ def _set_fields(schema: object, field: str) -> Iterator[str]:
 
 
 def _has_own_serializer(schema: Mapping[str, Any]) -> bool:
-    """Return whether a schema has a custom serializer.
+    """Return whether a pydantic schema has a serializer that the user wrote.
 
+    Such a serializer may sort a set, so the caller skips its warning that sets are serialized in an unstable order.
     Pydantic's built-in serializers don't count, because they never sort a set.
     """
     function = schema.get("serialization", {}).get("function")

@@ -19,7 +19,7 @@ Decided = Literal[
 
 
 class FailedRows:
-    """The failed rows of one outbox."""
+    """Lets an operator list, retry, or discard the outbox rows that couldn't be sent."""
 
     def __init__(
         self,

@@ -172,7 +172,8 @@ class OutboxItems(ABC):
     def replace_failed(self, row: OutboxRow, runtime: Runtime) -> bool:
         """Replace a row if it's still in the ``FAILED`` state, and return whether it was replaced.
 
-        If the new row is pending and belongs to a FIFO group, also make sure that the group's item lists the row.
+        Each FIFO group has a DynamoDB item that lists the group's unsent rows. If the new row is pending and belongs to
+        a FIFO group, also make sure that the row is in that list.
         """
         tx = self._replacing(row, runtime)
         if row.group_key is None or row.state != "PENDING":

@@ -59,13 +59,13 @@ class OutboxItemStore(Protocol):
         """
 
     def release_group(self, key: str, *, owner: str, emptied: bool, ttl: int) -> bool:
-        """Release a group's lease, and return whether it was released.
+        """Release a relay's lease on a FIFO message group, and return whether the lease was released.
 
         Args:
-            key: The group's key.
+            key: The key of the DynamoDB item that lists the group's unsent rows.
             owner: The relay that must hold the lease.
-            emptied: Release the group only if it's still empty. Rows staged in the meantime would otherwise have to
-                wait for the sweep.
+            emptied: If true, release the lease only if the group still has no unsent rows. Otherwise, a row that was
+                staged in the meantime would have to wait for the next scheduled relay run.
             ttl: When an empty group's item can be deleted, in epoch seconds.
         """
 

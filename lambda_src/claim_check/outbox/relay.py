@@ -7,8 +7,9 @@ stalled relay can't record a result (see `outbox.leases`).
 Rows are sent in rounds. A round has at most one row from each FIFO group, and its results are recorded before the next
 round starts. So a round's requests can run in parallel without reordering a group.
 
-A failed DynamoDB stream record blocks its whole shard. So when the queue rejects a message, the relay leaves the row
-for the sweep. The relay reports a stream record as failed only if the table doesn't respond.
+A failed DynamoDB stream record blocks its whole shard, so the relay reports a stream record as failed only if the table
+doesn't respond. When the queue rejects a message, the row is left for the *sweep*, a periodic relay run that sends
+every row that is due.
 """
 
 from __future__ import annotations
@@ -108,11 +109,13 @@ class Relay:
         """Publish rows until none are left or time runs out.
 
         Args:
-            keys: The keys of the rows that the table's stream reported. Other rows in their FIFO groups are published
-                too. By default, all due rows are published.
+            keys: The keys of the rows that the table's DynamoDB stream reported. Other rows in their FIFO groups are
+                published too. By default, all due rows are published.
             remaining_seconds: The time that this process has left.
-            min_age_seconds: Rows younger than this are left to the table's stream, if it has one.
-            counts_pending: Whether to compute ``pending`` and ``lag_seconds``, which requires reading the waiting rows.
+            min_age_seconds: If the table has a DynamoDB stream, skip rows younger than this, because the relay that the
+                stream triggers is about to send them.
+            counts_pending: Whether to compute the result's ``pending`` and ``lag_seconds``, which requires reading all
+                unsent rows, even those that aren't due yet.
 
         Raises:
             ReadRefused: The database rejected a read.

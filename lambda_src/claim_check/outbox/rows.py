@@ -243,12 +243,14 @@ class Run:
 
     Attributes:
         until: When the run's leases expire, in epoch seconds.
-        keys: The keys that the table's stream reported, or None for all due rows.
-        min_age_seconds: Rows younger than this are left to the table's stream, if it has one.
+        keys: The row keys that the table's DynamoDB stream reported, or None for all due rows.
+        min_age_seconds: If the table has a DynamoDB stream, rows younger than this are skipped, because the relay that
+            the stream triggers is about to send them.
         counts_pending: Whether the store must compute `Leases.pending` and `Leases.oldest`.
         calls: Runs a round's requests in parallel.
-        retried_groups: The groups whose overdue rows may be sent, because an operator retried them. A row for a
-            standard queue counts as its own group.
+        retried_groups: The FIFO groups that an operator has retried. A row older than the ``before_send`` limit is
+            normally marked as failed, but may still be sent if it's in one of these groups. A row for a standard queue
+            counts as its own group.
     """
 
     owner: str
@@ -283,7 +285,7 @@ class Leases(Protocol):
 
     @property
     def failed(self) -> Collection[str]:
-        """The run's keys that couldn't be processed because the store didn't respond."""
+        """The outbox row keys that the relay was asked to send, but couldn't because the store didn't respond."""
 
     def next(self) -> Sequence[OutboxRow]:
         """Lease the next rows to send, at most one per FIFO group. Return an empty sequence if none are left."""

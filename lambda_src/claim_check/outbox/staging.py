@@ -116,14 +116,16 @@ class Outbox:
 
         Raises:
             AlreadyStaged: This event and the writes that went with it were already committed, so there's nothing left
-                to do. If a handler doesn't catch this error, the handler's message is dead-lettered, unless the handler
-                writes nothing else. The error isn't raised when ``claim-check inbox rerun`` repeats a completed event.
+                to do. A handler that makes other writes must catch this error, or its message is dead-lettered. A
+                handler that only stages events needn't catch it. The error isn't raised when ``claim-check inbox
+                rerun`` repeats a completed event.
             Conflict: An event with the same ID but different content was already committed.
             InvalidEvent: The event is invalid, or ``tx`` has no open transaction. Nothing was written.
             PublishError: The upload failed, or its outcome is unknown. It's safe to retry.
             TransactionLimit: The outbox row doesn't fit in the transaction.
-            Unavailable: The outbox table didn't respond. If you catch this error or one from an S3 outage, stage the
-                event again. Otherwise, a transaction that this library manages won't commit.
+            Unavailable: The outbox table didn't respond. If you catch this error, you must stage the event again, or a
+                transaction that this library manages won't commit. The same applies if you catch a `PublishError` that
+                an S3 outage caused.
         """
         name = self._destination(destination)
         joined = tx if self._join is None else self._join(tx)

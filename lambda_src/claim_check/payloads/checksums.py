@@ -113,7 +113,12 @@ class _Fold:
             self._tables.append([bytes(image >> 8 * out & 0xFF for image in images) for out in range(size)])
 
     def halve(self, planes: Sequence[bytes]) -> list[bytes]:
-        """Fold the first half of the words into the second; ``planes[n]`` holds byte n of every word."""
+        """Shrink a block of data to half its length, without changing its CRC.
+
+        The block is treated as a series of words, each as wide as the CRC. ``planes[n]`` holds byte n of every word,
+        and the result has the same layout. Each word in the first half is mapped through the lookup tables, and then
+        XORed into the corresponding word in the second half.
+        """
         half = len(planes[0]) // 2
         firsts = [plane[:half] for plane in planes]
         folded = []

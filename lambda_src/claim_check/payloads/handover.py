@@ -2,11 +2,13 @@
 
 A checksum proves that the consumer gets what the producer read. To make sure that the producer reads what the caller
 meant, this module enforces a rule: **a payload is the content that its file had when the event was handed over.** An
-event is handed over when it's passed to the library, or when a generator yields it. Three things could break the rule:
+event is handed over when it's passed to the library. If the caller passes a generator of events, each event is handed
+over when it's yielded. Three things could break the rule:
 
-- Reading another event changes the file's position, because both events share the file or its archive. `borrowed`
-  makes the events take turns, and restores the position after each turn.
-- A generator continues, and reuses the file. `Handover` captures each payload before the generator resumes.
+- Two events share a file position, because their payloads are the same open file, or members of the same archive
+  (such as a tar file). `borrowed` lets only one event read at a time, and restores the position afterward.
+- The caller's generator reuses a file for its next event. So `Handover` copies each payload, or starts watching it for
+  changes, before the generator resumes.
 - A stream has been read before, or is cut off. `claim_check.payloads.streams` rejects such a stream.
 """
 
@@ -83,12 +85,15 @@ def borrowed(payload: Content | Section, *, max_bytes: int) -> Iterator[Section]
 
 
 class Handover:
-    """Captures the payloads that a generator yields, and keeps them readable until ``cleanup`` is closed.
+    """Protects the payloads of a batch from the caller's generator of events, which may reuse a file after a yield.
+
+    Each payload is copied into memory or watched for changes if possible, and stays readable until ``cleanup`` is
+    closed.
 
     Attributes:
         held_bytes: The size of the payloads that are held in memory.
-        is_borrowing: Whether the last file is still in use, because it's too large to copy. The generator must not
-            resume until ``cleanup`` is closed.
+        is_borrowing: Whether the most recent payload was too large to copy, and so must be read from the caller's own
+            file object. If so, the generator must not resume until ``cleanup`` is closed.
     """
 
     def __init__(self, cleanup: ExitStack, *, max_bytes: int) -> None:
@@ -99,10 +104,11 @@ class Handover:
         self._watcher = FileWatcher()
 
     def take(self, payload: bytes | Path | BinaryIO) -> bytes | Section | WatchedFile:
-        """Capture one payload, so that later changes to its file can't go unnoticed.
+        """Copy or watch the payload of an event that the caller's generator has just yielded.
 
-        A file on disk is watched for changes instead of copied, for two reasons. The generator may not flush the file
-        until after the yield, and watched files of any size can be uploaded concurrently.
+        This keeps later changes to the payload's file from going unnoticed. A file on disk is watched for changes
+        instead of copied, for two reasons. The generator may not flush the file until after the yield, and watched
+        files of any size can be uploaded concurrently.
         """
         if isinstance(payload, bytes):
             self.held_bytes += len(payload)

@@ -1,10 +1,12 @@
 """Serves a payload's bytes to its readers while a handler runs.
 
-Sequential reads come from the download. Any other read first copies the payload to a temporary file.
+Sequential reads are streamed from S3. Any other read first copies the payload to a temporary file.
 
 Sequential reads have to work for payloads larger than the disk. The first MiB stays in memory for readers that inspect
-a header. If a reader has gone past the first MiB, seeking back to the start makes a new request. The new response must
-have the same bytes as the first, because otherwise a good response could hide that a corrupt one was already read.
+a header. If a reader has gone past the first MiB, seeking back to the start downloads the payload again.
+
+The second download must repeat the bytes that were already read. Otherwise, the handler could use corrupt bytes from
+the first download, and the checksum of an intact second download would still pass.
 """
 
 from __future__ import annotations

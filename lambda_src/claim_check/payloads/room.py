@@ -24,9 +24,11 @@ class Amount(NamedTuple):
 
 
 class StartOver(ConsumeError):
-    """Raised to restart a handler that would otherwise risk a deadlock, or download during an open SQL transaction.
+    """Raised to abort a handler and call it again once its payload is ready.
 
-    The consumer rolls back, prepares what was missing, and calls the handler again in the same attempt.
+    This happens in two cases. In the first, waiting for memory or disk space could deadlock. In the second, the payload
+    would have to be downloaded while a SQL transaction is open. The consumer rolls back, and reserves the space or
+    downloads the payload. Then it calls the handler again in the same attempt.
 
     Attributes:
         spooled: Whether the payload must be in a temporary file before the handler is called again.
@@ -46,10 +48,11 @@ class Room:
     concurrency = 1
 
     def check(self, need: Amount) -> None:
-        """Raise `PayloadTooLarge` if this amount exceeds the whole budget."""
+        """Raise `PayloadTooLarge` if ``need`` exceeds the consumer's total budget of memory or temporary storage."""
 
     def hold(self, need: Amount, *, before_waiting: Callable[[], None]) -> None:
-        """Set the reservation to this amount, capped at the whole budget, and wait until that much is free.
+        """Reserve memory and temporary storage for a payload, waiting until enough of both is free.
 
-        If waiting is necessary, ``before_waiting`` is called first. It can raise `StartOver` to avoid the wait.
+        ``need`` is the payload's new total, not an increment, and is capped at the consumer's total budget. If waiting
+        is necessary, ``before_waiting`` is called first. That callback can raise `StartOver` to avoid the wait.
         """

@@ -94,7 +94,8 @@ class Section(io.RawIOBase):
     def report(self, on_sent: Callable[[int], object]) -> None:
         """Register a progress callback, which is called after each read.
 
-        ``on_sent`` receives the total bytes read from this section and from the sections for its parts.
+        ``on_sent`` receives the total number of bytes read from this byte range so far. In a multipart upload, that
+        total includes the bytes read for every part.
         """
         self._reported = 0
         self._file.on_sent = on_sent
@@ -157,7 +158,7 @@ class Section(io.RawIOBase):
         return b"".join(self.pieces(self.length))
 
     def check_not_moved(self) -> None:
-        """Raise `PublishError` if other code, such as a task that calls ``seek(0)``, moved the file between reads."""
+        """Raise `PublishError` if other code changed the file's position between reads, such as with ``seek(0)``."""
         if self._file.was_moved():
             raise moved_error()
 
@@ -177,7 +178,7 @@ def moved_error() -> PublishError:
 
 
 def section_of(content: bytes) -> Section:
-    """Wrap bytes in a section, without copying them."""
+    """Return a seekable, read-only file object (a `Section`) over all of ``content``, without copying the bytes."""
     return Section(io.BytesIO(content), 0, len(content))
 
 

@@ -129,7 +129,7 @@ def opened(
 
 
 def of_bytes(content: bytes) -> PayloadSource:
-    """Return a source for bytes that are sent in a single request."""
+    """Bundle bytes with their length and SHA-256, ready to be sent in a single request."""
     return PayloadSource(len(content), hashlib.sha256(content).hexdigest(), content=content)
 
 

@@ -91,7 +91,11 @@ def charset_of(content_type: str) -> str | None:
 
 
 def declared_decoding(content_type: str, errors: str = "strict") -> Decoding:
-    """Return the decoding for a media type's ``charset``, or UTF-8 if that's missing or unknown, like ``binary``."""
+    """Return the text decoding that the ``charset`` parameter of a content type specifies.
+
+    Fall back to UTF-8 if there is no ``charset``, or if it isn't a known text encoding (for example,
+    ``charset=binary``).
+    """
     label = charset_of(content_type)
     if label is None:
         return Decoding("utf-8", errors)

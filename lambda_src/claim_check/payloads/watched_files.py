@@ -47,7 +47,10 @@ class WatchedFile:
     sha256: str = hashlib.sha256().hexdigest()
 
     def check_not_deleted(self) -> None:
-        """Raise `InvalidEvent` if the file existed when its path was yielded, but has since been removed."""
+        """Raise `InvalidEvent` if the payload's file was removed after the caller's generator yielded its event.
+
+        This applies only to a payload that was given as a path, and whose file existed at the time of the yield.
+        """
         if isinstance(self.file, Path) and self.version is not None and file_version(self.file) is None:
             raise InvalidEvent(
                 "payload",
@@ -57,7 +60,7 @@ class WatchedFile:
             )
 
     def check_unchanged(self, content: Section, sha256: str) -> None:
-        """Raise `InvalidEvent` if the file's content has changed since it was yielded.
+        """Raise `InvalidEvent` if the payload's file has changed since the caller's generator yielded its event.
 
         ``content`` is the file's current content, and ``sha256`` is the hash of that content.
         """

@@ -111,9 +111,10 @@ class Batch:
             self._publish_round([drafts[item.index] for item in round_items])
 
     def _publish_round(self, drafts: Sequence[Draft]) -> None:
-        """Publish one round, which has at most one event from each FIFO message group.
+        """Publish a set of events that has at most one event from each FIFO message group.
 
-        While the messages of one wave are being sent, the next wave is prepared.
+        The events are split into chunks of `WAVE` events, called waves. While the messages of one wave are being sent,
+        the next wave is prepared.
         """
         free = []
         for draft in drafts:
@@ -138,7 +139,7 @@ class Batch:
         return _Wave(refused, self._threads.start(self._sender.send, self._calls(prepared), wait=last))
 
     def _settle(self, wave: _Wave) -> None:
-        """Wait for a wave's responses, and record the results."""
+        """Wait for SQS to respond to a wave (a chunk of events that were sent together), and record each result."""
         failed = wave.refused
         for call in wave.answers():
             for prepared, answer in call:

@@ -57,7 +57,8 @@ class Draft:
     """An event whose IDs are assigned, but whose payload isn't stored yet.
 
     Attributes:
-        payload: The content to publish, or the error from reading it when a generator yielded the event.
+        payload: The content to publish, or the error that occurred while reading it. When ``publish_batch`` is given a
+            generator, each payload is read as soon as its event is yielded, so reading may already have failed.
     """
 
     index: int
@@ -148,7 +149,11 @@ class Preparation:
         return object_keys.message_group(event.tenant_id, event.group_id)
 
     def prepare_all(self, drafts: Sequence[Draft], threads: ParallelCalls) -> list[Prepared | ClaimCheckError]:
-        """Prepare the drafts' messages: small inline ones on this thread, and any that may need S3 on ``threads``."""
+        """Turn events whose IDs are assigned (``drafts``) into SQS messages, and return the results in order.
+
+        Small inline payloads are handled on the calling thread. Payloads that may need an S3 upload are handled on
+        ``threads``.
+        """
         ready: dict[int, Prepared | ClaimCheckError] = {}
         for draft in drafts:
             if (small := self._prepare_small(draft)) is not None:

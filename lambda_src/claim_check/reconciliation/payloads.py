@@ -216,11 +216,13 @@ class PayloadReconciliation(Reconciliation):
     # --- Deletion ---------------------------------------------------------------------------------------------------
 
     def _unneeded(self, listed: ListedObject, rows: Sequence[_Row]) -> str | None:
-        """Return the version ID of a completed payload that is safe to delete, or None if it might still be needed.
+        """Return the version ID of a payload if it's safe to delete, or None if the payload might still be needed.
 
-        Deleting is safe because any remaining message finds a completed inbox row, and is dropped before its payload is
-        read. There are two exceptions. If the row was completed before the object was written, the row could expire
-        before the message does. And if the event was skipped, a rerun still needs the payload.
+        Deleting is normally safe once every consumer has processed the payload's event. Any remaining message then
+        finds a completed inbox row, and is dropped before its payload is read.
+
+        There are two exceptions. If the payload was uploaded after the event had been processed, the inbox row could
+        expire before the new message does. And if the event was skipped, a rerun still needs the payload.
         """
         if (keep := self._settings.keep_completed_seconds) is None:
             return None
@@ -335,7 +337,8 @@ def _class_of(rows: Iterable[_Row]) -> Literal["open", "completed", "unknown"]:
 def _replaced(payloads: Mapping[str, KeyParts], source: _Source, rows: Mapping[str, _Row]) -> set[str]:
     """Return the keys of the payloads that an operator replaced with ``dlq replace``.
 
-    The record of a replacement takes another read, which is made only if the inbox row points to a different payload.
+    Each replacement leaves a marker row in the inbox. To save reads, the marker is looked up only if the event's inbox
+    row points to a different payload.
     """
     records = {}
     for key, parts in payloads.items():

@@ -210,7 +210,10 @@ class Reconciliation(ABC):
 
     @abstractmethod
     def _compare(self, run: Run) -> bool:
-        """Compare the keys after ``run.progress.after``. Return True at the end, or False if time runs out first."""
+        """Compare the bucket's objects with the table rows that track them, starting after ``run.progress.after``.
+
+        Return True once the last key has been compared, or False if time runs out first.
+        """
 
     @abstractmethod
     def _emit(self, run: Run) -> None:

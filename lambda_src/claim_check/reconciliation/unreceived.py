@@ -47,7 +47,7 @@ def newest_of_each_event(payloads: Iterable[tuple[ListedObject, KeyParts]]) -> l
 
 
 def described(objects: ObjectReader, bucket: str, payload: tuple[ListedObject, KeyParts]) -> UnreceivedPayload:
-    """Describe an unreceived payload.
+    """Return the identifying details of a payload in S3 whose event has no row in any consumer's inbox.
 
     The event's ID is read from the object's metadata, because the object's key contains only a hash.
     """

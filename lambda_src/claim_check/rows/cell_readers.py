@@ -53,9 +53,11 @@ _PLAIN_DATE: Final = re.compile(r"\d{4}-\d\d-\d\d", re.ASCII)
 
 
 class Clue(NamedTuple):
-    """A cell that bears on its column's convention, such as whether numbers have a decimal comma or point.
+    """A cell that matters for deciding how its column writes numbers or dates.
 
-    The cell either reveals the convention, or has a different value depending on the convention.
+    A column's convention is decimal point or decimal comma for numbers, and day first or month first for dates. The
+    cell either reveals the convention (``13/02/2026``), or has a different value under each convention
+    (``01/02/2026``).
 
     Attributes:
         readings: The cell's value under each convention in which the cell is valid.
@@ -87,10 +89,11 @@ class CellReaders:
     The functions append to ``clues`` and ``readings``, and the caller clears both lists after each row.
 
     Attributes:
-        clues: The cells that bear on a column's convention, such as a decimal comma. Only the validation pass collects
-            them.
-        readings: The values that depend on a convention or on the format.
-        irregular_fields: The fields in which the fast parser couldn't handle at least one cell.
+        clues: The cells that matter for deciding how a column writes numbers or dates, such as with a decimal point or
+            a decimal comma. Only the validation pass collects these cells.
+        readings: The parsed values, as strings, of cells that could be read in more than one way, such as ``1,250``.
+        irregular_fields: The fields in which at least one cell needed more than a simple parser, such as ``int`` or
+            ``date.fromisoformat``.
     """
 
     def __init__(
@@ -103,11 +106,11 @@ class CellReaders:
         is_json: bool,
         checked_by: CellReaders | None,
     ) -> None:
-        """Create the readers for one pass.
+        """Set up the functions that convert cells to values during one pass over a file.
 
-        ``conventions`` maps field names to the conventions decided so far, such as a decimal comma. Other fields use
-        the conventions in ``assumed``. ``checked_by`` holds the readers from the validation pass, or is None during
-        that pass.
+        ``conventions`` maps field names to their number or date convention, such as decimal comma or day first, where
+        that is already known. Other fields use the conventions in ``assumed``. A first pass validates the file.
+        ``checked_by`` is None during that pass, and is the `CellReaders` of that pass afterward.
         """
         self.clues: list[Clue] = []
         self.readings: list[str] = []
@@ -306,8 +309,10 @@ def _clue(field: Field, notation: Notation, cell: str, readings: dict[str, Any])
 
 
 def _reading(meant: object, readings: dict[str, Any]) -> str:
-    """Return a cell's contribution to a load's digest, or an empty string if all conventions give the same value.
+    """Return the string that a parsed number or date adds to the hash of a resumable load's rows.
 
-    Stored digests depend on this exact string. The string is the same whether the convention was specified or guessed.
+    The hash lets a resumed load detect that a cell such as ``1,250`` is now parsed differently. The string is empty if
+    the cell has only one possible value. Stored hashes depend on this exact string. The string is the same whether the
+    number or date format was specified or guessed.
     """
     return "" if set(readings.values()) == {meant} else f"{meant};"

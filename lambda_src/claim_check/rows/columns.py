@@ -1,4 +1,4 @@
-"""Applies the column names that a handler passed in its format, and matches columns to a model's fields."""
+"""Names or renames a file's columns as `FileFormat.columns` specifies, and matches them to a model's fields."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ class StatedColumns:
     """
 
     def __init__(self, file_format: FileFormat, model: Model | None) -> None:
-        """Read the names from the format, and raise `InvalidSetting` if they don't fit the model."""
+        """Read the column names in `FileFormat.columns`, and raise `InvalidSetting` if they don't fit the model."""
         columns = file_format.columns or {}
         self.renames = dict(sorted(columns.items())) if isinstance(columns, Mapping) else {}
         self.listed = [] if isinstance(columns, Mapping) else [name or "" for name in columns]
@@ -36,7 +36,10 @@ class StatedColumns:
             self._require_fit(model)
 
     def new_name(self, column: str, default: str) -> str:
-        """Return the name that the format gives to one of the file's columns, or ``default``."""
+        """Return the name that `FileFormat.columns` maps a column to, or ``default`` if the column isn't mapped.
+
+        The name is empty if the column is to be ignored.
+        """
         if column in self.renames:
             return self.renames[column] or ""
         return self._by_key.get(column_key(column), default) if self._by_key else default
@@ -54,7 +57,11 @@ class StatedColumns:
             )
 
     def require_no_similar(self, columns: Sequence[str], place: str) -> None:
-        """Raise `InvalidPayload` if a field would get its default although a column seems to be meant for it."""
+        """Raise `InvalidPayload` if a model field has no column, but an unused column has almost the same name.
+
+        For example, the field is ``price`` and the column is ``Price (USD)``. Without this check, the field would
+        silently get its default value.
+        """
         if self._model is None or self._model.sees_extras:
             return
         if similar := self.similar(columns, self._model):
@@ -65,9 +72,10 @@ class StatedColumns:
             )
 
     def similar(self, columns: Iterable[str], model: Model) -> dict[str, str]:
-        """Map each unused column to the unfilled field that it seems to be meant for.
+        """Map each unused column to a model field that has almost the same name and no column of its own.
 
-        The two names must match once the column's punctuation, or its bracketed text too, is removed.
+        The column's name is first compared without its punctuation. If that fails, any text in brackets is removed as
+        well, so ``Price (USD)`` matches the field ``price``.
         """
         fields = {column: model.field_for(self.new_name(column, column)) for column in columns}
         filled = {field.name for field in fields.values() if field}

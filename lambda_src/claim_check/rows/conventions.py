@@ -58,19 +58,20 @@ class ColumnEvidence:
 
     @property
     def has_ambiguous_cells(self) -> bool:
-        """Whether any value depends on the convention."""
+        """Whether the column has a cell that can be read in two ways, such as ``1,250`` or ``01/02/2026``."""
         return self._ambiguous_cells > 0
 
     @property
     def chooses_values(self) -> bool:
-        """Whether the inferred convention determines how the column's cells are parsed.
+        """Whether the number or date format that is inferred from the column's cells is also used to parse them.
 
-        If not, the cells are always parsed the same way, and the evidence serves only to accept or reject the file.
+        This is false for dates written with dots, and for fields that the model parses itself. Those cells are always
+        parsed the same way, so the inferred format is used only to accept or reject the file.
         """
         return self._field.raw_notation is None and self._notation is not DOTTED_DATES
 
     def add(self, line: int, clue: Clue) -> None:
-        """Count a cell from an accepted row as evidence."""
+        """Count a cell from an accepted row as evidence of the column's decimal mark or day and month order."""
         readings = clue.readings
         if len(readings) == 1:
             [convention] = readings
@@ -92,17 +93,22 @@ class ColumnEvidence:
                 self._only_whole_readings.update(whole)
 
     def add_rejected(self, line: int, clue: Clue) -> None:
-        """Record a cell from a rejected row. Such a cell can cast doubt on a convention, but can't prove one."""
+        """Record what a cell from a rejected row suggests about the column's decimal mark or day and month order.
+
+        Such a cell can count against a choice, but can't prove that a choice is right.
+        """
         if self._notation is DOTTED_DATES and DAY_FIRST not in clue.readings:
             self.add(line, clue)
         elif self._field.type is INTEGER and len(clue.readings) == 1:
             self._rejected_conventions.update(clue.readings)
 
     def convention(self) -> str | None:
-        """Return the column's convention, or None if no cell is ambiguous and there is no conflict to resolve.
+        """Return how the column writes numbers or dates: decimal point or comma, or day first or month first.
+
+        Return None if no choice is needed, because no cell is ambiguous and there is no conflict to resolve.
 
         Raises:
-            InvalidPayload: The cells point to different conventions, or too few cells prove a convention.
+            InvalidPayload: The cells contradict each other, or there are too few unambiguous cells to decide.
         """
         if self._is_lenient and not self.chooses_values:
             return None
@@ -120,7 +126,7 @@ class ColumnEvidence:
         raise self._error()
 
     def format_for(self, convention: str) -> FileFormat:
-        """Return the `FileFormat` that specifies a convention explicitly."""
+        """Return a `FileFormat` that explicitly sets the decimal mark or date order that ``convention`` names."""
         if self._notation is NUMBERS:
             return FileFormat(decimal="." if convention == DECIMAL_POINT else ",")
         [example_format, *_] = formats_for(self._example) or ["%d/%m/%Y"]
@@ -148,19 +154,21 @@ class ColumnEvidence:
         )
 
     def _can_be_guessed(self, convention: str) -> bool:
-        """Return whether a convention can be inferred without an explicit format.
+        """Return whether a decimal mark or date order may be chosen for this column without an explicit format.
 
-        Pydantic always reads a decimal point, and a date with dots always has the day first.
+        If pydantic parses the field, only a decimal point may be chosen, because pydantic always assumes a decimal
+        point. For dates written with dots, only day first may be chosen, because such dates are always parsed that way.
         """
         if self._field.raw_notation is not None:
             return convention == DECIMAL_POINT
         return self._notation is not DOTTED_DATES or convention == DAY_FIRST
 
     def _proofs_needed(self, convention: str) -> int:
-        """Return how many unambiguous cells are needed to prove a convention.
+        """Return how many unambiguous cells must agree before a decimal mark or date order is chosen for the column.
 
-        A decimal mark that is unusual for this kind of file needs more cells. A typo such as ``1,25`` for ``1,250``
-        makes a thousands separator look like a decimal mark.
+        A decimal mark that is unusual for this kind of file needs more cells, because a single typo could otherwise
+        decide for the whole column. For example, ``1,25`` typed for ``1,250`` makes a thousands separator look like a
+        decimal mark.
         """
         cells = self._ambiguous_cells
         is_usual = convention == self._usual_for_numbers or (self._usual_for_numbers is None and cells == 1)
