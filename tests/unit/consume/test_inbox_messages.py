@@ -87,7 +87,7 @@ def test_attributes_that_do_not_fit_are_left_out(world):
     assert message_of(completed(world, envelope, delivery)) == encode(envelope)
 
 
-def test_a_message_is_kept_up_to_the_last_byte_of_the_limit(world):
+def test_a_completed_row_stores_its_message_only_if_it_fits_the_size_limit(world):
     def kept(padding):
         envelope = replace(world.envelope(identity=str(padding).zfill(9)), domain_ref={"padding": "x" * padding})
         return completed(world, envelope, delivery_of(envelope)).message
@@ -116,7 +116,7 @@ def test_a_stored_copy_round_trips_the_whole_delivery(world):
     assert copy_in(row_of(message=encode_copy(envelope, delivery).removeprefix("c1"))) is None
 
 
-def test_a_copy_of_a_foreign_message_includes_its_envelope_only_if_verifiable(world):
+def test_a_saved_third_party_message_includes_its_envelope_only_if_it_has_a_checksum(world):
     envelope = world.envelope()
     delivery = delivery_of(envelope, body="of another producer")
     assert copy_of(envelope, delivery).decoded == to_document(envelope)
@@ -138,7 +138,9 @@ def test_a_copy_over_the_size_limit_is_marked_too_large(world):
     ],
     ids=["first attempt", "retry", "after a crash", "no messages"],
 )
-def test_a_retry_that_can_block_its_group_saves_a_copy_first(world, before, keep_messages, has_copy):
+def test_a_retry_that_can_block_its_fifo_group_first_saves_the_message_in_the_inbox_row(
+    world, before, keep_messages, has_copy
+):
     envelope = world.envelope()
     if before:
         stored_row(world, envelope, "FAILED", **before)
@@ -148,14 +150,14 @@ def test_a_retry_that_can_block_its_group_saves_a_copy_first(world, before, keep
 
 
 @pytest.mark.parametrize("code, has_copy", [("Bad", True), (PAUSED, False)])
-def test_a_failed_first_attempt_that_can_block_its_group_saves_a_copy(world, code, has_copy):
+def test_a_failed_first_attempt_that_can_block_its_fifo_group_saves_the_message(world, code, has_copy):
     envelope, inbox = world.envelope(), blocking_inbox(world)
     lease = inbox.gate(envelope, delivery_of(envelope), lease_seconds=30)
     inbox.fail(inbox.advance(lease, [], Position(1, 1, "d")), code=code, message=None, refund=False)
     assert (copy_in(world.table.rows[lease.row.key]) is not None) == has_copy
 
 
-def test_an_existing_copy_is_not_overwritten(world):
+def test_a_failure_does_not_overwrite_the_message_already_saved_in_the_inbox_row(world):
     row = stored_row(world, world.envelope(), "IN_PROGRESS", message="the copy")
     lease = Lease(row, possibly_crashing=False, copy=lambda: "another")
     world.inbox().fail(lease, code="Bad", message=None, refund=False)
@@ -217,7 +219,7 @@ def test_a_rejection_row_is_updated_on_each_delivery(world):
     assert (row.group_id, row.first_seen_at, copy_in(row).delivery.body) == ("g", START - 9, encode(envelope))
 
 
-def test_a_rejection_row_omits_an_invalid_id_an_unknown_time_and_a_disabled_copy(world):
+def test_a_rejected_message_is_recorded_without_its_invalid_id_or_body_if_keep_messages_is_off(world):
     reject(world, world.envelope(), InvalidEnvelope("messageId"), keep_messages=False, sent_at=0)
     row = world.table.rows[KEY]
     assert (row.message_id, row.message, row.first_seen_at) == (None, None, START)
@@ -240,7 +242,9 @@ def test_a_rejection_without_an_envelope_takes_its_tenant_from_the_message_attri
         ({"last_code": ERASED, "message": None}, True, 1),
     ],
 )
-def test_a_completed_rejection_row_gets_a_copy_only_if_it_was_skipped_without_one(world, before, keep_messages, writes):
+def test_rejecting_a_skipped_message_again_saves_its_body_only_if_the_row_lacks_it(
+    world, before, keep_messages, writes
+):
     world.table.rows[KEY] = row_of("COMPLETED", key=KEY, **before)
     assert reject(world, keep_messages=keep_messages) is True
     assert (world.faults.count("replace"), copy_in(world.table.rows[KEY]) is not None) == (writes, writes == 2)
@@ -251,7 +255,7 @@ def test_a_rejection_row_written_by_a_newer_release_is_left_unchanged(world):
     assert (reject(world), world.table.rows[KEY]) == (False, row)
 
 
-def test_a_rejection_can_be_withdrawn_until_it_is_skipped(world):
+def test_the_record_of_a_rejected_message_can_be_withdrawn_until_an_operator_skips_the_message(world):
     inbox, delivery = blocking_inbox(world), delivery_of(world.envelope())
     reject(world)
     assert [inbox.rejections.withdraw(delivery) for _ in range(2)] == [False, False]

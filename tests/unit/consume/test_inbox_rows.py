@@ -52,7 +52,7 @@ def test_each_row_predicate_is_false_if_any_one_condition_is_unmet(question, row
 
 
 @pytest.mark.parametrize("position, stored", [(Position(1, 5), "f@1/5"), (Position(2, 7, "d"), "f~d@2/7")])
-def test_a_position_is_stored_in_the_fingerprint(position, stored):
+def test_load_progress_round_trips_through_a_suffix_of_the_fingerprint_field(position, stored):
     assert row_of(fingerprint="f~old@1/1").fingerprint_at(position) == stored
     assert row_of(fingerprint=stored).position == position
 

@@ -150,7 +150,7 @@ def store(world, row):
 
 
 @pytest.mark.parametrize("name", TRANSITIONS)
-def test_a_transition_writes_exactly_its_fields(world, name):
+def test_each_state_transition_changes_only_the_expected_fields_of_the_inbox_row(world, name):
     change, before, after, _ = TRANSITIONS[name]
     change(world.inbox(), store(world, before))
     assert world.table.rows == {before.key: replace(before, **after)}
@@ -191,13 +191,13 @@ def test_a_transition_raises_lost_lease_if_the_row_is_gone_or_has_another_owner(
     [{"state": "COMPLETED"}, {"fingerprint": "f"}, {"message_id": "m-1"}, {"lease_until": START + 1}],
     ids=["completed", "no load", "no file", "leased"],
 )
-def test_deleting_a_message_moved_by_sqs_leaves_rows_other_than_idle_file_loads_unchanged(world, changes):
+def test_mark_deleted_ignores_a_row_that_is_completed_leased_or_not_for_a_partly_loaded_file(world, changes):
     row = store(world, replace(TRANSITIONS["delete one that SQS has moved"].before, **changes))
     mark_deleted(world.inbox(), row)
     assert world.table.rows == {row.key: row}
 
 
-def test_an_inline_replacement_clears_the_s3_location_and_keeps_the_attempts_spent(world):
+def test_replacing_a_payload_with_an_inline_one_clears_the_s3_location_but_not_the_attempt_count(world):
     row = row_of("DEAD_LETTERED", attempts=0)
     replaced = world.inbox().replace_payload(row, world.envelope(b"{}", inline=True), exists=False)
     assert (replaced.payload_bucket, replaced.payload_key, replaced.payload_version) == (None, None, None)
@@ -217,7 +217,7 @@ def test_recording_a_replaced_payload_again_renews_its_ttl(world):
         assert world.table.rows[replaced_key(row.key, row.fingerprint)].ttl == int(world.clock.now()) + TTL_SECONDS
 
 
-def test_linking_is_idempotent_and_does_not_overwrite_an_unrelated_row(world):
+def test_storing_a_link_to_another_event_is_idempotent_and_never_overwrites_an_unrelated_row(world):
     inbox, earlier, taken = world.inbox(), row_of("COMPLETED"), store(world, row_of("FAILED"))
     for _ in range(2):
         inbox.link("name", earlier, message_id="first")
@@ -251,7 +251,7 @@ def test_erasing_a_row_written_by_a_newer_release_raises(world):
 # --- A held lease -----------------------------------------------------------------------------------------------------
 
 
-def test_a_closed_lease_is_not_extended_until_a_load_advances(world):
+def test_lease_extensions_are_ignored_after_close_until_a_load_commits_more_progress(world):
     row = store(world, row_of())
     held = HeldLease(world.inbox(), lease_of(row))
     held.extend(100)
@@ -285,7 +285,7 @@ def test_the_gate_keeps_the_last_error_for_the_handler(world):
     assert (row.last_code, row.last_message) == (before.last_code, before.last_message)
 
 
-def test_a_new_message_for_an_exhausted_dead_lettered_row_is_reported_as_exhausted(world):
+def test_the_gate_returns_exhausted_for_a_dead_lettered_event_with_no_attempts_left(world):
     envelope = world.envelope()
     store(world, row_of("DEAD_LETTERED", key=world.key(envelope), fingerprint=envelope.fingerprint, attempts=5))
     assert world.inbox().gate(envelope, DELIVERY, lease_seconds=30).verdict is Verdict.EXHAUSTED
@@ -391,7 +391,7 @@ def test_a_duplicate_that_is_no_newer_writes_nothing(world):
     assert world.faults.count("replace") == 0
 
 
-def test_a_duplicate_is_not_acknowledged_if_its_row_changes_before_it_is_extended(world):
+def test_a_duplicate_is_not_acknowledged_if_its_row_changes_while_the_ttl_is_being_extended(world):
     envelope = world.envelope()
     row = completed_row(world, envelope)
     world.clock.advance(DAY_SECONDS)
@@ -420,7 +420,7 @@ def test_dead_lettering_an_unidentified_message_creates_its_row_in_one_write(wor
 
 
 @pytest.mark.parametrize("key", [tables.dead_letter_key("sqs-2"), tables.former_dead_letter_key("sqs-2")])
-def test_a_redelivered_unidentified_message_resumes_dead_lettering_unless_it_finished(world, key):
+def test_dead_lettering_of_a_message_without_an_event_id_resumes_on_redelivery_if_unfinished(world, key):
     store(world, row_of("DEAD_LETTERING", key=key))
     row = dead_letter_unclaimed(world)
     assert world.table.rows == {key: row}

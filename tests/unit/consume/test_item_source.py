@@ -8,7 +8,7 @@ from claim_check.consume.loads import items
 
 
 @pytest.mark.parametrize("kind", [list, tuple])
-def test_a_sequence_is_encoded_in_one_call_with_the_same_result_as_an_iterator(kind):
+def test_a_list_or_tuple_gives_the_same_batch_as_an_iterator_with_only_one_call_to_encode(kind):
     values = [{"a": 1}, {(1, 2): b"x"}, None, object(), "after an unsupported item"]
     expected = items.ItemSource(iter(values), float).take(9, bounded=True)
     with patch.object(items, "encode", wraps=items.encode) as encode:

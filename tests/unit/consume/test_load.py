@@ -191,7 +191,7 @@ def test_a_shutdown_pauses_the_load_after_the_current_batch():
 
 
 @pytest.mark.parametrize("size", [None, 100])
-def test_the_test_helper_exposes_a_total_kept_in_a_local_variable(size):
+def test_testing_run_interrupts_a_load_so_a_total_in_a_local_variable_comes_out_wrong(size):
     def handle(_, tx):
         seen = []
         tx.load([1, 2, 3], lambda numbers, _: seen.extend(numbers), size)
@@ -200,7 +200,7 @@ def test_the_test_helper_exposes_a_total_kept_in_a_local_variable(size):
     assert run(handle).rows("totals") == [{"id": "all", "n": 0}]
 
 
-def test_the_test_helper_exposes_a_local_set_of_seen_keys_by_splitting_batches():
+def test_testing_run_interrupts_a_load_so_deduplicating_with_a_local_set_loses_rows():
     def handle(_, tx):
         seen = set()
 
@@ -519,7 +519,7 @@ def test_a_resumed_load_stops_at_an_item_whose_event_is_already_staged(commits):
     assert len(outbox.staged) == 2
 
 
-def test_catching_already_staged_around_a_batch_skips_only_the_affected_item():
+def test_a_load_writes_every_new_item_even_if_apply_suppresses_the_already_staged_error():
     outbox = InMemoryOutbox()
     world = Fakes()
     world.table.applied = outbox.writes

@@ -18,7 +18,7 @@ REFERENCES = [0, "ann", b"key", range(3), (0, 100), ("ann", "2026"), [0, 1], ("a
 
 
 @pytest.mark.parametrize("item", RECORDS + REFERENCES, ids=repr)
-def test_only_records_count_as_items_that_carry_their_own_data(item):
+def test_carries_data_is_true_for_records_and_false_for_keys_and_offsets(item):
     assert carries_data(item) == any(item is record for record in RECORDS)
 
 
@@ -55,7 +55,7 @@ def test_a_load_of_offsets_or_keys_resumes_only_with_the_same_file(tmp_path, han
     assert world.written() == dict.fromkeys(range(1, 10), 1)
 
 
-def test_an_earlier_finished_load_of_keys_prevents_resuming_with_another_file(tmp_path):
+def test_a_replacement_file_is_rejected_if_the_handler_already_loaded_keys_instead_of_records(tmp_path):
     def two_loads(message, tx):
         by_key(message, tx, forgiving)
         tx.load(message.rows(Row), save)

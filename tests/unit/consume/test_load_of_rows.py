@@ -68,7 +68,7 @@ def test_a_load_writes_nothing_if_the_new_format_parses_committed_rows_different
     assert list(world.written()) == ["2026-03-04 1250 NA"]
 
 
-def test_the_position_digest_without_a_format_matches_release_0_4(tmp_path):
+def test_the_hash_of_rows_loaded_with_the_default_file_format_is_the_same_as_in_release_0_4(tmp_path):
     world = ReplacementWorld(tmp_path, loading(None, fails=True))
     stored = "872579ec196c8326fb4cb40cf564bc61.021775dcfc6a2c9d.338e5fba5f4c8cc5"
     assert world.row(world.fail(SALES)).position.digest == stored

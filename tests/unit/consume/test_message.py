@@ -244,7 +244,7 @@ def test_reading_the_payload_with_access_none_raises_without_calling_s3(world: F
     assert (len(errors), world.effects(sent)) == (3, 1)
 
 
-def test_a_handler_error_with_access_none_is_recorded_unchanged(world: Fakes) -> None:
+def test_a_handler_error_is_recorded_unchanged_when_payload_access_is_set_to_none(world: Fakes) -> None:
     sent = world.send()
     world.deliver(world.consumer(broken, access="none"))
     assert str(world.row(sent).last_message).startswith("builtins.RuntimeError at")

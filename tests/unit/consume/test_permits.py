@@ -209,7 +209,7 @@ def test_reads_that_need_no_reservation_run_concurrently(world, read, content):
     deliver_together(world, handler, 40, content=content, memory_budget_bytes=MIB, temp_budget_bytes=0)
 
 
-def test_json_keeps_only_the_memory_that_its_content_needs_reserved(world):
+def test_message_json_releases_unneeded_memory_so_that_handlers_can_run_concurrently(world):
     together = threading.Barrier(3, timeout=60)
 
     def handler(message, _):
@@ -235,7 +235,7 @@ def test_handlers_that_each_hold_what_the_other_needs_do_not_deadlock(world):
     assert len(calls) == 3
 
 
-def test_with_access_memory_json_can_exceed_its_reservation_without_rerunning_the_handler(world):
+def test_parsing_an_in_memory_payload_may_exceed_the_memory_budget_without_a_handler_restart(world):
     together = threading.Barrier(3, timeout=60)
 
     def handler(message, _):

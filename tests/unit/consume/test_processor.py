@@ -526,7 +526,7 @@ def test_a_batchs_visibility_changes_go_to_the_queue_adapter_in_one_call(world: 
     assert len(world.queue.visibility_changes) == 25
 
 
-def test_the_queues_visibility_timeout_applies_if_sqs_rejects_the_change(world: Fakes) -> None:
+def test_the_queues_visibility_timeout_applies_if_change_message_visibility_fails(world: Fakes) -> None:
     sent = world.send()
     event = world.queue.lambda_event(world.queue_url)
     world.queue.refuse_handles[event["Records"][0]["receiptHandle"]] = 2

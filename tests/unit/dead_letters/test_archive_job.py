@@ -42,7 +42,7 @@ def test_old_messages_are_archived_and_newer_ones_stay_receivable() -> None:
     assert sorted(world.receivable()) == sorted(young)
 
 
-def test_message_is_not_archived_until_it_reaches_the_exact_age() -> None:
+def test_a_message_is_archived_at_the_configured_age_and_not_a_second_earlier() -> None:
     world = ArchiveWorld()
     world.bury()
     world.clock.advance(AFTER - 1)
@@ -345,7 +345,7 @@ def test_an_empty_dlq_emits_zero_valued_metrics() -> None:
     ]
 
 
-def test_metrics_report_age_reason_and_retention_left_of_remaining_messages() -> None:
+def test_dlq_metrics_report_the_oldest_age_the_count_per_reason_and_the_retention_left() -> None:
     world = ArchiveWorld()
     published, earlier = (datetime.fromtimestamp(START - days * DAY, UTC) for days in (1, 2))
     claim = encode(replace(world.envelope(), published_at=published))
@@ -449,7 +449,9 @@ def message(**fields: object) -> ArchivedMessage:
         (b'"text":{', b'"text":[],"_":{', "attributes.text"),
     ],
 )
-def test_decoding_an_archived_message_names_the_invalid_field(old: bytes, new: bytes, field: str) -> None:
+def test_decoding_a_malformed_archived_message_raises_an_error_that_names_the_field(
+    old: bytes, new: bytes, field: str
+) -> None:
     good = encode_archived(message())
     assert old in good
     with pytest.raises(InvalidArchivedMessage) as told:

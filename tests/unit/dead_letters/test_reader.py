@@ -47,7 +47,9 @@ class Queue:
 
 
 @pytest.mark.parametrize("url, order", [("dlq", ALL), ("dlq.fifo", ALL[::-1])])
-def test_each_message_is_extended_and_released_once(url: str, order: list[int]) -> None:
+def test_each_messages_visibility_timeout_is_extended_once_and_then_reset_to_zero_once(
+    url: str, order: list[int]
+) -> None:
     queue = Queue()
     reader = queue.read(url)
     for queue.now in range(HOLD_SECONDS):

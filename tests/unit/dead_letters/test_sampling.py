@@ -124,7 +124,7 @@ def test_messages_are_made_visible_again_after_any_error(world: DlqWorld, error:
     assert world.all_visible()
 
 
-def test_release_is_restarted_after_a_keyboard_interrupt(world: DlqWorld) -> None:
+def test_sampled_messages_are_made_visible_again_even_after_a_keyboard_interrupt(world: DlqWorld) -> None:
     world.dead(5)
     world.faults.fail("change_visibility", KeyboardInterrupt())
     with pytest.raises(KeyboardInterrupt):
@@ -219,7 +219,7 @@ def test_a_message_moved_by_sqs_takes_its_reason_from_its_inbox_row(
     assert one(world).reason == reason
 
 
-def test_message_moved_by_sqs_without_an_inbox_row_is_untraced(world: DlqWorld) -> None:
+def test_a_message_dead_lettered_by_sqs_without_an_inbox_row_has_no_known_failure_reason(world: DlqWorld) -> None:
     world.moved_by_sqs(world.send())
     message = one(world)
     assert (message.reason, message.attempts) == (UNTRACED, None)
@@ -246,7 +246,7 @@ def listed(world: DlqWorld, now: float) -> list[dict[str, Any]]:
     return list(groups.documents(lambda *words: " ".join(words)))
 
 
-def test_groups_report_counts_bytes_times_and_the_earliest_expiry(world: DlqWorld) -> None:
+def test_the_summary_per_failure_reason_shows_counts_sizes_times_and_the_earliest_expiry(world: DlqWorld) -> None:
     now = world.clock.now()
     world.die(world.send(world.envelope(b"12345")))
     world.clock.advance(100)

@@ -22,7 +22,7 @@ def put_all(keys, tx):
     "keys, committed, text",
     [(range(150), 99, "out 51 writes, .*more than 99 writes"), ([1, 2, 1], 2, "out 1 write, .*one item twice")],
 )
-def test_caught_write_errors_warn_at_the_callers_line_in_testing_run(keys, committed, text):
+def test_testing_run_warns_at_the_callers_line_if_the_handler_swallows_write_errors(keys, committed, text):
     with pytest.warns(RuntimeWarning, match=text) as warnings:
         result = run(lambda _, tx: put_all(keys, tx), crashes=1)
     assert (result.dead_lettered, len(result.rows(ROWS))) == (None, committed)
@@ -39,7 +39,7 @@ def test_caught_write_errors_are_logged_once_without_keys():
     assert "confidential" not in line
 
 
-def test_the_warning_counts_appends_that_did_not_fit():
+def test_the_warning_counts_list_appends_dropped_for_exceeding_the_transaction_size_limit():
     def handle(_, tx):
         for _ in range(16):
             with suppress(TransactionLimit):
@@ -70,7 +70,7 @@ def test_an_ingest_handler_is_warned_about_omitted_writes():
         run_ingest(lambda _, __, tx: put_all(range(150), tx), print, ("a", b""))
 
 
-def test_an_outbox_transaction_logs_omitted_writes():
+def test_an_outbox_transaction_logs_how_many_writes_were_dropped_for_exceeding_its_limit():
     world = OutboxWorld()
     with world.outbox().transaction() as tx:
         put_all(range(150), tx)

@@ -203,14 +203,16 @@ def test_append_rejects_a_string_in_place_of_a_list(tx: Transaction, argument: s
 
 
 @pytest.mark.parametrize("value, stored", [(b"ok", [111, 107]), ({"state": "paid"}, ["state"]), ("A", ["A"])])
-def test_append_warns_when_it_takes_a_value_apart(tx: Transaction, value: Any, stored: list[object]) -> None:
+def test_append_warns_when_given_a_string_bytes_or_a_dict_instead_of_a_list(
+    tx: Transaction, value: Any, stored: list[object]
+) -> None:
     with pytest.warns(UserWarning, match=r"pass \[value\]"):
         tx.append(DOCUMENTS, {"pk": "a"}, "history", value, most=9)
     assert tx.writes[0].values[":more"] == stored
 
 
 @pytest.mark.parametrize("limits", [(2, 100), (100, 2)])
-def test_two_appends_to_one_list_keep_the_lower_limit_and_its_error(tx, limits):
+def test_two_appends_to_one_list_use_the_smaller_maximum_length_and_its_if_full_error(tx, limits):
     for most in limits:
         tx.append(DOCUMENTS, {"pk": "a"}, "names", ["x"], most=most, if_full=PermanentError(f"more than {most}"))
 

@@ -39,7 +39,7 @@ def tables(monkeypatch):
         (b"", "application/octet-stream", "application/octet-stream", None),
     ],
 )
-def test_a_documents_row_has_its_size_detected_type_and_row_count(content, content_type, detected, rows):
+def test_the_handler_records_the_size_detected_type_and_row_count_of_a_document(content, content_type, detected, rows):
     (row,) = run(documents.handle, content, content_type=content_type).rows("documents")
     assert (row["size"], row["detectedType"], row.get("rows")) == (len(content), detected, rows)
 

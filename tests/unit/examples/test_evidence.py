@@ -114,7 +114,7 @@ def test_a_word_that_spans_two_chunks_is_indexed_whole(before):
     assert indexed(" " * before + "cafe\u0301s tea") == ["cafés", "tea"]
 
 
-def test_an_empty_text_gets_an_empty_words_row():
+def test_indexing_an_empty_text_writes_one_row_with_an_empty_word_list():
     assert [row["words"] for row in run(index, b"").rows("evidence")] == [[]]
 
 

@@ -73,7 +73,7 @@ class Consumer(DlqWorld):
 
 
 @pytest.mark.parametrize("name", CASES)
-def test_fields_and_attributes_reach_the_handler_of_an_export_a_redrive_and_a_rerun(name, tmp_path):
+def test_the_handler_gets_the_same_fields_and_attributes_after_export_redrive_and_rerun(name, tmp_path):
     document, fields = CASES[name]
     world = Consumer()
     raw = MessageAttribute(data_type="Binary", value=b"\xff\x00")
@@ -127,7 +127,7 @@ def test_the_tenth_attribute_survives_two_rounds_through_the_dead_letter_queue()
     assert world.seen == [CLOUD_EVENT | values]
 
 
-def test_a_duplicate_with_different_attributes_is_dropped_and_a_rerun_still_has_them():
+def test_a_duplicate_with_other_attribute_values_is_dropped_and_a_rerun_has_every_attribute_name():
     world = Consumer()
     for subject in ("first", "second"):
         world.send_body(json.dumps(CLOUD_EVENT | {"subject": subject}))

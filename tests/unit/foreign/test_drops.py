@@ -131,7 +131,7 @@ def test_a_notification_without_an_etag_or_size_is_rejected(world, field):
     assert world.reasons() == ["InvalidEnvelope"]
 
 
-def test_an_envelope_cannot_choose_the_tenant_or_the_identity_of_a_file(world):
+def test_a_forged_envelope_cannot_reload_an_uploaded_file_under_another_tenant_and_key(world):
     world.receive(notification(world.drop(KEY)))
     forged = json.loads(message_of(only_row(world))) | {"tenantId": "globex", "idempotencyKey": "again"}
     world.receive(json.dumps(forged))
@@ -158,7 +158,7 @@ def test_a_notification_that_outlived_its_inbox_row_is_stale(world):
 
 
 @pytest.mark.parametrize("change", ["overwritten", "deleted"])
-def test_a_file_that_is_gone_before_its_load_is_dead_lettered_with_the_fix(world, change):
+def test_a_file_that_is_gone_before_it_is_loaded_is_dead_lettered_with_advice_to_use_versioning(world, change):
     body = notification(world.drop(KEY))
     if change == "deleted":
         world.objects.delete(DROPS, KEY)
@@ -227,7 +227,7 @@ def test_payload_key_is_the_files_key_and_raises_for_an_inline_payload(world):
     assert "message.payload_key" in world.telemetry.events("error")[0]
 
 
-def test_a_denied_derive_logs_the_grant_that_is_missing(world):
+def test_message_derive_logs_the_missing_grant_when_s3_denies_the_upload(world):
     world.faults.fail("put_if_absent", PublishError("S3 rejected the payload: AccessDenied. Fix: allow it"))
     world.receive(notification(world.drop(KEY)), handler=lambda message, _: message.derive(b"text"))
     assert "grant_put(pipeline.function)" in world.telemetry.events("error")[0]

@@ -48,7 +48,7 @@ def test_has_committed_reflects_the_rows_state_and_progress(file, has_committed)
     assert file.has_committed == has_committed
 
 
-def test_replacement_records_exist_only_for_a_row_with_different_content():
+def test_replacement_records_returns_keys_only_if_the_row_and_the_file_differ_in_content():
     assert not KnownFile(NAME, None).has_other_content
     assert KnownFile(NAME, None).replacement_records() == known(NAME).replacement_records() == []
     by_name, by_upload = known(NAME, fingerprint="other"), known(LINKED, fingerprint="other")
@@ -126,7 +126,7 @@ FAILED = known(LINKED_TO_OLDER, "FAILED")
         (History.HALF_ADOPTED, ANOTHER, FILE),
     ],
 )
-def test_event_to_adopt_picks_the_right_event_for_each_history(history, found, adopted):
+def test_event_to_adopt_picks_which_earlier_event_to_reuse_for_each_upload_history(history, found, adopted):
     assert event_to_adopt(history, FILE, found) == adopted
 
 
@@ -139,7 +139,7 @@ def test_event_to_adopt_picks_the_right_event_for_each_history(history, found, a
     ],
     ids=["this upload", "replaced", "content unknown"],
 )
-def test_an_adopted_row_gets_the_etag_only_of_its_own_upload(event, before, after):
+def test_adopt_adds_the_etag_to_an_older_inbox_row_only_if_the_row_is_for_the_same_upload(event, before, after):
     world = Fakes()
     earlier = known(event, fingerprint=before, ttl=1)
     world.table.rows[earlier.row.key] = earlier.row

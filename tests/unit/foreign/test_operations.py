@@ -122,7 +122,7 @@ def test_a_message_that_sqs_moved_is_redriven():
     assert world.payloads == [CONTENT]
 
 
-def test_a_message_too_large_for_the_decoders_result_keeps_its_failure_reason():
+def test_a_dead_letter_keeps_its_failure_reason_when_the_decoded_result_is_too_large_to_attach():
     world = Shop("x" * 600_000, decoder=lambda message: Decoded(message_id="1", event_type="A", payload=message.body))
     world.die(handler=broken)
     assert world.dead_message().reason == "HandlerFailed"

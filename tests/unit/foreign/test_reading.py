@@ -208,7 +208,7 @@ def test_a_claim_without_a_tenant_takes_it_from_the_object_key():
 
 
 @pytest.mark.parametrize("wrong", [{"buckets": ("b/{tenant}",)}, {"buckets": ("{tenant}/",)}, {"decode": "a b"}])
-def test_invalid_foreign_settings_are_rejected(wrong):
+def test_foreign_messages_constructor_rejects_an_invalid_bucket_pattern_or_decoder_name(wrong):
     with pytest.raises(InvalidSetting, match="foreign"):
         ForeignMessages(**wrong)
 
@@ -229,7 +229,7 @@ def test_a_plain_body_consumer_rejects_claims_unless_detect_formats_is_set():
 
 
 @pytest.mark.parametrize("form", ["own key", "summary"])
-def test_a_plain_body_consumer_reads_claims_that_look_like_envelopes(form):
+def test_a_consumer_that_accepts_plain_bodies_still_downloads_the_payload_of_a_claim(form):
     assert Run(FORMS[form], foreign=FOREIGN).payloads == [CONTENT]
 
 
@@ -300,7 +300,7 @@ def test_a_decoder_error_dead_letters_only_that_message(decoder, code, cause):
 
 
 @pytest.mark.slow
-def test_a_consumer_without_foreign_does_not_import_the_package():
+def test_importing_the_consumer_does_not_import_the_claim_check_foreign_package():
     program = (
         "import sys, claim_check.aws.wiring, claim_check.consume.processor, claim_check.aws.tenants;"
         "assert not {'claim_check.foreign', 'claim_check.foreign.extended_client'} & sys.modules.keys()"

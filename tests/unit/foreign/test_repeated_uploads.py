@@ -86,7 +86,7 @@ def test_new_content_after_a_completed_load_is_dead_lettered_as_a_conflict(world
     assert "under another name" in world.telemetry.events("error")[-1]
 
 
-def test_a_correction_that_changes_committed_rows_is_dead_lettered_and_the_next_one_continues(world):
+def test_a_reupload_that_changes_committed_rows_is_dead_lettered_but_a_later_valid_one_loads(world):
     world.upload(BROKEN)
     world.upload(csv_file(row2=7))
     assert (world.written(), world.reasons()) == (COMMITTED, ["Negative", "InvalidPayload"])
@@ -142,7 +142,7 @@ def test_a_row_created_just_before_the_gate_causes_no_conflict(world):
     assert world.reasons() == ["Negative"]
 
 
-def test_a_deleted_correction_does_not_continue_the_load(world):
+def test_a_corrected_file_deleted_before_its_notification_arrives_does_not_resume_the_load(world):
     world.upload(BROKEN)
     body = world.put(CORRECTED)
     world.objects.delete(DROPS, KEY)
@@ -220,7 +220,7 @@ def test_a_load_continues_when_the_version_that_overwrote_its_file_is_deleted(tm
     assert (world.reasons(), world.catch_up()) == ([], ["loaded"])
 
 
-def test_a_restored_versions_dead_letter_points_to_that_version(tmp_path):
+def test_after_the_newest_s3_version_is_deleted_the_dead_letter_points_to_the_previous_version(tmp_path):
     world = PartnerWorld(tmp_path, versioned=True)
     world.upload(BROKEN)
     wrong = world.put(csv_file(row2=7))
@@ -230,7 +230,7 @@ def test_a_restored_versions_dead_letter_points_to_that_version(tmp_path):
     assert world.reasons() == ["Negative", "Negative"]
 
 
-def test_a_deleted_version_does_not_load_an_older_one_that_has_no_row(tmp_path):
+def test_the_notification_for_a_deleted_s3_version_does_not_load_a_never_seen_older_version(tmp_path):
     world = PartnerWorld(tmp_path, versioned=True)
     world.put(CORRECTED)
     wrong = world.put(BROKEN)
@@ -240,7 +240,7 @@ def test_a_deleted_version_does_not_load_an_older_one_that_has_no_row(tmp_path):
     assert "catch-up" in world.telemetry.events("warning")[-1]
 
 
-def test_deleting_a_failed_version_does_not_load_an_older_unreceived_one(tmp_path):
+def test_deleting_an_s3_version_that_failed_to_load_does_not_load_a_never_seen_older_version(tmp_path):
     world = PartnerWorld(tmp_path, versioned=True)
     world.put(CORRECTED)
     wrong = world.upload(csv_file(row1=-1))
@@ -249,7 +249,7 @@ def test_deleting_a_failed_version_does_not_load_an_older_unreceived_one(tmp_pat
     assert world.written() == {}
 
 
-def test_a_restored_version_whose_attempt_committed_nothing_is_loaded(tmp_path):
+def test_an_s3_version_that_was_waiting_for_a_retry_is_loaded_once_the_newer_version_is_deleted(tmp_path):
     def not_yet(*_):
         raise RetryLater("later", seconds=1)
 
@@ -291,7 +291,7 @@ def test_a_file_with_denied_access_is_dead_lettered_and_can_be_redriven(world):
 
 @pytest.mark.parametrize("once_per", ["name", "content"])
 @pytest.mark.parametrize("first", [BROKEN, CORRECTED], ids=["partial", "completed"])
-def test_denied_access_does_not_reload_a_file_from_before_once_per(tmp_path, once_per, first):
+def test_access_denied_does_not_reload_a_file_uploaded_before_the_once_per_option_was_set(tmp_path, once_per, first):
     world = PartnerWorld(tmp_path, None, versioned=True)
     world.upload(first)
     before = world.written()
@@ -322,7 +322,7 @@ def test_catch_up_still_records_a_file_after_denied_access(tmp_path, once_per):
 
 
 @pytest.mark.parametrize("retry_for_seconds", [0, 600])
-def test_a_denied_correction_is_dead_lettered_without_changing_the_row(world, retry_for_seconds):
+def test_a_reupload_that_s3_denies_access_to_is_dead_lettered_without_changing_the_inbox_row(world, retry_for_seconds):
     world.upload(BROKEN)
     row = event_row(world)
     world.options["retry_for_seconds"] = retry_for_seconds
@@ -391,7 +391,7 @@ def test_enabling_once_per_does_not_reload_a_file(world, once_per, first):
 
 
 @pytest.mark.parametrize("once_per, by", [("name", "correction"), ("name", "redrive"), ("content", "redrive")])
-def test_a_partial_load_from_before_once_per_continues_under_its_id(world, once_per, by):
+def test_a_partial_load_resumes_with_the_same_event_id_after_the_once_per_option_is_set(world, once_per, by):
     world.deploy(None)
     first = world.upload(BROKEN)
     identity = event_row(world).message_id
@@ -408,7 +408,7 @@ def test_a_partial_load_from_before_once_per_continues_under_its_id(world, once_
     assert world.dead_ids() == []
 
 
-def test_a_file_corrected_before_once_per_is_not_loaded_again(world):
+def test_a_file_that_was_fixed_and_loaded_is_not_reloaded_after_the_once_per_option_is_set(world):
     world.deploy(None)
     world.upload(BROKEN)
     world.upload(CORRECTED)
@@ -423,7 +423,9 @@ def test_a_file_corrected_before_once_per_is_not_loaded_again(world):
 
 @pytest.mark.parametrize("call", ["link", "keep_forever"])
 @pytest.mark.parametrize("first, second", [(BROKEN, CORRECTED), (CORRECTED, CORRECTED)], ids=["partial", "completed"])
-def test_an_outage_while_adopting_an_earlier_event_does_not_reload_the_file(world, monkeypatch, call, first, second):
+def test_an_outage_while_linking_a_reupload_to_its_earlier_inbox_row_does_not_reload_the_file(
+    world, monkeypatch, call, first, second
+):
     def fail_once(*_, **__):
         monkeypatch.undo()
         raise Unavailable("no response")
@@ -452,7 +454,7 @@ def test_catch_up_also_records_noncurrent_versions(tmp_path, once_per):
     world.assert_loaded()
 
 
-def test_an_empty_placeholder_from_before_once_per_does_not_block_the_real_file(world):
+def test_an_empty_file_uploaded_before_the_once_per_option_was_set_does_not_block_real_content(world):
     world.handler = keep_file
     world.deploy(None)
     world.upload(b"")
@@ -461,7 +463,7 @@ def test_an_empty_placeholder_from_before_once_per_does_not_block_the_real_file(
     assert (contents(world), world.reasons()) == ([b"", b"a"], [])
 
 
-def test_a_dlq_replacement_from_before_once_per_still_counts(world):
+def test_a_file_fixed_with_dlq_replace_stays_loaded_after_the_once_per_option_is_set(world):
     world.deploy(None)
     body = world.upload(BROKEN)
     world.replace(CORRECTED)
@@ -471,7 +473,7 @@ def test_a_dlq_replacement_from_before_once_per_still_counts(world):
     assert (world.reasons(), world.catch_up()) == ([], ["loaded"])
 
 
-def test_a_file_from_before_once_per_can_be_replaced_after_a_failed_correction(world):
+def test_dlq_replace_finishes_a_load_that_failed_before_and_after_the_once_per_option_was_set(world):
     world.deploy(None)
     world.upload(BROKEN)
     world.deploy("name")
@@ -522,7 +524,7 @@ def test_a_rerun_reads_its_own_version_whatever_has_been_uploaded_since(tmp_path
     assert (contents(world), event_row(world).state) == ([b"a", b"a"], "COMPLETED")
 
 
-def test_a_rerun_of_an_adopted_upload_keeps_its_event(tmp_path):
+def test_a_file_loaded_before_the_once_per_option_was_set_can_be_rerun_after_catch_up(tmp_path):
     world = PartnerWorld(tmp_path, None, versioned=True, handler=keep_file)
     first = world.upload(b"a")
     world.deploy("name")
@@ -630,7 +632,7 @@ def test_a_row_written_by_a_newer_release_is_left_unchanged(tmp_path, before):
 
 
 @pytest.mark.parametrize("leased", ["earlier upload", "name"])
-def test_adopting_an_earlier_event_waits_until_its_lease_expires(tmp_path, leased):
+def test_linking_a_reupload_to_its_earlier_inbox_row_waits_for_an_active_lease_to_expire(tmp_path, leased):
     world = PartnerWorld(tmp_path, None, versioned=True)
     world.upload(BROKEN)
     world.deploy("name")
@@ -647,7 +649,7 @@ def test_adopting_an_earlier_event_waits_until_its_lease_expires(tmp_path, lease
     world.assert_loaded()
 
 
-def test_the_latest_earlier_upload_that_committed_rows_is_adopted(tmp_path):
+def test_a_reupload_is_linked_to_the_most_recently_processed_upload_that_committed_rows(tmp_path):
     world = PartnerWorld(tmp_path, None, versioned=True)
     uploads = [csv_file(2), csv_file(3), csv_file(4, row1=-1)]
     older, newer, failing = (world.put(content) for content in uploads)
@@ -660,7 +662,7 @@ def test_the_latest_earlier_upload_that_committed_rows_is_adopted(tmp_path):
 
 
 @pytest.mark.parametrize("once_per, other_key", [("name", "acme/other.csv"), ("content", KEY)])
-def test_an_earlier_event_with_another_name_or_content_is_not_adopted(world, once_per, other_key):
+def test_an_upload_is_not_linked_to_the_inbox_row_of_a_file_with_another_name_or_content(world, once_per, other_key):
     world.deploy(None)
     world.upload(BROKEN, other_key)
     world.deploy(once_per)
@@ -688,7 +690,7 @@ def test_the_unfinished_rows_are_read_once_a_minute(world):
     )
 
 
-def test_denied_access_is_recorded_on_the_adopted_events_row(tmp_path):
+def test_access_denied_is_recorded_on_the_inbox_row_created_before_the_once_per_option_was_set(tmp_path):
     world = PartnerWorld(tmp_path, None, versioned=True)
     body = world.upload(BROKEN)
     world.deploy("name")
@@ -706,7 +708,7 @@ def test_a_completed_row_that_would_still_expire_is_made_permanent(world):
     assert event_row(world) == row
 
 
-def test_an_empty_file_from_before_once_per_is_not_loaded_again(world):
+def test_an_empty_file_loaded_before_the_once_per_option_was_set_is_not_loaded_again(world):
     world.handler = keep_file
     world.deploy(None)
     world.upload(b"")
@@ -715,7 +717,7 @@ def test_an_empty_file_from_before_once_per_is_not_loaded_again(world):
     assert contents(world) == [b""]
 
 
-def test_real_content_continues_the_event_of_an_empty_file_that_failed_earlier(world):
+def test_a_reupload_with_content_completes_under_the_event_id_of_the_empty_file_that_failed(world):
     world.deploy(None)
     world.upload(b"")
     identity = event_row(world).message_id
@@ -724,7 +726,7 @@ def test_real_content_continues_the_event_of_an_empty_file_that_failed_earlier(w
     assert (event_row(world).message_id, event_row(world).state) == (identity, "COMPLETED")
 
 
-def test_a_published_event_whose_payload_has_the_same_key_is_not_adopted(world):
+def test_an_upload_does_not_change_the_inbox_row_of_a_published_event_with_the_same_s3_key(world):
     key = tables.inbox_key(consumer=CONSUMER, tenant_id="acme", idempotency_key="m-1")
     place = {"tenant_id": "acme", "payload_bucket": DROPS, "payload_key": KEY}
     published = world.table.rows[key] = row_of("FAILED", key=key, consumer=CONSUMER, **place)
