@@ -108,7 +108,7 @@ class Deadline:
         self._at = min(self._at, self._runtime.monotonic() + seconds)
 
     def close(self) -> None:
-        """Abandon the message, so that every later `check` raises."""
+        """Expire the deadline now, so that every later `check` raises and the handler stops working on its message."""
         self._closed = True
 
     def stop(self) -> None:

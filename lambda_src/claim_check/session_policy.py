@@ -51,9 +51,10 @@ def session_policy(
 
 
 def _key_pattern(drop: DropLocation, load_from: Sequence[DropLocation]) -> str:
-    """Return the key pattern for a drop location.
+    """Return the IAM wildcard pattern for the keys in ``drop``, an S3 prefix that is watched for uploads.
 
-    STS limits the policy's length, so the suffix is included only if the prefix can hold another tenant's files.
+    The pattern is normally ``prefix*``, because STS limits the policy's length. If the prefix overlaps another tenant's
+    prefix, the pattern also ends with the location's suffix filter, as in ``prefix*.csv``.
     """
     others = (other.prefix for other in load_from if other.bucket == drop.bucket and other.tenant_id != drop.tenant_id)
     is_shared = any(prefix.startswith(drop.prefix) or drop.prefix.startswith(prefix) for prefix in others)

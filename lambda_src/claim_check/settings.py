@@ -89,7 +89,8 @@ class TelemetrySettings(Settings):
     """Settings for logs and metrics.
 
     Attributes:
-        service: The service name in logs and metrics, unique within an account and Region. Default: its short name.
+        service: The service name in logs and metrics, unique within an account and Region. Default: the component's own
+            name, such as the consumer's name, ``producer``, or ``uploads``.
     """
 
     service: str | None = None

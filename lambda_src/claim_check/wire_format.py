@@ -86,7 +86,11 @@ _DELIVERY_ID: Final = re.compile("[0-9a-f]{64}")
 
 
 class OrdinaryDomainRef(dict[str, str | int]):
-    """The ``domain_ref`` of an envelope marked with `FOR_ALL_ENDPOINTS`. All of its keys are the publisher's own."""
+    """The ``domain_ref`` of an ordinary event that happens to look like a delivery to one webhook endpoint.
+
+    This type tells the library to treat the `ENDPOINT` and `STORED` keys as the publisher's data, and not as routing
+    information. The event's envelope is marked with `FOR_ALL_ENDPOINTS`.
+    """
 
 
 def is_webhook_delivery(message_id: str | None, idempotency_key: str | None, domain_ref: Mapping[str, object]) -> bool:

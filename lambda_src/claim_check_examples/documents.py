@@ -24,7 +24,7 @@ class UnreadableFile(InvalidPayload):
 
 
 def handle(message: Message, tx: Transaction) -> None:
-    """Write a row for an order, or for any other file."""
+    """Write one row for the payload: the order's total for an ``OrderUploaded`` event, or else the file's type."""
     if message.event_type == ORDER_UPLOADED:
         add_order(message, tx)
     else:

@@ -1,7 +1,7 @@
 """The *sales* example commits a report, its lines, and the message's inbox row to PostgreSQL in one transaction.
 
-A shop can also upload its sales history to a drop location. A history file can be too long for one transaction, so it's
-loaded in batches.
+A shop can also upload its sales history to an S3 prefix that the pipeline watches. A history file can be too long for
+one transaction, so it's loaded in batches.
 """
 
 from __future__ import annotations

@@ -26,7 +26,7 @@ Result = Literal["applied", "overdraft"]
 
 
 class UnreadableMovement(InvalidPayload):
-    """The payload isn't a valid movement, so retrying won't help."""
+    """The payload isn't a valid deposit or withdrawal, so retrying won't help."""
 
     code = "UnreadableMovement"
 
@@ -85,7 +85,10 @@ def parse(document: Any) -> Movement:
 
 
 def handle(message: Message, tx: Transaction) -> None:
-    """Apply one movement. The new balance and the movement's row are committed together with the inbox row."""
+    """Apply one deposit or withdrawal to an account.
+
+    The new balance, a row for the deposit or withdrawal, and the inbox row are committed together.
+    """
     try:
         document = message.json()
     except InvalidPayload as error:

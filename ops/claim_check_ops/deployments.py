@@ -111,7 +111,10 @@ class _Kind:
         return all(variable in variables for variable in self.variables)
 
     def identity(self, function: Deployment) -> tuple[str, ...]:
-        """Return the values that identify a function's deployment. All of its functions share them."""
+        """Return the environment variable values that identify which deployment ``function`` belongs to.
+
+        All functions in the same deployment have the same values.
+        """
         return tuple(function.variables[variable] for variable in self.variables)
 
     def is_named(self, name: str | None, variables: Mapping[str, str]) -> bool:
@@ -288,9 +291,11 @@ def deployed(
 ) -> list[tuple[type[ComponentSettings], list[Deployment]]]:
     """Return the matching deployments, each as its settings class and its functions.
 
-    If neither ``function`` nor ``consumer`` is given, the result is everything that's deployed, unless this process has
-    a consumer's environment variables. Otherwise, the result is the matching consumers. If no consumer matches, the
-    result is the other components with the given name.
+    If ``function`` or ``consumer`` is given, the result is the matching consumers. If no consumer matches, the result
+    is the other components with the given name.
+
+    If neither argument is given, the result is everything that's deployed. The exception is when ``environment`` holds
+    a consumer's settings: the result is then only that consumer.
     """
     if function is None and consumer is None and not _CONSUMER.describes(environment):
         if deployments := _deployments(inventory.functions_and_workers()):
@@ -573,7 +578,11 @@ def _find_one(
 
 
 def _only(kind: _Kind, matches: list[Deployment]) -> Deployment:
-    """Return the match with the most complete settings. Raise `DeploymentNotFound` if several deployments match."""
+    """Return the function with the most complete settings, out of ``matches`` that all belong to one deployment.
+
+    Raises:
+        DeploymentNotFound: The functions in ``matches`` belong to more than one deployment.
+    """
     choices = kind.choices(matches)
     if len(choices) > 1:
         raise DeploymentNotFound(

@@ -135,7 +135,11 @@ class CsvTable:
         return []
 
     def _has_width_of_row(self, cells: list[str]) -> bool:
-        """Return whether a line has as many cells as a row. A note padded with empty cells doesn't count."""
+        """Return whether a line has as many cells as a data row.
+
+        In a file with several columns, a line that fills only its first cell, such as ``Sales report,,,``, doesn't
+        count.
+        """
         is_note = self._width > 1 and not any(cells[1:])
         return len(self._keys) <= len(cells) <= self._width and not is_note
 

@@ -41,11 +41,13 @@ class Table(Protocol):
     Attributes:
         is_json: Whether the file is JSON Lines, whose values are already typed.
         is_lenient: Whether the file is read by the rules of release 0.4. See `claim_check.consume.lenient_rows`.
-        usual_for_numbers: The decimal convention that this kind of file usually has, if any.
+        usual_for_numbers: The decimal mark (point or comma) that is usual in this kind of file, or None. For example, a
+            semicolon-separated file usually has decimal commas.
         heading: The column names as one string. A load includes this string in its digest of the data, so that the same
             cells under different column names count as different data.
-        guesses: One `FileFormat` for each guess about the file's layout, which would state that guess explicitly. The
-            list is complete only after validation.
+        guesses: The guesses that were made about the file's layout. Each guess is a `FileFormat`, such as
+            ``FileFormat(title_rows=2)``, so that a warning can suggest it to the user. The list is complete only after
+            validation.
     """
 
     is_json: bool

@@ -27,7 +27,8 @@ _MAX_KEYS: Final = 10_000
 class JsonLinesTable:
     """The objects in a JSON Lines file.
 
-    If there is a model, a number that would lose precision as a float is parsed as a `Decimal`.
+    ``model`` describes the class that the handler wants each row converted to. If ``model`` is given, a number that
+    would lose precision as a float is parsed as a `Decimal`.
     """
 
     is_json = True
@@ -124,7 +125,11 @@ class JsonLinesTable:
         return build
 
     def layout_advice(self, line: int, text: str) -> str:
-        """Suggest how to skip a line that isn't an object, if it comes before or after the data."""
+        """Suggest a `FileFormat` that skips this line as a title or footer, or return an empty string.
+
+        Only a line that isn't a JSON object can be skipped. The line must be above the file's first object, or at the
+        end of the file.
+        """
         if text.startswith("{"):
             return ""
         first_object = next((number for number, other in self._lines() if other.startswith("{")), line)

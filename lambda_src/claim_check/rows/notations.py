@@ -38,7 +38,7 @@ class Notation(NamedTuple):
 
 
 def is_ambiguous(readings: dict[str, Any]) -> bool:
-    """Return whether a cell's value differs between conventions."""
+    """Return whether a cell has more than one possible value, as ``01/02/2026`` does (January 2 or February 1)."""
     return len(set(readings.values())) > 1
 
 

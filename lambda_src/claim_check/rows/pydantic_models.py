@@ -114,10 +114,12 @@ def _has_only_paths(info: FieldInfo) -> bool:
 
 
 def _other_inputs(name: str, info: FieldInfo, *, by_name: bool, raw: bool) -> list[Field]:
-    """Return a `Field` for each input key that can supply an optional field with an ``AliasPath``.
+    """Return a `Field` for each input key from which pydantic may read this model field.
+
+    The result is empty unless the model field is optional and has an ``AliasPath``.
 
     The keys hold values of different shapes, so each value must be passed to pydantic under its original key.
-    Otherwise, the field would silently get its default.
+    Otherwise, the model field would silently get its default.
     """
     paths = [choice for choice in _choices(info) if isinstance(choice, pydantic.AliasPath)]
     if not paths or info.is_required():

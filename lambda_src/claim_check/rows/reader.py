@@ -132,7 +132,10 @@ class Rows(Generic[_Row_co]):
         return next(line for line, _ in self._table.records() if line not in self._rejected_lines)
 
     def __claim_check_format__(self) -> str:
-        """Return the `FileFormat` that the handler passed as a string for ``tx.load``, or else an empty string."""
+        """Return the ``repr`` of the handler's `FileFormat`, or an empty string if the handler didn't specify a format.
+
+        ``tx.load`` calls this method.
+        """
         return "" if self._format == _NOTHING_STATED else repr(self._format)
 
     def _built(self, records: Iterable[tuple[int, object]]) -> Iterator[_Row_co]:

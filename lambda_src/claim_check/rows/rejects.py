@@ -36,8 +36,9 @@ class InvalidRow(Exception):
     """A single invalid row, which counts toward ``max_rejects``. The error message is the reason.
 
     Attributes:
-        advice: A function that suggests a format for a file in which such a row is expected, or returns an empty
-            string. The function can be slow, so it's called only if the whole file fails.
+        advice: A function that returns a hint for the error message, or an empty string. The hint suggests a
+            `FileFormat` that would avoid the error, for example by skipping the row as a footer. The function can be
+            slow, so it's called only if the whole file fails.
     """
 
     def __init__(self, reason: str, advice: Callable[[], str] = str) -> None:
@@ -46,7 +47,7 @@ class InvalidRow(Exception):
 
 
 class Rejects:
-    """Collects the rejects of a file, up to a limit."""
+    """Collects a file's invalid rows, and fails the whole file if there are more than ``max_rejects`` of them."""
 
     def __init__(self, max_rejects: int) -> None:
         self._max_rejects = max_rejects

@@ -46,9 +46,13 @@ def _is_filled(cell: str) -> bool:
 
 
 def _pattern(cell: str) -> str:
-    """Return a cell's shape, ignoring the size and sign of numbers.
+    """Reduce a cell to a pattern, so that cells with the same kind of content compare equal.
 
-    A name such as ``Address 2`` keeps its letters, so that it differs from ``Flat 4``.
+    Each number becomes ``9``, and each word becomes ``a``. A leading or trailing sign is dropped. For example,
+    ``14 kg`` and ``-2.5 lb`` both become ``9 a``.
+
+    A cell that could be a column name keeps its words. Otherwise, the header ``Address 2`` would match the value
+    ``Flat 4`` below it, and be mistaken for data.
     """
     pattern = _NUMBER.sub("9", cell).strip("-+()")
     return pattern if _NUMBERED_NAME.fullmatch(cell) else _shape(pattern)

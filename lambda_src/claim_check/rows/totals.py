@@ -55,7 +55,10 @@ class Totals:
     """
 
     def __init__(self, records: Iterator[Record], reject: Callable[[Record], None], *, is_lenient: bool) -> None:
-        """Start a file. If ``is_lenient`` is set, amounts with a currency sign count as text, as in release 0.4."""
+        """Prepare to detect the total rows among one file's ``records``.
+
+        If ``is_lenient`` is set, amounts with a currency sign count as text, as in release 0.4.
+        """
         self.data: list[Record] = []
         self._is_lenient = is_lenient
         self._sums = _ColumnSums(records, number_readings if is_lenient else _amount_readings)
@@ -64,16 +67,22 @@ class Totals:
         self._last_total_line = 0
 
     def add(self, row: LabeledRow) -> None:
-        """Hold a labeled row back until it's clear whether the row is part of the footer."""
+        """Add a row that may be a total, because it has a label such as ``Total`` or ``Sum``.
+
+        The row is classified later, because the rules depend on whether the row turns out to be in the file's footer.
+        """
         held = self._adjacent_rows
         if held and (held[-1].position + 1 < row.position or len(held) == MAX_GUESSED_FOOTER_ROWS):
             self._judge_held_rows(in_footer=False)
         held.append(row)
 
     def finish(self, count: int, last_unlabeled: Record | None) -> None:
-        """Classify the rows that are still held back at the end of a file of ``count`` rows.
+        """Classify the remaining rows as totals or data, once all ``count`` rows of the file have been read.
 
-        ``last_unlabeled``, the last row without a total's label, is also checked, because a total may have no label.
+        These rows had to wait, because different rules apply to a row in the file's footer.
+
+        ``last_unlabeled`` is the last row that has no label such as ``Total``. That row is checked too, because a total
+        row may contain only numbers.
         """
         held = self._adjacent_rows
         if held and held[-1].position + 1 < count:
@@ -173,7 +182,10 @@ class _ColumnSums:
         self._columns_with_gaps: set[int] = set()
 
     def exclude(self, line: int) -> None:
-        """Leave the total on ``line`` out of the sums, and start a new group after it."""
+        """Mark ``line`` as a total row, so that it isn't added to the column sums.
+
+        The running subtotals restart from zero after that line.
+        """
         self._total_lines.add(line)
 
     def has_sum(self, record: Record, *, min_rows: int) -> bool:
@@ -186,7 +198,10 @@ class _ColumnSums:
         return False
 
     def has_unknown_sum(self, record: Record) -> bool:
-        """Return whether this row has a number in a column that mixes amounts and text, so its sum can't be checked."""
+        """Return whether this row has a number in a column whose sum is unknown.
+
+        A column's sum is unknown if the rows since the last total have both amounts and text in that column.
+        """
         self._read_up_to(record)
         return any(key[0] in self._columns_with_text and self._of_group[key].rows for key, _ in self._numbers(record))
 

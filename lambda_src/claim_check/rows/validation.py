@@ -28,8 +28,8 @@ class TypedRows:
     """The rows of a table as instances of a model.
 
     Attributes:
-        guesses: One `FileFormat` for each column whose convention was guessed, which would state that convention
-            explicitly.
+        guesses: The guesses that were made about how columns write numbers and dates (decimal point or comma, day or
+            month first). Each column's guess is a `FileFormat`, so that a warning can suggest it to the user.
     """
 
     def __init__(self, table: Table, model: Model, file_format: FileFormat, rules: RowRules) -> None:
@@ -48,11 +48,12 @@ class TypedRows:
     def check(self, rejects: Rejects) -> int:
         """Reject the invalid rows, and return the number of valid ones.
 
-        Deciding a convention can reject more rows, which then stop counting as evidence, so this may take several
-        passes.
+        This method also infers each column's number or date format from the valid rows: decimal point or comma, and day
+        or month first. Choosing a format can make more rows invalid, and the format is then inferred again without
+        those rows. The file may therefore be read several times.
 
         Raises:
-            InvalidPayload: A column is ambiguous. Rejecting its rows would drop data that is valid.
+            InvalidPayload: A column's format is ambiguous. Rejecting the column's rows would drop data that is valid.
         """
         evidence = self._check_rows(self._table.checked_records(rejects), rejects)
         while self._settle(evidence):
@@ -62,9 +63,10 @@ class TypedRows:
         return evidence.accepted_rows
 
     def reader(self) -> tuple[Callable[[Any], Any], list[str]]:
-        """Return a function that builds the validated rows during one pass over the file, and a list.
+        """Return ``(build, readings)`` for one pass over the validated file.
 
-        The function appends to the list each value that depends on a convention or on the format.
+        ``build`` converts a raw row to a model instance. It also appends to the list ``readings`` each parsed value
+        that depends on the number or date format, such as the value of ``1,234``.
         """
         build, readers = self._builder(self._assumptions[0], checked_by=self._checked_by)
         return build, readers.readings
@@ -121,9 +123,10 @@ class TypedRows:
         builder_for: Callable[[tuple[str, str]], tuple[Callable[[Any], Any], CellReaders]],
         evidence: _Evidence,
     ) -> bool:
-        """Return whether an invalid row becomes valid under another convention that hasn't been ruled out.
+        """Return whether an invalid row becomes valid with another decimal mark, or with day and month swapped.
 
-        If it does, add the row's cells to ``evidence``.
+        The result is False if the formats of the row's columns are already decided. If the row does become valid, its
+        cells are added to ``evidence``, from which the formats are inferred.
         """
         if not any(self._is_open(clue) for clue in clues):
             return False
@@ -146,7 +149,10 @@ class TypedRows:
         return clue.field.name not in self._conventions and is_ambiguous(clue.readings)
 
     def _settle(self, evidence: _Evidence) -> bool:
-        """Decide each column's convention from the evidence, and return whether the rows must be validated again."""
+        """Choose each column's decimal mark or day-month order, based on the cells recorded in ``evidence``.
+
+        Return whether the rows must be validated again because of a new choice.
+        """
         self.guesses = []
         is_new = False
         for (name, _), column in evidence.columns.items():
@@ -162,10 +168,11 @@ class TypedRows:
 
 
 class _Evidence:
-    """The evidence about each column's convention that one pass has collected.
+    """What one pass over a file's rows has revealed about each column's decimal mark or day-month order.
 
     Attributes:
-        columns: The evidence by field name. A field's dotted dates are tracked as a separate column.
+        columns: The findings for each column. The key is the field's name, plus a flag for dates written with dots
+            (``31.01.2026``), because those dates are tracked separately from the field's other dates.
     """
 
     def __init__(self, table: Table) -> None:

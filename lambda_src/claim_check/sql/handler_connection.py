@@ -247,8 +247,9 @@ class JoinedConnection(HandlerConnection):
     def note_result(self, text: str, tag: str | None) -> None:
         """Record a completed statement's effects, and track savepoints.
 
-        Rolling back to a savepoint can undo the writes of other connections. Such a rollback therefore counts as an
-        uncommitted change, which this connection must confirm with ``commit()``.
+        All of a handler's connections share one database transaction, so rolling back to a savepoint can also undo
+        writes that were made through the other connections. If anything was written since the savepoint, the rollback
+        therefore counts as an uncommitted change, which this connection must confirm with ``commit()``.
         """
         super().note_result(text, tag)
         if tag == "SAVEPOINT" and self._writes_at_savepoint is None:

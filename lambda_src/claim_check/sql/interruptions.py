@@ -31,7 +31,10 @@ class Interruptions:
     """
 
     def __init__(self, connection: Connection, *, can_repeat: bool) -> None:
-        """Start tracking. Conflicts count only if the library can retry the transaction (``can_repeat``)."""
+        """Start tracking the conflicts and outages of one transaction on ``connection``.
+
+        Conflicts, such as deadlocks, are recorded only if the library can retry the transaction (``can_repeat``).
+        """
         self.lock_seconds = math.inf
         self.has_lost_server = False
         self._connection = connection
@@ -47,7 +50,7 @@ class Interruptions:
             self._first = error
 
     def check(self) -> None:
-        """Raise the library's error for the first interruption, if there was one."""
+        """Raise a `ConsumeError` for the transaction's first conflict or outage, if one was recorded."""
         if self._first is not None:
             raise error_for(self._first) from self._first
 

@@ -5,11 +5,12 @@ after every transaction. The reset avoids ``DISCARD ALL``, which would also disc
 
 Three kinds of session are reset only if a statement may have changed them:
 
-- A session behind a proxy. A reset pins it in RDS Proxy, and removes the settings that PgBouncer made for all clients.
+- A session behind a proxy. With RDS Proxy, a reset pins the session to one client. With PgBouncer, a reset removes the
+  settings that PgBouncer applied for all clients.
 - An Aurora DSQL session, which supports few of the statements that a reset needs.
-- A session from an application's own ``connect`` function. The function may have made a custom setting, such as
-  ``app.region``, which the server doesn't list and a reset would remove. The connection is therefore closed after a
-  reset, so that the function runs again.
+- A session from an application's own ``connect`` function. That function may have set a custom parameter, such as
+  ``app.region``. A reset removes such parameters, and the library can't restore them, because PostgreSQL doesn't list
+  them. After a reset, the library therefore closes the connection, and calls ``connect`` again when it needs one.
 
 Behind a proxy, clients share sessions, so a changed ``search_path`` would make other clients write to the wrong tables.
 A reset therefore restores the ``search_path`` that the transaction started with. That value is read for every

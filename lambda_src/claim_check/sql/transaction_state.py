@@ -193,9 +193,12 @@ class TransactionState:
             self.lock.release()
 
     def roll_back(self, rollback: Callable[[], None]) -> None:
-        """Roll back the transaction.
+        """Roll back the transaction, and fail the attempt if the handler may have lost writes without knowing it.
 
-        If the rollback undoes writes and doesn't seem deliberate, the later commit fails. Raising an error here instead
+        If the handler's own code asked for the rollback, undone writes only cause a warning. They fail the attempt if a
+        third-party library asked for the rollback, or if ``tx.load`` or ``tx.join()`` uses the same transaction.
+
+        The failure is raised when the attempt tries to commit, after the handler returns. Raising an error here instead
         could hide the handler's own error.
         """
         self.check_not_ended()

@@ -39,9 +39,10 @@ class _Interruptions:
         """The total number of items in the handler's earlier loads."""
 
     def load(self, *arguments: object, **options: object) -> int:
-        """Run a load, and then pause the handler so that it has to run again.
+        """Run a load, and then raise `Paused` if the load made progress.
 
-        This exposes code after the load that relies on in-memory state.
+        `Paused` ends the handler call, and the message is delivered again. The code after the load therefore runs in a
+        new handler call, which exposes any reliance on in-memory state.
         """
         self._is_first_batch = True
         items: int = self._load(*arguments, **options)
@@ -52,10 +53,13 @@ class _Interruptions:
         return items
 
     def advance(self, writes: object, position: Position) -> int | None:
-        """Commit a batch, and ask the load to pause each time its position has doubled.
+        """Commit a batch of a load, and simulate conflicts and shutdowns.
 
-        A load's first batch is rolled back instead, so that it's repeated. This exposes an ``apply`` function that
-        keeps in-memory state from a batch that was never committed.
+        The load's first batch in each handler call fails with a conflict, so that the batch is repeated. This exposes
+        an ``apply`` function that keeps in-memory state from a batch that was never committed.
+
+        Later batches are committed. The load is asked to pause whenever its number of committed items has doubled:
+        after 1, 2, 4, and so on.
         """
         if self._is_first_batch:
             self._is_first_batch = False

@@ -128,9 +128,9 @@ def run_batch(
         payload_access: How the handler reads payloads, like the pipeline's ``payload_access``.
         crashes: How many times to simulate a crash after the handler returns but before the commit. The message is
             redelivered each time.
-        interruptions: The maximum number of times to interrupt ``tx.load``: after the first item, each time its
-            position doubles, and at the end. The handler then runs again, and its first batch is rolled back and
-            repeated. This exposes handlers that rely on state kept in variables.
+        interruptions: The maximum number of times to interrupt ``tx.load``. A load is interrupted after items 1, 2, 4,
+            8, and so on, and at the end. After each interruption, the handler runs again, and its first batch is rolled
+            back and repeated. This exposes handlers that rely on state kept in variables.
         database: The URL of a test database, for a handler that writes to PostgreSQL. The library creates its own
             tables there. The handler's writes are committed to the database and aren't listed in the result.
         dynamodb: A DynamoDB client for moto or the emulator, with your tables already created. The handler reads and

@@ -128,7 +128,10 @@ class Simulation:
     def result(
         self, writes: Sequence[TableWrite], tables: TablesOfClient | None, objects: InMemoryObjects | None = None
     ) -> Result:
-        """Return the `Result` of the run, and warn about incomplete commits."""
+        """Return the `Result` of the run.
+
+        Issue a warning if a commit left out reads or writes that exceeded the transaction's limits.
+        """
         for text in dict.fromkeys(self._log.incomplete_commits):
             warn_caller(text, RuntimeWarning)
         codes = {}

@@ -104,7 +104,7 @@ class Grant:
 
 
 def to_declaration(document: object, *, max_bytes: int) -> Declaration:
-    """Parse and validate a client's declaration.
+    """Parse and validate the JSON in which a client describes the file that it wants to upload, and its event.
 
     Raises:
         InvalidEvent: A field is missing, unknown, or invalid.
@@ -309,7 +309,12 @@ class Uploads:
             return {TAG_STATE: TAG_UNCONFIRMED}
 
     def _free_key(self, declared: Declaration) -> str:
-        """Return the first key that has no object, or whose object can still be confirmed."""
+        """Return the S3 key to use for an upload.
+
+        Each upload has a fixed sequence of candidate keys, and the first usable key is returned. A key is usable if it
+        has no object yet. A key is also usable if the client can still confirm its object, which publishes the event.
+        That object must be uncompressed, and no older than ``upload_confirm_seconds``.
+        """
         for key in declared.object_keys():
             stored = self._store.head(bucket=self._settings.bucket, key=key)
             if stored is None or not (self._is_old(stored) or is_compressed(stored)):

@@ -1,11 +1,12 @@
 """Builds and reads deliveries. A delivery is a message that takes one event to one endpoint.
 
-A delivery has its event's fields, with the keys `ENDPOINT` and `STORED` added to ``domainRef``. If the event already
-uses those keys, the event's own keys are escaped until the HTTP request is made.
+A delivery copies the fields of the original event, and adds the key `ENDPOINT` to ``domainRef``. It also adds `STORED`
+if the payload is in S3. If the event already uses those keys, the event's own keys are escaped until the HTTP request
+is made.
 
-A delivery is also recognizable by its message ID. If a key in ``domainRef`` were enough to mark a delivery, any
-publisher could choose an endpoint. A new envelope field wouldn't work either, because earlier releases would ignore the
-field and send the message to every endpoint.
+A message counts as a delivery only if its message ID also has the form of a delivery ID. The `ENDPOINT` key alone isn't
+enough, because any publisher could set that key and so choose an endpoint. Deliveries aren't marked with a new envelope
+field, because earlier releases would ignore the field and send the message to every endpoint.
 """
 
 from __future__ import annotations

@@ -47,8 +47,10 @@ class Endpoint:
         tenant_in_id: Whether the ``webhook-id`` header depends on the tenant. The table sets this when the endpoint is
             added. It's false for endpoints that were added before version 0.7.
         failures: The number of consecutive failures.
-        open_until: When the next delivery may be sent, in epoch seconds, while deliveries are sent one at a time.
-        next_rank: The rank of the delivery that has reserved the next turn. A lower rank takes precedence.
+        open_until: The earliest time for the next request, in epoch seconds. This applies only while the circuit
+            breaker allows one request at a time, for example after repeated failures or a timeout.
+        next_rank: The priority of the waiting delivery that the circuit breaker will let through next. A lower value
+            takes precedence.
     """
 
     key: str
@@ -113,9 +115,10 @@ class EndpointTable(Protocol):
         """
 
     def reserve_turn(self, endpoint: Endpoint, rank: str) -> None:
-        """Reserve the endpoint's next turn to send, by setting ``next_rank``.
+        """Record that a waiting delivery is next in line to be sent to a failing endpoint.
 
-        Do nothing if a lower rank has already reserved the turn, or if the endpoint has no failures.
+        ``rank`` is the delivery's priority, and a lower value takes precedence. The value is stored in the endpoint's
+        ``next_rank``. Do nothing if ``next_rank`` already holds a lower value, or if the endpoint has no failures.
         """
 
     def mark_slow(self, endpoint: Endpoint) -> None:

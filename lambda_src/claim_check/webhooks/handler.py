@@ -130,7 +130,9 @@ class Webhooks:
     def _send(self, message: Message, delivery: WebhookMessage, endpoint: Endpoint) -> Answer:
         """Send a delivery's HTTP request, if the circuit breaker allows it.
 
-        Steps that can fail locally run before the breaker is asked, so that a failure doesn't waste a turn to send.
+        The breaker lets only an occasional request through to a failing endpoint. The body and the secrets are
+        therefore fetched before the breaker is asked, so that an error in those steps doesn't waste the permitted
+        request.
         """
         body = self._body(message, delivery)
         secrets = self.secrets()

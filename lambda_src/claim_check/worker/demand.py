@@ -72,10 +72,10 @@ class Demand:
             self._backlog = 0
 
     def processed(self) -> None:
-        """Record that a message was acknowledged.
+        """Record that a message was acknowledged. The recent rate of acknowledgments sets how many are prefetched.
 
-        Messages that will be retried don't count toward throughput, because prefetching them would use up their allowed
-        receives faster.
+        Messages that will be retried aren't counted. Otherwise, a worker whose handler keeps failing would prefetch
+        more messages, and use up their allowed receives faster.
         """
         self._processed_at.append(self._monotonic())
 

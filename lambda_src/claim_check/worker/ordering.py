@@ -58,10 +58,14 @@ class OrderingGroup:
 class Schedule:
     """Assigns a worker's ordering groups to its handler threads, one group per thread.
 
-    No message can delay other groups for long. A group whose message may crash the process is *set aside*. Such groups
-    run one at a time, and nothing else is started or received meanwhile, for up to `ISOLATION_SECONDS`. A handler that
-    overruns its time limit stops counting toward the concurrency limit. If `Demand` allows prefetching, the schedule
-    can hold more groups than there are threads.
+    The schedule can hold more groups than there are threads, if `Demand` allows prefetching.
+
+    A message that may crash the process runs alone, so that a crash doesn't affect other messages. Its group is *set
+    aside*, which means that it waits in a separate queue. The groups in that queue run one at a time. Meanwhile, the
+    worker doesn't receive or start other messages.
+
+    No message can delay other groups for long. The pause for set-aside groups lasts at most `ISOLATION_SECONDS`, and a
+    handler that overruns its time limit stops counting toward the concurrency limit.
     """
 
     def __init__(self, concurrency: int, monotonic: Callable[[], float], *, fifo: bool) -> None:
@@ -207,10 +211,10 @@ class Schedule:
             return given_up
 
     def set_aside(self, group: OrderingGroup) -> tuple[bool, list[Record]]:
-        """Requeue a group so that its current message runs again, this time alone.
+        """Requeue a group whose current message may crash the process, so that the message runs with no others.
 
-        Returns a pair: whether the group was requeued, and the messages to release if it wasn't. A group isn't requeued
-        if its handler is overdue or the schedule is closed.
+        Returns a pair: whether the group was requeued, and the messages to release to SQS if it wasn't. A group isn't
+        requeued if its handler has overrun its time limit, or if `close` has been called.
         """
         with self._changed:
             if group.current is not None:
@@ -228,10 +232,13 @@ class Schedule:
             return True, []
 
     def limit_isolation(self) -> list[list[Record]]:
-        """Enforce the time limits on running a message alone, and wake the waiting threads. Call this periodically.
+        """Limit how long messages that may crash the process hold up the worker. Call this periodically.
 
-        Once `ISOLATION_SECONDS` have passed, groups that are still waiting to run alone are removed. Returns the
-        messages of each of those groups.
+        Such messages run one at a time, so that a crash doesn't affect other messages. If one of them is still running
+        after `ISOLATION_SECONDS`, the groups that are waiting behind it are removed from this `Schedule`. This method
+        also wakes the waiting threads.
+
+        Returns the messages of each removed group, so that the caller can release them to SQS.
         """
         with self._changed:
             if self._isolated_since is None:
@@ -256,7 +263,7 @@ class Schedule:
     # --------------------------------------------------------------------------------------------------
 
     def close(self) -> list[Record]:
-        """Stop starting messages, and return those that haven't started, in order within each group."""
+        """Stop handing messages to handler threads, and return the waiting messages, in order within each group."""
         with self._changed:
             self._closed = True
             self._work.notify_all()
@@ -330,7 +337,10 @@ class Schedule:
         return None
 
     def _isolates(self, seconds: float = ISOLATION_SECONDS) -> bool:
-        """Whether messages are being run alone, and the first of them was set aside less than ``seconds`` ago."""
+        """Whether the worker began isolating messages less than ``seconds`` ago, and is still doing so.
+
+        A message that may crash the process is isolated, which means that it runs while no other messages start.
+        """
         return self._isolated_since is not None and self._monotonic() - self._isolated_since < seconds
 
     def _runs_alone(self) -> bool:
@@ -348,7 +358,10 @@ class Schedule:
         self._wake()
 
     def _wake(self) -> None:
-        """Wake the receivers. While messages are being run alone, also wake the idle handler threads."""
+        """Wake the receiving threads.
+
+        Also wake the idle handler threads if they have been held back for a message that may crash the process.
+        """
         self._changed.notify_all()
         if self._isolated_since is None:
             return

@@ -21,7 +21,10 @@ _DELETE_SECONDS: Final = 1.0
 
 
 class Receiver:
-    """Receives as many messages as the schedule can take, and passes them on. Several threads can call `run`."""
+    """Receives as many SQS messages as the worker has room for, and passes them to ``admit``.
+
+    Several threads can call `run`.
+    """
 
     def __init__(
         self,

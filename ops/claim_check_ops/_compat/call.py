@@ -1,4 +1,4 @@
-"""The details of one command invocation, and the deprecation notice."""
+"""Records how a CLI command was called, and prints a notice if the user relied on something deprecated."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass

@@ -50,7 +50,10 @@ _VALUES: Final[Mapping[str, tuple[str, str, Mapping[str, str]]]] = {
 
 
 def editor(call: Call) -> Callable[[Document], None]:
-    """Return a function that adds the 0.1 keys to a command's JSON. Call this before the command runs."""
+    """Return a function that edits a command's JSON output to add the keys that release 0.1 printed.
+
+    Call ``editor`` before the command runs.
+    """
     if call.command == "ingest reconcile":
         return partial(reconciliation.add_ledger_keys, resumed=reconciliation.will_resume(call))
     return partial(_edit, call)

@@ -54,9 +54,10 @@ def catch_up(
 
     The command compares the current version of each file with the inbox. You can safely interrupt and repeat it.
 
-    A file older than the inbox's retention may already have been loaded, so it's reported but not enqueued. If the
-    retention was extended, the same goes for a file whose inbox row may have expired under the earlier retention. To
-    enqueue a file of that second kind, pass its whole key as --prefix.
+    A file older than the inbox's retention may already have been loaded, so it's reported but not enqueued.
+
+    If the retention was extended, a more recent file's inbox row may have expired under the earlier, shorter retention.
+    Such a file is also only reported, but you can enqueue it by passing its whole key as --prefix.
 
     The command also reports these files without enqueuing them:
 

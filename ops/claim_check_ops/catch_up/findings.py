@@ -1,4 +1,4 @@
-"""Counts the files that a catch-up finds, and describes the result."""
+"""Builds the report of ``claim-check catch-up``, which looks for uploaded files that the consumer never received."""
 
 from __future__ import annotations
 

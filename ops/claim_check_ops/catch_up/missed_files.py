@@ -65,8 +65,9 @@ class File:
     """One version of an S3 object, together with its state in the inbox.
 
     Attributes:
-        notified: The event that an S3 notification for this version would produce. The event in ``known`` may have the
-            ID of an earlier upload instead.
+        notified: The event that an S3 notification for this version would produce.
+        known: The event as the inbox records it, and its inbox row if there is one. This event may have the message ID
+            of an earlier upload, and so differ from ``notified``.
         written_at: When the version was uploaded, in epoch seconds.
         replaced_at: When the next version or a delete marker was written, or None for the current version.
         is_counted: Whether the version counts in the report. False for a noncurrent version that is listed only because
@@ -92,7 +93,7 @@ class File:
 
     @property
     def event(self) -> Envelope:
-        """The file's event, with the ID under which the inbox knows it."""
+        """The event for this file, with the message ID that the inbox uses for that event."""
         return self.known.event
 
 
@@ -104,10 +105,11 @@ class _VersionsOfKey:
         self._has_committed: dict[str, bool] = {}
 
     def add(self, file: File) -> tuple[bool, bool]:
-        """Record a version, and return two flags that compare it with the other versions that have the same event ID.
+        """Record an object version, and return ``(is_newest, is_newest_loaded)``.
 
-        The first flag says whether this is the newest of those versions. The second says whether this is the newest of
-        them to have committed any data.
+        Both flags compare the version with the key's other versions that have the same event ID. ``is_newest`` is true
+        for the newest of those versions. ``is_newest_loaded`` is true for the newest version that the consumer has
+        loaded, fully or partly.
         """
         if file.claim.key != self._key:
             self._key = file.claim.key
@@ -144,8 +146,9 @@ class CatchUp:
         after: Selects only the files that were written at or after this time.
         loading_since: A time before which no file was loaded, according to the operator.
         queue_created_at: A function that returns when the pipeline's queue was created, or 0 if that is unknown.
-        former_retention: A function that returns the inbox retention that the pipeline may have had originally. If
-            None, only the current retention is considered, which avoids reading the rows of a whole location.
+        former_retention: A function that estimates the inbox's earlier retention, in seconds. If that retention was
+            shorter, a loaded file's inbox row may have expired, and the file only looks missed. Pass None to skip this
+            check, which reads the inbox row of every file in the ``load_from`` location.
     """
 
     settings: ConsumerSettings
@@ -195,9 +198,9 @@ class CatchUp:
                 yield files
 
     def first_row_at(self, location: DropLocation) -> float | None:
-        """Return when the oldest inbox row of a location's files was written, or None if there are no rows.
+        """Return when the first inbox row was written for any file in ``location``, or None if there are no rows.
 
-        All files in the location count, whatever ``prefix`` and ``after`` select.
+        The ``prefix`` and ``after`` filters don't apply here.
         """
         return self._rows_of(location).first_seen_at
 
@@ -208,7 +211,11 @@ class CatchUp:
         return self._rows[location]
 
     def is_held_back(self, file: File) -> bool:
-        """Return whether a file counts as too old only because the retention may once have been shorter."""
+        """Return whether a file is withheld from the queue only because the inbox's retention may have been extended.
+
+        Such a file has no inbox row, and is recent enough for the current retention. But the file may have been loaded,
+        and its row may have expired under the earlier, shorter retention.
+        """
         return file.state == "tooOld" and self._would_have_row(self._earliest_load(file))
 
     def was_gone_before_loading(self, file: File) -> bool:
@@ -234,7 +241,8 @@ class CatchUp:
     def keep_forever(self, files: Sequence[File], inbox: Inbox) -> None:
         """Remove the expiry from the inbox rows of files that were loaded before ``once_per`` was set.
 
-        The consumer would make the same change at the next upload of each file.
+        The consumer removes the expiry too, but only when a file is uploaded again. By then the row may have expired,
+        and the file would be loaded twice.
         """
         for file in files:
             of_name = look_up(inbox, self.settings.consumer, file.notified)
@@ -258,7 +266,10 @@ class CatchUp:
                     raise Unavailable(f"the queue rejected a file's event: {result.error_code}")
 
     def remembered_since(self) -> float:
-        """Return the time since which every received file is guaranteed to still have its inbox row."""
+        """Return the start of the inbox's retention window, plus a margin for clock skew, in epoch seconds.
+
+        Under the current retention, an inbox row that was written after this time hasn't expired yet.
+        """
         return self.runtime.now() - self.settings.inbox_ttl_seconds + _MARGIN_SECONDS
 
     def _check_loading_since(self, locations: Sequence[DropLocation]) -> None:
@@ -380,9 +391,11 @@ class CatchUp:
         return earliest_load >= self.remembered_since()
 
     def _is_worth_reporting(self, file: File) -> bool:
-        """Return whether to report a noncurrent version, because its data was never fully loaded.
+        """Return whether a noncurrent version should be reported as data that was never fully loaded.
 
-        An empty version that was overwritten is taken to be a placeholder, and isn't reported.
+        A version is reported if its load was skipped partway through. A version is also reported if it was overwritten
+        before the consumer received it, provided that it's recent enough for the inbox to show this. An empty version
+        that was overwritten is taken to be a placeholder, and isn't reported.
         """
         if file.state != "overwritten":
             return file.state == "skipped"

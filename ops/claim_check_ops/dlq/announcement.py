@@ -33,7 +33,7 @@ _EXPIRY_SECONDS: Final = 300
 
 @dataclass(frozen=True, slots=True)
 class Running:
-    """A running redrive, as described by its tag."""
+    """A running redrive, as read from the SQS tag that the redrive puts on its dead-letter queue."""
 
     run: str
     operator: str
@@ -58,7 +58,7 @@ def stop_all(dlq: DeadLetterQueue) -> list[Running]:
 
 
 class Announcement:
-    """Maintains the queue tag that announces one redrive.
+    """Maintains a tag on the dead-letter queue that tells other operators that this redrive is running.
 
     If SQS rejects a tag request, a warning is printed and the redrive continues.
 
@@ -67,7 +67,10 @@ class Announcement:
     """
 
     def __init__(self, dlq: DeadLetterQueue, run: str) -> None:
-        """Prepare the tag for the redrive with the ID ``run``. The first call of `beat` writes it."""
+        """Prepare to tag the dead-letter queue, to show that the redrive with the ID ``run`` is running.
+
+        The tag isn't written until the first call of `beat`.
+        """
         self._dlq = dlq
         self._key = _PREFIX + run
         self._read_at = self._written_at = float("-inf")
@@ -75,7 +78,9 @@ class Announcement:
         self.stopped_by: str | None = None
 
     def beat(self, report: Report) -> None:
-        """Update the tag and check for a stop request, each at its own interval.
+        """Refresh the queue tag that shows this redrive's progress, and check whether an operator has requested a stop.
+
+        Each step is skipped if it ran recently.
 
         Raises:
             Stopped: An operator has asked the redrive to stop.
@@ -95,7 +100,7 @@ class Announcement:
             raise Stopped(f"requested by {self.stopped_by}")
 
     def close(self) -> None:
-        """Remove this redrive's queue tags, and any tags that killed redrives left behind."""
+        """Remove this redrive's tags from the dead-letter queue, and stale tags from redrives that were killed."""
         sqs = self._dlq.sqs
         url = self._dlq.url
         with self._warning():
