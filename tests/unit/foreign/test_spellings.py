@@ -150,7 +150,7 @@ def test_a_size_mismatch_error_suggests_declaring_gzip():
 QUOTED = CLOUD_EVENT | {"data": json.dumps(CLAIM | {"tenantId": "acme"})}
 
 
-def test_a_claim_in_a_string_is_followed_and_keeps_its_0_3_fingerprint():
+def test_a_claim_sent_as_a_json_string_is_fetched_and_keeps_its_release_0_3_fingerprint():
     world = Consumer()
     world.take(QUOTED)
     (row,) = world.table.rows.values()
@@ -161,14 +161,14 @@ def test_a_claim_in_a_string_is_followed_and_keeps_its_0_3_fingerprint():
     assert world.payloads == [CONTENT] * 2
 
 
-def test_a_claim_in_a_string_names_the_tenant_if_nothing_else_does():
+def test_the_tenant_comes_from_a_claim_sent_as_a_json_string_if_no_other_is_given():
     world = Consumer(foreign=replace(SENDER, tenant_id=None, any_tenant=True))
     world.take(QUOTED)
     assert world.messages[0].tenant_id == "acme"
 
 
 @pytest.mark.parametrize("changed", [{"bucket": "another"}, {"size": None}])
-def test_a_claim_in_a_string_that_cannot_be_followed_stays_the_payload_with_a_warning(changed):
+def test_an_unusable_claim_sent_as_a_json_string_is_delivered_as_the_payload_with_a_warning(changed):
     world = Consumer()
     data = json.dumps(CLAIM | changed)
     with pytest.warns(RuntimeWarning, match="add the bucket"):

@@ -189,7 +189,7 @@ class History:
 
 
 @pytest.mark.parametrize("part", range(CHUNKS))
-def test_random_histories_apply_changes_in_order_and_end_matching_the_bucket(part: int) -> None:
+def test_random_bucket_changes_are_applied_in_order_and_the_target_ends_up_matching_s3(part: int) -> None:
     """Many histories, a different one for each seed; among them everything that can happen."""
     seen: Counter[str] = Counter()
     seeds = sorted({*range(effort(HISTORIES, sample=200)), *RARE.values()})[part::CHUNKS]
@@ -366,14 +366,18 @@ def _without_checks_of_versions(patch: pytest.MonkeyPatch) -> None:
     patch.setattr("claim_check.ingest.applying.is_certainly_newer", lambda *_, **__: True)
 
 
-def test_random_histories_fail_without_the_version_checks(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_randomized_ingest_test_fails_if_object_version_checks_are_disabled(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     _without_checks_of_versions(monkeypatch)
     with pytest.raises(AssertionError, match=WRONG):
         _run_with_old_versions()
 
 
 @pytest.mark.parametrize("rule", MUTANTS)
-def test_random_histories_detect_each_broken_ledger_rule(rule: str, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_randomized_ingest_test_fails_if_any_ledger_rule_is_disabled(
+    rule: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
     """Without each rule of the ledger some history goes wrong. The checks of versions would hide several of them."""
     world, break_it = MUTANTS[rule]
     _without_checks_of_versions(monkeypatch)

@@ -185,7 +185,7 @@ def test_an_event_for_a_missing_object_counts_as_superseded(world: IngestWorld) 
     assert (effects(world), counted(world, Metric.INGEST_SUPERSEDED)) == ([], 1)
 
 
-def test_the_verify_commands_test_object_never_reaches_the_handlers(world: IngestWorld) -> None:
+def test_handlers_are_not_called_for_an_object_written_by_the_verify_command(world: IngestWorld) -> None:
     """Of ``claim-check verify``, which writes the row before the object comes, and again before it goes."""
     marked = LedgerRow(bucket=BUCKET, key=KEY, state="DELETED", revision="marked", kind=VERIFICATION)
     world.ledger.write(marked, seen=None, writes=())
@@ -315,7 +315,9 @@ UNDECIDED = pytest.mark.parametrize("spoil", [_shortened, _without], ids=["unequ
 
 
 @UNDECIDED
-def test_the_bucket_decides_when_sequencers_cannot_be_compared(world: IngestWorld, spoil: Any) -> None:
+def test_events_with_unusable_sequencers_are_checked_against_the_current_s3_object(
+    world: IngestWorld, spoil: Any
+) -> None:
     """minio/minio#18272, aws/aws-sdk-net#1119: a removal wins only if the object is not there."""
     world.handle(world.bucket.put(KEY, b"old"))
     removal = spoil(world.bucket.delete(KEY))
@@ -331,7 +333,9 @@ def test_the_bucket_decides_when_sequencers_cannot_be_compared(world: IngestWorl
 
 
 @UNDECIDED
-def test_an_overwritten_put_without_a_usable_sequencer_is_superseded(world: IngestWorld, spoil: Any) -> None:
+def test_a_put_event_without_a_usable_sequencer_is_skipped_if_the_object_was_overwritten(
+    world: IngestWorld, spoil: Any
+) -> None:
     world.handle(world.bucket.put(KEY, b"first"))
     old = spoil(world.bucket.put(KEY, b"old"))
     world.bucket.put(KEY, b"new")
@@ -341,7 +345,9 @@ def test_an_overwritten_put_without_a_usable_sequencer_is_superseded(world: Inge
 
 
 @UNDECIDED
-def test_a_delete_without_a_usable_sequencer_is_superseded_if_the_object_exists(world: IngestWorld, spoil: Any) -> None:
+def test_a_delete_event_without_a_usable_sequencer_is_skipped_if_the_object_exists(
+    world: IngestWorld, spoil: Any
+) -> None:
     world.handle(world.bucket.put(KEY, b"first"))
     removal = spoil(world.bucket.delete(KEY))
     world.bucket.put(KEY, b"again")
@@ -374,7 +380,7 @@ def test_an_event_older_than_the_tombstone_ttl_is_checked_against_the_bucket(wor
     assert counted(world, Metric.INGEST_SUPERSEDED) == 1
 
 
-def test_an_event_without_a_time_is_confirmed_by_the_bucket(world: IngestWorld) -> None:
+def test_an_event_without_a_timestamp_is_applied_after_a_head_request_to_s3(world: IngestWorld) -> None:
     put = world.bucket.put(KEY, b"content")
     del put["eventTime"]
     world.handle(put)
@@ -592,7 +598,7 @@ def test_a_permanent_error_is_dead_lettered_at_once(world: IngestWorld) -> None:
     assert world.ledger.stored == {}
 
 
-def test_denied_access_is_tried_twice(world: IngestWorld) -> None:
+def test_an_event_is_dead_lettered_after_two_attempts_if_reading_the_object_is_denied(world: IngestWorld) -> None:
     delivery = world.delivery(world.bucket.put(KEY, b"content"))
     world.faults.fail("open", AccessDenied("no"), times=9)
     outcomes = [world.process(world.ingester(), replace(delivery, receive_count=one)) for one in (1, 2)]
@@ -821,7 +827,7 @@ def test_logs_contain_neither_the_key_nor_the_handlers_error_message(world: Inge
     assert KEY not in json.dumps([line.event, line.fields], ensure_ascii=False)
 
 
-def test_the_effect_token_is_stable_across_retries_and_unique_to_each_change(world: IngestWorld) -> None:
+def test_the_idempotency_token_is_stable_across_retries_and_unique_to_each_change(world: IngestWorld) -> None:
     tokens: list[str] = []
 
     def failing(change: ObjectChange, *_: object) -> None:

@@ -232,7 +232,7 @@ def test_every_key_survives_the_round_trip(key: str, safe: str) -> None:
 
 
 @given(KEYS)
-def test_every_key_survives_eventbridge_and_synthetic_events(key: str) -> None:
+def test_any_object_key_is_parsed_unchanged_from_eventbridge_and_synthetic_events(key: str) -> None:
     document = json.loads(sample("eventbridge_created"))
     document["detail"]["object"]["key"] = key
     for body in (json.dumps(document), synthetic(bucket="ingest", key=key, seen=Seen(None, None))):

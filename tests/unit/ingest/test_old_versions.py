@@ -31,7 +31,9 @@ def effects(world):
 @pytest.mark.parametrize("seconds_between", [0, 5])
 @pytest.mark.parametrize("change", ["put", "delete"])
 @pytest.mark.parametrize("order", list(itertools.permutations(range(3))), ids=str)
-def test_the_current_state_wins_in_any_order(world, order, change, seconds_between, payload_access):
+def test_the_target_matches_the_bucket_whatever_order_the_s3_events_arrive_in(
+    world, order, change, seconds_between, payload_access
+):
     old = world.bucket.put(KEY, b"old")
     world.clock.advance(seconds_between)
     current = world.bucket.put(KEY, b"new") if change == "put" else world.bucket.delete(KEY)
@@ -64,7 +66,7 @@ def test_versions_that_were_written_one_after_the_other_are_all_applied(world):
     assert effects(world) == [None, b"1", b"2", b"3"]
 
 
-def test_a_version_that_becomes_current_again_gets_a_new_effect_token(world):
+def test_a_version_that_becomes_current_again_gets_a_new_idempotency_token(world):
     tokens = []
 
     def put(change, stream, tx):

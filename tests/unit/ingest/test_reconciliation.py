@@ -261,7 +261,7 @@ def test_a_run_that_is_out_of_time_is_resumed_where_it_ended(world: IngestWorld)
 
 
 @pytest.mark.parametrize("when", ["before", "after"])
-def test_a_crash_at_any_call_misses_no_difference(when: Any) -> None:
+def test_reconciliation_finds_every_difference_when_rerun_after_a_crash_at_any_call(when: Any) -> None:
     boundary = 0
     died = True
     while died:
@@ -285,7 +285,7 @@ def test_a_crash_at_any_call_misses_no_difference(when: Any) -> None:
     assert boundary >= 10
 
 
-def test_the_checkpoint_never_passes_a_missing_object_before_its_recheck(world: IngestWorld) -> None:
+def test_the_checkpoint_does_not_advance_if_rechecking_a_missing_object_fails(world: IngestWorld) -> None:
     """It is looked at again before the progress is saved."""
     world.handle(world.bucket.put("a", b"one"))
     world.bucket.delete("a")

@@ -14,18 +14,18 @@ PADS = st.sampled_from(["right", "left"])
 
 
 @pytest.mark.parametrize("pad", ["right", "left"])
-def test_equal_lengths_compare_as_strings_with_either_padding(pad: SequencerPad) -> None:
+def test_sequencers_of_equal_length_compare_as_strings_with_left_or_right_padding(pad: SequencerPad) -> None:
     assert newer("0055AED6DCD90281E6", "0055AED6DCD90281E5", pad)
     assert not newer("0055AED6DCD90281E5", "0055AED6DCD90281E6", pad)
     assert not newer("0055AED6DCD90281E5", "0055AED6DCD90281E5", pad)
 
 
-def test_padded_on_the_left_the_longer_one_is_later() -> None:
+def test_with_left_padding_the_longer_sequencer_is_newer() -> None:
     assert newer("0100", "FF", pad="left")
     assert not newer("FF", "0100", pad="left")
 
 
-def test_padded_on_the_right_the_first_digits_decide() -> None:
+def test_with_right_padding_the_sequencer_with_higher_leading_digits_is_newer() -> None:
     assert newer("FF", "0100")
     assert not newer("0100", "FF")
 
@@ -42,7 +42,7 @@ def test_case_does_not_matter() -> None:
 
 
 @given(HEX, HEX, PADS)
-def test_two_sequencers_are_never_both_newer(a: str, b: str, pad: SequencerPad) -> None:
+def test_two_sequencers_cannot_each_be_newer_than_the_other(a: str, b: str, pad: SequencerPad) -> None:
     assert not (newer(a, b, pad) and newer(b, a, pad))
 
 

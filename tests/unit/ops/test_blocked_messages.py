@@ -119,7 +119,7 @@ def test_skip_warns_if_the_inbox_has_no_copy_of_the_message(pipeline, monkeypatc
 
 
 @pytest.mark.parametrize("length", [10, 60_000])
-def test_a_consumer_with_a_dead_letter_queue_saves_the_copy_after_the_skip(pipeline, length):
+def test_a_skipped_message_can_be_exported_when_the_consumer_has_a_dead_letter_queue(pipeline, length):
     world = pipeline.world
     pipeline.settings = world.dlq().settings
     body = encode(world.envelope(text(length), inline=True, identity="e-1"))
@@ -133,7 +133,7 @@ def test_a_consumer_with_a_dead_letter_queue_saves_the_copy_after_the_skip(pipel
     assert pipeline.seen == [("e-1", text(length), {"color": "red"})]
 
 
-def test_redelivery_does_not_restore_the_copy_of_an_erased_message(pipeline):
+def test_redelivery_does_not_store_an_erased_message_in_the_inbox_again(pipeline):
     send(pipeline, "inline")
     pipeline.fail()
     identity = pipeline.row().message_id

@@ -92,7 +92,7 @@ def test_a_file_whose_row_has_expired_is_reported_and_not_loaded_again(world, ca
     assert world.queued() == []
 
 
-def test_loading_since_enqueues_old_files_from_before_the_deployment_once(world, catch_up):
+def test_the_loading_since_option_enqueues_files_older_than_the_deployment_only_once(world, catch_up):
     world.drop("acme/history")
     world.clock.advance(400 * DAY_SECONDS)
     deployed = now(world)
@@ -132,7 +132,7 @@ def test_invalid_options_exit_with_2(catch_up, options, load_from, error):
     assert error in catch_up(*options, load_from=load_from, exit_code=2)
 
 
-def test_loading_since_is_rejected_for_a_location_that_was_loading_earlier(world, catch_up):
+def test_the_loading_since_option_is_rejected_if_a_file_was_received_before_that_time(world, catch_up):
     world.receive(notification(world.drop("acme/old")))
     world.clock.advance(TTL_SECONDS + 1)
     world.table.rows.clear()
@@ -185,7 +185,7 @@ def test_a_version_overwritten_before_the_deployment_does_not_fail_later_runs(wo
     catch_up()
 
 
-def test_a_delete_marker_on_the_previous_page_still_dates_a_deleted_version(world, catch_up, monkeypatch):
+def test_a_deleted_version_is_reported_when_its_delete_marker_is_on_the_previous_page(world, catch_up, monkeypatch):
     world.objects.versioned = True
     world.drop("acme/a")
     world.objects.delete(DROPS, "acme/a")
@@ -198,7 +198,7 @@ def test_a_delete_marker_on_the_previous_page_still_dates_a_deleted_version(worl
 
 
 @pytest.mark.parametrize("created_after, exit_code", [(-DAY_SECONDS, 1), (5, 0), (None, 1)])
-def test_the_queues_age_decides_if_a_version_overwritten_near_the_first_row_fails(
+def test_a_version_overwritten_just_before_the_first_load_is_an_error_unless_the_queue_is_newer(
     world, catch_up, monkeypatch, created_after, exit_code
 ):
     world.objects.versioned = True
@@ -217,7 +217,7 @@ def test_the_queues_age_decides_if_a_version_overwritten_near_the_first_row_fail
     assert catch_up("--json", exit_code=exit_code)["overwritten"] == 1
 
 
-def test_a_version_overwritten_after_the_deployment_fails_the_run(world, catch_up):
+def test_catch_up_exits_with_1_if_an_unreceived_version_was_overwritten_after_deployment(world, catch_up):
     world.objects.versioned = True
     world.drop("acme/daily", b"monday")
     world.clock.advance(DAY_SECONDS)
@@ -227,7 +227,7 @@ def test_a_version_overwritten_after_the_deployment_fails_the_run(world, catch_u
     assert catch_up("--json", exit_code=1)["overwritten"] == 1
 
 
-def test_loading_since_applies_to_several_locations_if_none_has_a_row(world, catch_up):
+def test_the_loading_since_option_covers_several_locations_if_no_file_was_received_yet(world, catch_up):
     world.drop("acme/history")
     world.drop("globex/history.csv")
     world.clock.advance(400 * DAY_SECONDS)
@@ -243,7 +243,7 @@ def test_a_skipped_partial_load_is_reported(world, catch_up):
     assert "1 was given up when only partly loaded" in catch_up(exit_code=1)
 
 
-def test_rows_from_before_once_per_are_made_permanent_only_with_go(world, catch_up, monkeypatch):
+def test_catch_up_removes_the_expiry_from_old_inbox_rows_only_with_the_go_flag(world, catch_up, monkeypatch):
     monkeypatch.setattr(command.wiring, "inbox_table", lambda _: FakeInboxReader(world.table.rows))
     world.receive(notification(world.drop("acme/loaded")))
     options = [(), ("--go",), ()]

@@ -188,7 +188,7 @@ def test_a_redrive_sends_no_message_that_arrived_after_its_preview(console, scop
     assert world.dead_ids() == newer
 
 
-def test_redrive_of_a_delete_only_preview_sends_nothing(console):
+def test_confirming_a_redrive_sends_nothing_if_its_preview_listed_only_deletions(console):
     world = console.world
     (sent,) = world.dead(1)
     world.send(sent.envelope)
@@ -408,7 +408,7 @@ def test_a_skipped_event_is_not_shown_as_completed(console):
         assert icon.mimetype == "image/svg+xml"
 
 
-def test_invalid_files_suggest_replace_before_redrive_and_list_partial_loads(console):
+def test_the_page_for_invalid_files_recommends_dlq_replace_first_and_lists_partial_loads(console):
     console.world.dead(2)
     first, second = console.world.table.rows.values()
     console.world.table.rows[second.key] = replace(second, fingerprint=second.fingerprint_at(Position(1, 1699)))

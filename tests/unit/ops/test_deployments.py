@@ -207,7 +207,7 @@ def test_an_outbox_is_found_by_its_relay(deploy: Deploy) -> None:
         relay_settings(Inventory(), {}, outbox="invoices")
 
 
-def test_database_url_is_found_through_its_inboxes_and_outboxes(deploy: Deploy) -> None:
+def test_the_database_url_is_read_from_the_inbox_or_outbox_setting_of_a_deployment(deploy: Deploy) -> None:
     one, two = "postgresql://u@one/db", "postgresql://u:hidden@two/db"
     relay = {"CLAIM_CHECK_OUTBOX_TABLE": one}
     deploy(other=consumer("documents"), relay=relay, uploads={"CLAIM_CHECK_INBOX_TABLE": one})

@@ -117,7 +117,7 @@ def test_delete_backs_up_the_messages_to_a_private_file(command: Command, monkey
     assert command.world.dead_ids() == [spoiled]
 
 
-def test_a_redrive_without_go_sends_nothing(command: Command) -> None:
+def test_redrive_is_a_dry_run_by_default_and_sends_nothing(command: Command) -> None:
     command.world.dead(2)
     printed = command.run("redrive")
     assert "Nothing was sent. 2 messages" in printed
@@ -215,7 +215,7 @@ def test_a_consumer_without_a_dlq_is_rejected_with_a_hint_about_dlq_url() -> Non
         DeadLetterQueue.of(settings)
 
 
-def test_the_archive_bucket_is_used_unless_no_archive_is_passed(command: Command) -> None:
+def test_the_no_archive_flag_overrides_the_archive_bucket_option(command: Command) -> None:
     command.run("list", "--no-archive", "--archive-bucket", "b")
     command.run("list", "--archive-bucket", "b")
     assert command.archive_buckets == [None, "b"]

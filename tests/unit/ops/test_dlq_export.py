@@ -126,7 +126,7 @@ def test_run_exported_raises_routing_and_checksum_errors(command):
         run_exported(documents, "case")
 
 
-def test_export_and_run_exported_stream_a_large_payload(command):
+def test_a_large_payload_is_exported_and_replayed_without_being_held_in_memory(command):
     sent = dead(command.world, bytes(24 * MIB))
     tracemalloc.start()
     try:

@@ -33,7 +33,7 @@ def run(tmp_path, monkeypatch):
     return run_command
 
 
-def test_list_and_show_explain_a_paused_load_that_sqs_moved(run):
+def test_the_list_and_show_commands_explain_a_paused_load_that_sqs_dead_lettered(run):
     listed = run("list")
     assert EXPLANATION in listed
     assert "420 items are committed" in listed

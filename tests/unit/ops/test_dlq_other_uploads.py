@@ -61,7 +61,7 @@ def test_the_dead_letter_of_a_corrected_file_is_safe_to_delete(world, run, is_de
     assert world.dead_ids() == []
 
 
-def test_redrive_keeps_a_dead_letter_until_its_correction_is_received(world, run):
+def test_redrive_keeps_a_failed_file_in_the_dlq_while_a_newer_upload_is_not_yet_received(world, run):
     world.upload(BROKEN)
     world.put(CORRECTED)
     assert (plan(run, code=1), world.catch_up()) == ([("stay", "NewerUpload")], ["missed"])
@@ -69,7 +69,7 @@ def test_redrive_keeps_a_dead_letter_until_its_correction_is_received(world, run
     world.assert_loaded()
 
 
-def test_new_content_for_a_loaded_name_stays_as_a_conflict_with_advice(world, run):
+def test_new_content_under_an_already_loaded_file_name_stays_in_the_dlq_as_a_conflict(world, run):
     world.upload(CORRECTED)
     world.upload(csv_file(12))
     assert plan(run, code=1) == [("stay", "Conflict")]
@@ -105,7 +105,7 @@ def test_a_file_is_not_redriven_if_the_check_for_newer_uploads_fails(world, run)
 
 
 @pytest.mark.parametrize("once_per", [None, "name", "content"])
-def test_following_the_advice_of_delete_to_start_over_loads_every_row(world, run, once_per):
+def test_a_file_uploaded_under_a_new_name_loads_fully_after_its_dead_letter_is_deleted(world, run, once_per):
     world.deploy(once_per)
     world.upload(BROKEN)
     world.table.applied.clear()
@@ -115,7 +115,7 @@ def test_following_the_advice_of_delete_to_start_over_loads_every_row(world, run
 
 
 @pytest.mark.parametrize("once_per, content", [("name", BROKEN), ("name", CORRECTED), ("content", BROKEN)])
-def test_an_upload_resumes_a_deleted_partial_load_only_if_redriven_by_id(world, run, once_per, content):
+def test_after_dlq_delete_a_reuploaded_file_resumes_loading_only_if_redriven_by_id(world, run, once_per, content):
     world.deploy(once_per)
     world.upload(BROKEN)
     run("delete", "--id", *world.dead_ids(), "--go")
@@ -152,7 +152,7 @@ def test_a_correction_that_no_consumer_has_seen_is_never_deleted_as_superseded(w
     assert ("stay", "Conflict") in plan(run, code=1)
 
 
-def test_deleting_a_message_that_sqs_moved_abandons_its_partial_load(world, run):
+def test_deleting_a_message_that_sqs_dead_lettered_abandons_its_partial_load(world, run):
     def paused_for_ever(message, tx):
         tx.load(islice(message.rows(Row), 5), save)
         raise RetryLater("later", seconds=1)
@@ -193,7 +193,7 @@ def test_the_advice_for_an_older_file_warns_that_a_redrive_adds_its_rows(world, 
 
 
 @pytest.mark.parametrize("world", [True], indirect=True)
-def test_naming_an_older_file_does_not_send_it_if_it_is_partly_loaded(world, run):
+def test_redrive_by_id_skips_a_partly_loaded_file_that_has_a_newer_upload(world, run):
     world.deploy(None)
     world.upload(BROKEN)
     world.upload(CORRECTED)
@@ -204,7 +204,7 @@ def test_naming_an_older_file_does_not_send_it_if_it_is_partly_loaded(world, run
 
 
 @pytest.mark.parametrize("world", [True], indirect=True)
-def test_naming_an_older_file_does_not_send_it_if_its_name_is_loaded_once(world, run):
+def test_redrive_by_id_skips_an_overwritten_file_if_each_file_name_may_load_only_once(world, run):
     reject_monday(world)
     world.deploy("name")
     run("redrive", "--id", *world.dead_ids(), "--go")

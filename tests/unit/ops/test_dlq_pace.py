@@ -71,7 +71,7 @@ def test_the_stricter_of_the_message_and_byte_limits_applies() -> None:
     assert limit.seconds(messages=100, payload_bytes=500) == 10.0
 
 
-def test_one_ahead_yields_every_item_and_then_raises_the_generators_error() -> None:
+def test_the_read_ahead_iterator_yields_every_item_and_then_raises_the_generators_error() -> None:
     made: list[int] = []
 
     def numbers() -> Generator[int, None, None]:

@@ -65,7 +65,7 @@ def test_redriven_messages_are_processed_once_and_leave_the_dlq(world: DlqWorld)
     ]
 
 
-def test_a_copy_is_identical_except_that_redrive_replaces_dead_lettered(world: DlqWorld) -> None:
+def test_redrive_changes_only_the_dead_letter_attribute_into_a_redrive_attribute(world: DlqWorld) -> None:
     attributes = {f"mine{number}": text(str(number)) for number in range(5)} | {"tenantId": text("t-1")}
     sent = world.send(attributes=attributes, group="tenant", trace_header="Root=1-abc")
     world.die(sent)
@@ -144,7 +144,9 @@ def test_a_message_with_no_space_for_the_redrive_attribute_is_still_redriven(wor
     assert (world.effects(sent), world.dead_ids()) == (1, [])
 
 
-def test_a_plain_message_is_skipped_if_its_copy_cannot_carry_its_sqs_id(world: DlqWorld, limit: int) -> None:
+def test_redrive_skips_a_non_envelope_message_too_large_to_carry_its_original_sqs_id(
+    world: DlqWorld, limit: int
+) -> None:
     """A second copy, sent after a lost answer, would be another event."""
     world.foreign = ForeignMessages(tenant_id="t-1", event_type="Legacy", allow_unverified=True)
     stays = world.put_dead("x" * limit)
@@ -247,7 +249,7 @@ def test_redrive_skips_a_message_whose_payload_size_or_hash_has_changed(world: D
 
 
 @pytest.mark.parametrize("left", [-1.0, 0.0], ids=["a second too little", "just enough"])
-def test_redrive_skips_a_payload_that_would_expire_while_its_copy_is_queued(left: float) -> None:
+def test_redrive_skips_a_message_whose_payload_could_expire_while_the_message_is_queued(left: float) -> None:
     world = DlqWorld()
     (sent,) = world.dead()
     written = world.objects._current(BUCKET, getattr(sent.envelope.payload, "key", ""))
@@ -418,7 +420,7 @@ def unreadable(_message: Message, _tx: Transaction) -> None:
     raise Unreadable
 
 
-def test_redrive_stops_once_more_than_max_failures_copies_fail(world: DlqWorld) -> None:
+def test_redrive_stops_when_too_many_redriven_messages_fail_again(world: DlqWorld) -> None:
     world.dead(200)
     report = world.redrive_with(
         broken, max_attempts=1, canary_seconds=None, limit=Limit(rate=5.0), max_failures=3, settle_seconds=5.0
@@ -560,7 +562,7 @@ def test_fifo_messages_ahead_of_a_blocking_one_are_sent(fifo: DlqWorld) -> None:
     assert [one.code for one in report.stayed] == [ErrorCode.ACCESS_DENIED, "GroupWaits"]
 
 
-def test_a_rejected_send_holds_back_a_fifo_group_that_a_later_message_also_blocks(fifo: DlqWorld) -> None:
+def test_a_fifo_message_between_a_rejected_send_and_an_unreadable_payload_is_not_redriven(fifo: DlqWorld) -> None:
     sent = fifo.dead(3)
     fifo.queue.refuse_entries[encode(sent[0].envelope)] = (100, True)
     fifo.faults.fail("head", AccessDenied("no"), skip=2)
@@ -715,7 +717,7 @@ def test_an_archived_message_can_be_redriven_after_thirty_days(world: DlqWorld) 
     assert len(report.moved) == len(sent)
 
 
-def test_no_fifo_message_overtakes_an_archived_one_that_the_limit_left_out():
+def test_a_fifo_redrive_limited_by_max_messages_never_sends_ahead_of_an_archived_message():
     world = DlqWorld(fifo=True)
     sent = []
     for group in ("rejected", "g", "g", "g", "g"):

@@ -76,7 +76,7 @@ def test_a_dry_run_changes_nothing(world, run):
     assert world.queued() == []
 
 
-def test_a_file_with_changed_committed_items_is_rejected_and_can_be_replaced_again(world, run):
+def test_replace_can_be_retried_after_rejecting_a_file_that_changes_already_loaded_rows(world, run):
     world.fail()
     output = run("replace", "file", world.file(csv_file(row2=7)), "--go", code=1)
     assert "does not begin with the 5 items" in output
@@ -99,13 +99,13 @@ def test_replace_fails_if_the_event_is_skipped_or_erased_while_it_waits(world, r
     assert f"an operator {outcome} the event" in run("replace", "file", world.file(CORRECTED), "--go", code=1)
 
 
-def test_replace_fails_with_outcome_waiting_if_the_consumer_is_stopped(world, run):
+def test_the_replace_command_exits_with_1_and_reports_waiting_if_the_consumer_is_stopped(world, run):
     world.fail()
     world.busy.meanwhile = lambda: None
     assert run("replace", "file", world.file(CORRECTED), "--go", "--json", code=1)["outcome"] == "waiting"
 
 
-def test_list_and_show_suggest_replace_for_a_partial_load_and_delete_warns(world, run):
+def test_dlq_commands_recommend_replacing_a_partly_loaded_file_and_warn_against_deleting(world, run):
     world.fail()
     (dead,) = world.dead_ids()
     assert f"dlq replace {dead} FILE" in run("list")
@@ -122,7 +122,7 @@ def test_list_does_not_sum_the_committed_items_of_several_loads(world, run):
     assert "2 events are partly loaded" in run("list")
 
 
-def test_list_suggests_foreign_messages_for_a_body_that_is_not_an_envelope(world, run):
+def test_dlq_list_suggests_the_foreign_messages_setting_for_a_non_envelope_body(world, run):
     world.send_body("plain")
     world.work()
     assert "ForeignMessages" in run("list")
@@ -154,7 +154,7 @@ def test_a_load_resumes_with_the_new_file_and_the_original_metadata(tmp_path, fi
     [csv_file(row5=2), csv_file(4), csv_file(0), csv_file(header="amount,id"), csv_file(row2="x")],
     ids=["changed", "shorter", "empty", "columns renamed", "a committed row is now rejected"],
 )
-def test_a_file_with_different_committed_items_is_dead_lettered_without_retries(world, content):
+def test_a_replacement_file_that_changes_already_loaded_rows_is_dead_lettered_at_once(world, content):
     seen = []
     world.fail()
     world.handler = recording(seen)
@@ -172,7 +172,7 @@ def test_a_file_that_contains_only_the_committed_items_completes_the_load(world)
     world.assert_loaded(5)
 
 
-def test_a_rejected_row_before_the_position_must_stay_rejected(world):
+def test_a_replacement_file_may_not_fix_a_rejected_row_in_the_part_already_loaded(world):
     world.fail(csv_file(row2="x", row6=-1))
     assert "must stay rejected" in world.replace(CORRECTED).error
     assert world.replace(csv_file(row2="x")).succeeded
@@ -253,7 +253,7 @@ def test_an_id_that_two_tenants_use_is_rejected(world):
         world.replace(CORRECTED)
 
 
-def test_republishing_the_original_makes_a_deleted_event_replaceable_again(world, run, monkeypatch, tmp_path):
+def test_dlq_replace_works_on_a_deleted_event_after_its_original_file_is_republished(world, run, monkeypatch, tmp_path):
     monkeypatch.chdir(tmp_path)
     world.fail()
     world.replace(csv_file(row2=7))
@@ -397,7 +397,7 @@ def test_other_content_under_the_same_id_is_still_a_conflict(world):
         world.replace(CORRECTED)
 
 
-def test_replace_works_after_the_correction_was_published_under_the_same_id(world):
+def test_replace_works_after_the_corrected_file_was_published_under_the_same_message_id(world):
     world.fail()
     world.fail(CORRECTED)
     assert world.replace(CORRECTED).succeeded
@@ -443,7 +443,7 @@ def test_a_compressed_payload_stays_compressed(world):
     assert seen[-1].payload.compression == "gzip"
 
 
-def test_a_dropped_file_keeps_its_key_for_the_handler(tmp_path):
+def test_after_dlq_replace_the_handler_still_sees_the_uploaded_files_original_s3_key(tmp_path):
     seen = []
     world = ReplacementWorld(tmp_path, recording(seen), load_from=LOCATIONS)
     dropped = notification(world.drop("acme/orders.csv", BROKEN, content_type="text/csv; charset=cp1252"))
