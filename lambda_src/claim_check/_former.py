@@ -162,10 +162,10 @@ def former_arguments(function: _Function, key: str | None = None) -> _Function:
 
 
 class FormerMember:
-    """A descriptor for a deprecated member, whose value ``read`` computes from the instance.
+    """A descriptor for a deprecated attribute or method. It gets the member's value by calling ``read(instance)``.
 
-    Accessing it on the class doesn't warn or import anything, because mocks and `help` access every member. It has no
-    ``__set__``, so a subclass can shadow it by assigning an attribute with the same name.
+    Accessing the member on the class doesn't warn or import anything, because mocks and `help` access every member. The
+    descriptor has no ``__set__``, so a subclass can shadow it by assigning an attribute with the same name.
     """
 
     def __init__(self, read: Callable[[object], Any], *, is_class_method: bool = False) -> None:
@@ -221,10 +221,12 @@ def current_variables(kind: type, variables: Mapping[str, str]) -> Mapping[str, 
 
 
 class Refusals:
-    """Gives `InvalidEvent` errors their version 0.1 classes, but only in programs that use the 0.1 API.
+    """Converts `InvalidEvent` errors to the subclasses that release 0.1 raised, if the program uses the 0.1 API.
 
-    Other programs see exactly the current classes. ``except claim_check.InvalidText`` looks up the 0.1 name only after
-    the error has been raised. The lookup therefore also changes the class of errors that already exist.
+    Other programs see only the current classes. The first sign of the 0.1 API may be a clause such as ``except
+    claim_check.InvalidText``, which Python evaluates only after the error has been raised. So this object tracks
+    existing errors. When the program looks up a 0.1 error name, the object reassigns each error's ``__class__``, and
+    the clause can then match.
     """
 
     def __init__(self) -> None:
@@ -237,7 +239,10 @@ class Refusals:
         self._lock = threading.RLock()
 
     def add(self, error: Exception) -> None:
-        """Give a new `InvalidEvent` its 0.1 class, or track the error in case it needs that class later."""
+        """Convert a new `InvalidEvent` to the subclass that release 0.1 raised, if the program uses the 0.1 API.
+
+        Otherwise, remember the error, so that `use_former_classes` can convert it if the program uses that API later.
+        """
         with self._lock:
             if not (self.specific or selects_0_1()):
                 self._general.add(error)

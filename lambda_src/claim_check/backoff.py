@@ -65,13 +65,16 @@ def receive_count_for(
 
 
 def receives_for_retries(seconds: int, *, max_attempts: int, fifo: bool, crash_seconds: int | None = None) -> int:
-    """Return the maximum number of times that a message is received, up to its first attempt after ``retry_for``.
+    """Return how many times a failing message can be received while it's retried for the ``retry_for`` period.
+
+    The count includes the first attempt after that period ends.
 
     Args:
         seconds: The value of ``retry_for``.
-        max_attempts: How many attempts can run back to back, if the handler raises `RetryLater`.
-        fifo: Whether the queue is a FIFO queue. There, the message can wait behind nine other messages, each of which
-            keeps failing for ``seconds``.
+        max_attempts: The consumer's attempt limit. It's added to the count, because a handler that raises `RetryLater`
+            can use that many attempts with no delay between them.
+        fifo: Whether the queue is a FIFO queue. In a FIFO queue, the message can wait behind nine other messages, each
+            of which keeps failing for ``seconds``.
         crash_seconds: The shortest time until the message is redelivered after a crash, when no backoff delay could be
             set. By default, crashes aren't counted.
     """

@@ -1,12 +1,15 @@
-"""The `tx.resumable` loop of release 0.3, which commits its writes in parts and saves its position in the inbox row.
+"""Keeps the deprecated `tx.resumable` loop working for handlers that were written for release 0.3 or 0.4.
 
-A *step* is the writes that a handler makes before a loop, or for one item. A finished step is *kept* (held uncommitted)
-until the next commit, and is never split across commits. The saved position is the last step that wrote something, so a
-loop that collects several items and writes them together doesn't lose any items.
+A handler writes ``for item in tx.resumable(items)``. The loop commits the handler's writes in parts, and saves its
+position in the inbox row, so that a later attempt can skip the committed items.
 
-Until its first commit, a loop behaves as in 0.3: the loop's writes are committed together with the writes that follow
-the loop, so a small file is all or nothing. After the first commit, the loop also commits when it ends or fails, as in
-0.4.
+The writes for one item form a *step*. The writes that come before the loop also form a step. A finished step is *kept*,
+which means that it waits for the next commit. A step is never split across commits. The saved position is that of the
+last step that wrote something, so no items are lost if a handler collects several items and writes them together.
+
+If the loop ends before its first commit, its writes are committed together with the writes that follow the loop. A
+small file is therefore all or nothing, which matches release 0.3. Once the loop has made a commit, it also commits when
+it ends or fails, which matches release 0.4.
 """
 
 from __future__ import annotations
@@ -66,44 +69,59 @@ _BEGUN_AS_LOAD: Final = f"this load was started with tx.load(). Fix: finish it w
 
 
 class Steps(Protocol):
-    """Holds a loop's finished steps until they're committed. Each kind of database has its own implementation."""
+    """Holds the writes of a ``tx.resumable`` loop until they're committed.
+
+    The writes for one item form a *step*, and so do the writes that come before the loop. A finished step is *kept*
+    until the next commit. DynamoDB and PostgreSQL each have their own implementation.
+    """
 
     def begin_loop(self, *, repeated: bool) -> None:
-        """Handle the writes made before a loop. ``repeated`` means that an earlier attempt committed those writes.
+        """Check the writes that the handler made before a ``tx.resumable`` loop began.
+
+        ``repeated`` means that an earlier attempt committed those writes, so the DynamoDB implementation discards them.
+        The PostgreSQL implementation never allows writes before a loop.
 
         Raises:
             InvalidSetting: The writes can't be applied exactly once, or a commit isn't possible at this point.
         """
 
     def has_new_writes(self) -> bool:
-        """Return whether the handler has written since the last step was kept."""
+        """Return whether the handler has made any writes since the last call to `keep`."""
 
     def keep(self, item: int | None) -> bool:
-        """Hold the current step for a later commit. Return False if earlier steps must be committed first.
+        """Hold the handler's latest writes for a later commit. Return False if earlier writes must be committed first.
 
-        ``item`` is the number of the item that the step processed, or None if the step belongs to no item.
+        ``item`` is the number of the loop item that the handler just processed. It's None for writes that the handler
+        made outside the ``tx.resumable`` loop.
         """
 
     def is_full(self) -> bool:
-        """Return whether the kept steps should be committed before another step begins."""
+        """Return whether the ``tx.resumable`` loop should commit its pending writes before it starts another item."""
 
     def can_commit(self) -> bool:
-        """Return whether a commit would contain the kept steps and nothing else."""
+        """Return whether a commit now would contain only the writes that `keep` has set aside for it."""
 
     def drop_step(self) -> bool:
-        """Drop the current step after an error. Return False if the kept steps can't be committed without it."""
+        """Discard the writes for the loop item that just failed, so that the earlier items can still be committed.
+
+        Return False if the failed item's writes can't be separated from the writes for the earlier items.
+        """
 
     def needs_rest_of_transaction(self) -> bool:
-        """Return whether the kept steps may depend on the writes that follow the loop.
+        """Return whether a ``tx.resumable`` loop's pending writes may depend on writes that follow the loop.
 
-        Release 0.3 committed the steps and those writes in one transaction.
+        A deferred constraint in PostgreSQL is one example. Release 0.3 committed both sets of writes in one
+        transaction, so a handler may rely on that.
         """
 
     def before_reading(self, commit: Callable[[], None]) -> None:
-        """Register ``commit`` to be called before any read that wouldn't see the kept steps."""
+        """Register ``commit`` to be called before any read that would miss a ``tx.resumable`` loop's pending writes."""
 
     def join_handlers_commit(self) -> bool:
-        """Add the kept steps to the handler's final commit. Return False if they must be committed separately."""
+        """Add a ``tx.resumable`` loop's pending writes to the handler's final commit.
+
+        Return False if the loop's writes must be committed separately.
+        """
 
     def item_of_write(self, index: int) -> int:
         """Return the number of the item that made write ``index`` in the final commit.
@@ -112,15 +130,16 @@ class Steps(Protocol):
         """
 
     def kept(self) -> Any:
-        """Return the writes of the kept steps."""
+        """Return the uncommitted writes for the items that the ``tx.resumable`` loop has finished."""
 
     def forget(self) -> None:
-        """Record that the kept steps are committed."""
+        """Clear the ``tx.resumable`` loop's pending writes, because they've just been committed."""
 
     def refusal(self, index: int) -> tuple[ConsumeError, int | None]:
-        """Return the error for the rejected write ``index``, and the number of the item that made the write.
+        """Explain why the database rejected the write at position ``index`` in a commit.
 
-        The number is 0 if the write belongs to no item, and None if its item is unknown.
+        Return the error to raise, and the number of the loop item that the handler was processing when it made the
+        write. The number is 0 if the write was made outside the loop, and None if the item is unknown.
         """
 
 
@@ -169,7 +188,11 @@ class Resumable(Generic[_Item]):
 
 
 def _is_calling(frame: FrameType) -> bool:
-    """Return whether the iterator was requested by a call, such as to ``enumerate``, and not a ``for`` statement."""
+    """Return whether ``frame`` is executing a function call.
+
+    This distinguishes ``enumerate(tx.resumable(items))`` from a ``for`` statement that iterates over
+    ``tx.resumable(items)`` directly.
+    """
     return "CALL" in opname[frame.f_code.co_code[frame.f_lasti]]
 
 
@@ -193,9 +216,11 @@ class Loops:
 
     @cached_property
     def _mark(self) -> str:
-        """A marker that identifies the file being read, for later attempts to check.
+        """A hash that identifies the file being read, so that a later attempt can check that it has the same file.
 
-        The marker also shows that the file's rows were counted by the current rules of `rows()`.
+        Releases differ in whether `rows()` rejects numbers such as ``1E+08``, so they can count a file's rows
+        differently. Earlier releases didn't save this hash, so its presence also shows that the rows were counted the
+        current way.
         """
         return LOOP_MARK + sha256(self._progress.content_id().encode()).hexdigest()[:16]
 
@@ -296,9 +321,10 @@ class Loops:
         self._kept = self.reached
 
     def _commit_or_pause(self, now: float) -> None:
-        """Commit or pause if either is due.
+        """Commit the loop's pending writes if a commit is due, and pause the handler if it has to stop.
 
-        This runs only before an item, so a resumed handler always has at least one item left.
+        The ``tx.resumable`` loop calls this only when it's about to yield another item. A paused handler therefore
+        always has at least one item left when it resumes.
         """
         progress = self._progress
         must_end = progress.is_time_to_pause(self._slowest_seconds)

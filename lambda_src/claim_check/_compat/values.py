@@ -12,7 +12,7 @@ from claim_check.settings import PayloadAccess, SequencerPad
 
 
 class Environment(dict[str, str]):
-    """The argument of ``ForeignMessages.from_environment``."""
+    """Environment variables by name, which code for release 0.1 passes to ``ForeignMessages.from_environment``."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -62,7 +62,10 @@ class Times:
 
 @dataclass(frozen=True, kw_only=True)
 class Plan:
-    """The first argument of a 0.1 payload reconciliation."""
+    """The settings of a payload reconciliation in release 0.1, such as which bucket to check and how often.
+
+    Code for that release passes a `Plan` as the reconciliation's first argument.
+    """
 
     name: str
     bucket: str

@@ -62,7 +62,7 @@ _Values = Mapping[str, str]
 
 @dataclass(frozen=True)
 class _Translation:
-    """A current variable, and the 0.1 variables that its value is built from."""
+    """A rule that computes a current environment variable from the variables that release 0.1 used instead."""
 
     today: str
     former: tuple[str, ...]

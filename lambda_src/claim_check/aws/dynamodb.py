@@ -342,7 +342,10 @@ def transact(client: DynamoDBClient, writes: Sequence[TableWrite], *, token: str
 
 
 def _key_mismatch(error: ClientError | BotoCoreError, writes: Sequence[TableWrite]) -> str:
-    """If DynamoDB rejected a key, describe the primary key that each table involved needs. Otherwise, return ''."""
+    """Return a hint for an error message if a write's key doesn't match its table's primary key, or else ''.
+
+    The hint names each such table, and the primary key that the table would need for the write to succeed.
+    """
     if not isinstance(error, ClientError):
         return ""
     response: Any = error.response

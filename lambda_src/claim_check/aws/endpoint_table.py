@@ -59,7 +59,7 @@ class DynamoDbEndpoints:
         return True
 
     def erase(self, tenant_id: str, endpoint_id: str) -> None:
-        """Delete an endpoint, its histories, and its tombstone."""
+        """Delete a webhook endpoint, the history of each delivery to it, and any tombstone that `remove` left."""
         histories = _history_partition(tenant_id, endpoint_id)
         for item in self._items(histories):
             self._client.delete_item(TableName=self._table, Key=_key(histories, item[SORT_KEY]))

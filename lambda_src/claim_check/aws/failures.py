@@ -79,7 +79,10 @@ def status_of(error: ClientError) -> int:
 
 
 def kind_of(error: ClientError | BotoCoreError) -> Kind:
-    """Classify a failed call. ``refused`` covers any other error that retrying won't fix."""
+    """Classify a failed AWS call as, for example, ``missing``, ``conflict``, or ``transient``.
+
+    The result is ``refused`` if retrying won't fix the error and no more specific `Kind` applies.
+    """
     if isinstance(error, HTTPClientError | ConnectionError):
         return "transient"
     if not isinstance(error, ClientError):

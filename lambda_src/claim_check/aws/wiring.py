@@ -66,10 +66,10 @@ def _runtime(settings: s.TelemetrySettings, name: str) -> Runtime:
 
 
 def _client(clients: Clients, service: str, *, direct: bool, sends: bool = False, **options: Any) -> Any:
-    """Return the client for a service, which is a `DirectClient` if ``direct`` is set.
+    """Return a client for an AWS service: a `DirectClient` if ``direct`` is set, or else a regular client.
 
-    If ``clients`` isn't the shared instance, return a regular client anyway, because the caller may have added hooks to
-    its clients.
+    ``direct`` applies only if ``clients`` is the process-wide default that `shared` returns. A caller that passes its
+    own `Clients` may have added hooks to those clients, so that caller always gets a regular client.
     """
     if direct and clients is shared():
         # Direct calls rely on botocore's internals, which Lambda can update without a deployment.

@@ -185,9 +185,10 @@ class Consumer:
     ) -> None:
         """Shorten the visibility timeout to fit this invocation, so that messages return soon after a crash.
 
-        Only one SQS call is made, so a batch that's too large for one call keeps the queue's timeout. The invocation's
-        own thread makes the call while the groups run. The call therefore finishes before `_hide` sets the retry
-        delays, and before Lambda freezes the process.
+        Only one SQS call is made, so a batch that's too large for one call keeps the queue's timeout. The handlers run
+        in a thread pool, and ``running`` holds their futures. Meanwhile, the invocation's main thread makes the SQS
+        call and waits for it. The call therefore finishes before `_hide` sets the retry delays, and before Lambda
+        freezes the process.
         """
         seconds = math.ceil(max(0.0, remaining_seconds)) + LEASE_SLACK_SECONDS
         if len(deliveries) > SQS_MAX_BATCH_ENTRIES or self._visibility <= MUCH_LONGER * seconds:
@@ -305,7 +306,10 @@ class Consumer:
 
 
 def _all_end(running: Sequence[Future[_Group]], *, within: float) -> bool:
-    """Return whether all groups finish within ``within`` seconds, with no error and no message left to run alone."""
+    """Return whether every future finishes all of its messages within ``within`` seconds, without raising.
+
+    A future returns unfinished messages if one of them may crash the process, and so must be run later in isolation.
+    """
     done, late = wait(running, timeout=within)
     return not late and not any(future.exception() or future.result() for future in done)
 

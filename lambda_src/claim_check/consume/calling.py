@@ -1,4 +1,8 @@
-"""Calls a sync or async handler, and checks a message against the handler's routes and expected claim."""
+"""Calls a sync or async handler, and checks beforehand that the handler accepts the message.
+
+A `Router` must have a route for the message. If the handler is decorated with `expecting`, the message's claim must
+match the claim that the application recorded.
+"""
 
 from __future__ import annotations
 

@@ -1,6 +1,7 @@
-"""Tracks errors that a handler caught or never saw.
+"""Tracks errors from a transaction's reads and writes, in case the handler doesn't let them propagate.
 
-Most of these errors prevent the commit. The others are only logged.
+A handler may catch such an error, or the error may be raised in a thread whose result the handler never reads. Most of
+these errors prevent the commit. The others are only logged.
 """
 
 from __future__ import annotations
@@ -36,7 +37,11 @@ LEFT_OUT: Final = "the commit is incomplete"
 
 
 class Outages:
-    """Tracks a transaction's calls that failed because of an outage or denied access, until each call succeeds."""
+    """Tracks calls in a transaction that failed because of an outage or denied access.
+
+    A recorded failure prevents the commit, even if the handler caught the error. The failure is cleared if the handler
+    repeats the call successfully.
+    """
 
     def __init__(self) -> None:
         self._calls: dict[tuple[str, Hashable], str | None] = {}
@@ -60,11 +65,15 @@ class Outages:
         self._calls[call, subject] = str(error)
 
     def check(self) -> None:
-        """Raise if any call is still marked as failed, because the writes that depended on it are missing.
+        """Raise if a call in this transaction hit an outage or was denied, and wasn't repeated successfully.
+
+        The handler may have caught the original error. The transaction still must not commit, because the writes that
+        depended on the call are missing.
 
         Raises:
-            Unavailable: The first such call failed because of an outage.
-            CommitFailed: The first such call was denied. This counts as an attempt, as if the error hadn't been caught.
+            Unavailable: The first failed call hit an outage.
+            CommitFailed: The first failed call was denied. This uses up one of the message's attempts, just as if the
+                handler hadn't caught the error.
         """
         if not self._calls:
             return
@@ -87,7 +96,7 @@ class LeftOut:
 
     @contextmanager
     def watching(self, item: Hashable, *, is_write: bool) -> Iterator[None]:
-        """Record an item as left out if the ``with`` block raises `TransactionLimit` while reading or writing it."""
+        """Record that the transaction omits a read or write of ``item``, if the block raises `TransactionLimit`."""
         try:
             yield
         except TransactionLimit as error:
@@ -99,13 +108,16 @@ class LeftOut:
             raise
 
     def settle(self, item: Hashable) -> None:
-        """Stop counting an item as left out, because the handler has now written it."""
+        """Forget that ``item`` exceeded the transaction's limits, because the handler has now written it."""
         if self._errors.pop(item, None) is not None:
             del self._writes[item]
             self._reads.discard(item)
 
     def describe(self) -> str | None:
-        """Return a log message that contains no keys or values, or None if nothing was left out."""
+        """Return a log message that counts the reads and writes that didn't fit in the transaction.
+
+        The message contains no item keys or values. Return None if everything fit.
+        """
         if not self._errors:
             return None
         counts = {"write": self._writes.total(), "read": len(self._reads)}
@@ -117,16 +129,22 @@ class LeftOut:
 
 
 def outages_of(transaction: object) -> Outages:
-    """Return a transaction's `Outages`.
+    """Return the `Outages` object in which a transaction records failed calls that must prevent its commit.
 
-    For an application's own database connection, return a new `Outages` object, which is never checked.
+    An application's own database connection has no such object. In that case, return a throwaway object, so that the
+    recorded failures have no effect.
     """
     outages: Outages = getattr(transaction, "_outages", None) or Outages()
     return outages
 
 
 def check_commit(transaction: Any, *, has_loaded: bool = False) -> None:
-    """Raise if the handler swallowed an outage, or would commit other writes along with a duplicate outbox event."""
+    """Raise if a handler's transaction isn't safe to commit.
+
+    There are two such cases. In the first, a call failed because of an outage or denied access, and the handler
+    swallowed the error. In the second, the handler staged an event that was already in the outbox, didn't catch
+    `AlreadyStaged`, and also wrote data. That data could then be written twice.
+    """
     outages_of(transaction).check()
     event_type = min(getattr(transaction, "_uncaught_duplicates", ()), default=None)
     if event_type is not None and (has_loaded or transaction._has_writes()):  # noqa: SLF001 - private to hide it from handlers

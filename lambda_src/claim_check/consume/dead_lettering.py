@@ -75,9 +75,14 @@ def attribute_choices(
     ``added``, which holds ``content`` as JSON. If the message already has ten attributes, one of them moves into that
     JSON: the last in alphabetical order, among those that aren't needed for decoding.
 
-    The sender doesn't know its queue's size limit, so it tries the choices in turn: with all of ``content``, without
-    the decoder's result, with only the IDs, and without ``added``. Choices that exceed ``max_bytes`` are left out, but
-    the smallest choice is always included.
+    The sender doesn't know its queue's size limit, so it tries the choices in turn:
+
+    1. ``added`` holds all of ``content``.
+    2. ``added`` omits the result of the consumer's custom message decoder, if ``content`` has such a result.
+    3. ``added`` holds only the earlier SQS message IDs, the redrive markers, and the names of removed attributes.
+    4. ``added`` is left out.
+
+    Choices that exceed ``max_bytes`` are skipped, but the smallest choice is always included.
     """
     replaced = {added, *reason_attributes(delivery.attributes)}
     kept = {name: value for name, value in delivery.attributes.items() if name not in replaced}
@@ -104,7 +109,10 @@ def attribute_choices(
 def _dead_letter_copies(
     delivery: Delivery, *, code: str, attempts: int, now: float, fifo: bool, decoded: Mapping[str, Any] | None = None
 ) -> list[OutgoingMessage]:
-    """Return copies of a message to try in turn, each with less detail about the reason.
+    """Build copies of a message for the dead-letter queue, from the largest to the smallest.
+
+    Each copy says less about why the message was dead-lettered. If SQS rejects one copy as too large, the sender tries
+    the next.
 
     The body, attributes, trace header, and group come from the original. If the reason doesn't fit at all, it's
     recorded only in the log and the inbox row.
@@ -135,7 +143,7 @@ def _dead_letter_copies(
 
 
 class DeadLetterSender:
-    """Sends copies to one dead-letter queue."""
+    """Sends copies of failed messages to one dead-letter queue, with the failure reason in a message attribute."""
 
     def __init__(self, queue: MessageQueue, dlq_url: str) -> None:
         self._queue = queue
@@ -144,7 +152,9 @@ class DeadLetterSender:
     def send(
         self, delivery: Delivery, *, code: str, attempts: int, now: float, decoded: Mapping[str, Any] | None = None
     ) -> None:
-        """Send the copy, including the decoder's result if it fits. When this returns, SQS has accepted the copy.
+        """Send a copy of a failed message to the dead-letter queue. When this returns, SQS has accepted the copy.
+
+        ``decoded`` is the result of the consumer's custom message decoder. The copy includes that result if it fits.
 
         Raises:
             Unavailable: SQS may or may not have accepted the copy. The next delivery finishes the dead-lettering.

@@ -36,7 +36,8 @@ class DuplicateEvents:
 
     Attributes:
         transaction: The transaction most recently passed to the handler, or to a load's ``apply`` function.
-        has_loaded_nothing: Whether the handler's loads have committed items without making a single write.
+        has_loaded_nothing: Whether the handler's ``tx.load`` calls have saved progress, although ``apply`` hasn't
+            written anything for any of the items so far.
     """
 
     def __init__(self, telemetry: Telemetry, log_fields: Mapping[str, str | float | None]) -> None:
@@ -57,9 +58,11 @@ class DuplicateEvents:
 
     @staticmethod
     def place_of(event_type: str) -> Hashable:
-        """Identify the call site by its event type and the application's stack frames.
+        """Identify the code that is staging an event, by the event type and the application's stack frames.
 
-        Tracking individual events instead would cost an extra call of the handler for each duplicate.
+        After an uncaught `AlreadyStaged`, the handler is called again, and duplicates from the same call site are
+        skipped. If duplicates were tracked by event instead, a loop that stages 100 duplicates would need 100 extra
+        handler calls.
         """
         frames = traceback.walk_stack(inspect.currentframe())
         lines = [
@@ -74,10 +77,10 @@ class DuplicateEvents:
         return bool(self._uncaught) and self.place_of(event_type) in self._uncaught
 
     def calls_again(self, error: Exception) -> bool:
-        """Record the duplicate events in ``error``, and return whether to call the handler again.
+        """Record the call sites that staged the duplicate events in ``error``, and return whether to rerun the handler.
 
-        On the next call, ``stage`` doesn't raise at the recorded call sites. So another call helps only if a duplicate
-        comes from a new call site.
+        When the handler runs again, ``outbox.stage`` skips duplicates from the recorded call sites instead of raising
+        `AlreadyStaged`. So running the handler again helps only if ``error`` added a new call site.
         """
         duplicates = _duplicates_in(error)
         new = {duplicate.place: duplicate for duplicate in duplicates if duplicate.place not in self._uncaught}

@@ -110,8 +110,10 @@ def is_final(error: Exception, *, attempts: int, max_attempts: int, retry_time: 
     """Whether to dead-letter a message instead of retrying it.
 
     ``attempts`` includes the attempt that just failed. If ``retry_for`` is set, a message that has used up its attempts
-    is still retried until that period ends. The exception is an error from the handler that has its own
-    ``attempt_limit``.
+    is still retried until that period ends.
+
+    Some error classes define their own ``attempt_limit``. Such an error is final at that limit, even during the
+    ``retry_for`` period, unless the error is `AccessDenied`.
     """
     if is_permanent(error):
         return True

@@ -1,4 +1,4 @@
-"""Implements `claim_check.Message.logger`."""
+"""Builds `claim_check.Message.logger`, which adds fields that identify the message to a handler's log lines."""
 
 from __future__ import annotations
 

@@ -39,9 +39,10 @@ _LIBRARIES: Final = frozenset({"django", "sqlalchemy", "contextlib", ""})
 
 
 class _Handling:
-    """The state of the message that is being handled.
+    """Tracks whether to warn about ORM writes that a handler makes outside its transaction, for one message.
 
-    Once an SQL statement uses the message's effect token, the handler is assumed to be idempotent.
+    ``effect_token`` is `Message.effect_token`, an idempotency key that is the same on every delivery of the event. Once
+    an SQL statement has the token in its parameters, the handler is assumed to be idempotent, and the warnings stop.
     """
 
     def __init__(self, effect_token: str) -> None:

@@ -42,7 +42,7 @@ Each transition is a method of `Inbox`::
     DEAD_LETTERING                     FAILED           reopen                 The consumer no longer has a DLQ
     DEAD_LETTERED, DEAD_LETTERING      IN_PROGRESS      gate                   The message was redriven
     COMPLETED                          COMPLETED        gate                   A newer duplicate renews the row
-    any state, without a lease         FAILED           replace_payload        A dropped file is uploaded again
+    any state, without a lease         FAILED           replace_payload        The same S3 file is uploaded again
 
 Operators can also change a row, through the CLI::
 
@@ -52,8 +52,9 @@ Operators can also change a row, through the CLI::
     not COMPLETED                      DEAD_LETTERED    mark_deleted           claim-check dlq delete
     any state                          COMPLETED        erase                  claim-check erase
 
-A message that can't use its event's row is dead-lettered through a row of its own, by
-`Inbox.start_dead_lettering_unclaimed`.
+Some rejected messages must not change an event's row. For example, an undecodable message names no event, and a
+conflicting message reuses the key of a different event. `Inbox.start_dead_lettering_unclaimed` tracks such a message in
+a separate row, keyed by the SQS message ID.
 
 Read on in this order:
 

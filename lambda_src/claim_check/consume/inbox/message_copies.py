@@ -50,7 +50,10 @@ class MessageCopy:
 
 
 def encode_copy(envelope: Envelope | None, delivery: Delivery) -> str:
-    """Encode a copy for `InboxRow.message`, or return `TOO_LARGE`."""
+    """Serialize and compress a whole SQS message, for storage in `InboxRow.message`.
+
+    Return `TOO_LARGE` instead if the compressed message exceeds `COPY_BYTES`.
+    """
     document = {name: getattr(delivery, name) for name in _FIELDS}
     document["attributes"] = {name: _attribute(attribute) for name, attribute in delivery.attributes.items()}
     if envelope is not None and envelope.payload.verified and not _is_body_of(envelope, delivery):

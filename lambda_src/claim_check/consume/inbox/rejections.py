@@ -1,8 +1,9 @@
 """Records a rejected message that blocks its FIFO group, so that an operator can see, export, and skip it.
 
-The record is keyed by the SQS message ID, because the event either has no inbox row, or has a row that belongs to
-another message. The record stays ``FAILED`` until an operator skips or erases it, or the consumer withdraws it to try
-the message again. Each of these actions is one conditional write, so only one of them can succeed.
+The record is keyed by the SQS message ID, because the event's inbox row can't be used. Either no such row exists, or a
+different message with the same idempotency key already owns the row. The record stays ``FAILED`` until one of three
+things happens: an operator skips it, an operator erases it, or the consumer cancels it in order to try the message
+again. Each action is one conditional write, so only one can succeed.
 
 See docs/internals/protocol.md#before-the-gate.
 """
@@ -70,7 +71,10 @@ class Rejections:
     def _failed_row(
         self, delivery: Delivery, envelope: Envelope | None, error: PermanentError, *, by_decoder: bool
     ) -> InboxRow:
-        """Build the record. It omits the payload's location, because the claim may point to another tenant's object."""
+        """Build the ``FAILED`` inbox row that records a rejected message.
+
+        The row omits the payload's location, because the claim may point to another tenant's object.
+        """
         row = replace(
             self._row(delivery),
             attempts=delivery.receive_count,

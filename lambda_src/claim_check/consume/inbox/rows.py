@@ -88,8 +88,8 @@ class InboxRow:
         - In a marker, the fingerprint of the replaced payload, or `REPLACING` for a link.
 
     ``owner``
-        - Normally, the random token that the gate stored. Starting to dead-letter, `Inbox.rerun`, `Inbox.skip`, and
-          `Inbox.erase` each store a new one.
+        - Normally, the random token that the gate stored. A new token is stored when dead-lettering starts, and by
+          `Inbox.rerun`, `Inbox.skip`, and `Inbox.erase`.
         - After a load has committed a batch, the gate's token followed by ``/loops/items``.
         - While the row waits for a replacement message, `REPLACING` followed by a token.
         - In a marker, `REPLACING` alone. In a rejection that blocks its group, ``rejected``.
@@ -103,7 +103,7 @@ class InboxRow:
         - Normally, the error code of the last failure, with its text in ``last_message``. A commit clears both.
         - A status that isn't an error: `PAUSED`, `RERUN`, `SKIPPED`, `ERASED`, `DELETED`, or `WITHDRAWN`. A handler's
           error can have the same name, so check ``state`` as well.
-        - In a marker, always `ERASED`, because it holds no data of an event.
+        - In a marker, always `ERASED`, because a marker contains no event data.
 
     ``message``
         - In a row that the handler completed, the short form of the message that a rerun needs. See `kept_messages`.
@@ -144,7 +144,10 @@ class InboxRow:
 
     @property
     def event_fingerprint(self) -> str:
-        """The event's `Envelope.fingerprint`, without a load's position."""
+        """The event's `Envelope.fingerprint`.
+
+        A resumable load appends its progress to the row's ``fingerprint`` field. This property strips that suffix.
+        """
         return self.fingerprint.partition(POSITION_MARK)[0].partition(DIGEST_MARK)[0]
 
     @property
@@ -157,7 +160,10 @@ class InboxRow:
         return Position(int(loops), int(items), before.partition(DIGEST_MARK)[2])
 
     def fingerprint_at(self, position: Position) -> str:
-        """Return the ``fingerprint`` to store when a load reaches ``position``."""
+        """Return the event's fingerprint with a resumable load's ``position`` appended.
+
+        A load saves its progress by storing this value in the row's ``fingerprint`` field.
+        """
         digest = f"{DIGEST_MARK}{position.digest}" if position.digest else ""
         return f"{self.event_fingerprint}{digest}{POSITION_MARK}{position.loops}/{position.items}"
 
@@ -189,7 +195,11 @@ def was_skipped(row: InboxRow) -> bool:
 
 
 def is_erased(row: InboxRow) -> bool:
-    """Whether a row's data was erased. The state matters, because a handler's error can have the same code."""
+    """Whether an operator has erased a row's data.
+
+    Checking ``last_code`` isn't enough, because a handler's error code could also equal `ERASED`. So the row must also
+    be ``COMPLETED``.
+    """
     return row.state == "COMPLETED" and row.last_code == ERASED
 
 
@@ -228,9 +238,10 @@ def awaits_replacement(row: InboxRow) -> bool:
 
 
 def is_replaced_record(row: InboxRow) -> bool:
-    """Whether a row is a marker, which records a replaced payload or links to another event.
+    """Whether a row is a bookkeeping marker instead of an event's own row.
 
-    See `replaced_key` and `linked_id`.
+    One kind of marker records that an event's payload was replaced (see `replaced_key`). The other kind points from an
+    uploaded file's event to the event of an earlier upload of that file (see `linked_id`).
     """
     return row.state == "COMPLETED" and row.owner == REPLACING
 

@@ -38,8 +38,9 @@ class Guard:
     """The values that the stored row must still have for a write to succeed. A field that is None matches any value.
 
     Every write after the gate uses a guard. Comparing ``owner`` stops a consumer that has lost its lease, because the
-    next lease has a different token. The token alone isn't enough, since a delayed gate request can restore an earlier
-    token. So the guard also compares ``fingerprint``, which includes the position of a load.
+    next lease has a different token. The token alone isn't enough, because a delayed gate request can put an earlier
+    token back in the row. So the guard also compares ``fingerprint``, which changes whenever a resumable load commits a
+    batch. Once the load has advanced, the earlier owner's writes fail even if its token is back.
     """
 
     owner: str
@@ -67,7 +68,10 @@ class HandlerTransaction(Protocol):
     """The ``tx`` that a handler receives. Each store adds its own methods for reading and writing."""
 
     def load(self, items: Iterable[Any], apply: Callable[[list[Any], Any], object], size: int | None = None) -> int:
-        """See `claim_check.consume.handler_transaction.BaseTransaction`."""
+        """Write ``items`` in batches by calling ``apply(batch, tx)``, committing each item exactly once.
+
+        See `claim_check.consume.handler_transaction.BaseTransaction` for details.
+        """
 
     def end(self) -> Any:
         """Return the writes to commit. Any later write raises an error, since it would be lost."""
@@ -141,10 +145,13 @@ class InboxReader(Protocol):
         """Return the rows with these keys, leaving out any that don't exist. There's no limit on the number of keys."""
 
     def open_rows(self, consumer: str, *, state: InboxState | None = None) -> Iterator[InboxRow]:
-        """Yield a consumer's rows that aren't completed. Within each shard, the least recently changed come first.
+        """Yield a consumer's rows that aren't completed.
 
-        Under steady load, a process doesn't index the row of a first attempt. Such a row is missing from the results
-        until the attempt fails or its lease is extended.
+        In DynamoDB, the rows come from a sharded secondary index. Within each shard, the least recently changed rows
+        come first.
+
+        A consumer process that has been continuously busy stops adding rows to that index on their first attempt. Such
+        a row is missing from the results until the attempt fails or its lease is extended.
         """
 
     def completed_rows(self, consumer: str, *, after: float, before: float) -> Iterator[InboxRow]:

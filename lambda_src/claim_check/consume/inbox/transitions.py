@@ -4,9 +4,10 @@ Start with `Inbox.gate` and `Inbox.complete`. Every write under a lease requires
 owner token, so a consumer that has been taken over can't change it. The condition also covers the position of a load,
 so a delayed write can't move the position back.
 
-A row in ``DEAD_LETTERING`` has a lease too. A consumer can stop before it sends the copy to the DLQ, and SQS may later
-move the original there itself. When that message is redriven, it has a new SQS message ID, so it can take over the row
-only because the lease has expired. At worst, the DLQ ends up with two copies.
+A row in ``DEAD_LETTERING`` has a lease too, so that the row can't stay stuck in that state. Suppose that a consumer
+stops before it sends the message's copy to the DLQ, and SQS later moves the original there itself. When the message is
+redriven, it has a new SQS message ID, so it looks like a different message. The lease has expired by then, which lets
+the redriven message take over the row. At worst, the DLQ ends up with two copies.
 
 See docs/internals/protocol.md#consuming-a-message.
 """
@@ -152,7 +153,10 @@ class NotTaken:
 
 
 class Inbox:
-    """One consumer's inbox. The protocol's methods come first, followed by the repairs that operators make.
+    """One consumer's inbox, with a method for each state change of an event's row.
+
+    The consumer calls methods such as `gate` and `complete` to process messages. Operators use methods such as `rerun`
+    and `skip`, through the CLI, to make repairs.
 
     Methods that reach the database raise `Unavailable` if it doesn't respond, and are then safe to repeat. Those that
     need a lease raise `LostLease`, having written nothing, if someone else has taken over the row.
@@ -230,7 +234,10 @@ class Inbox:
     def transaction(
         self, deadline: Deadline, end_reading: Callable[[], None]
     ) -> AbstractContextManager[HandlerTransaction]:
-        """See `InboxTable.transaction`."""
+        """Open a transaction for a handler's writes. Uncommitted writes are discarded when the ``with`` block ends.
+
+        See `InboxTable.transaction` for the arguments.
+        """
         return self._table.transaction(deadline, end_reading)
 
     def complete(
@@ -385,10 +392,11 @@ class Inbox:
     def start_dead_lettering_unclaimed(
         self, delivery: Delivery, *, code: str, message: str, lease_seconds: float
     ) -> InboxRow | None:
-        """Start dead-lettering a message that can't use its event's row, and return the row that tracks the message.
+        """Start dead-lettering a rejected message without changing any event's row.
 
-        That row is keyed by the SQS message ID. Return None if the message was already dead-lettered, skipped, or
-        erased.
+        For example, the message may be undecodable, or may reuse the idempotency key of a different event. The
+        dead-lettering is tracked in a separate row, keyed by the SQS message ID. Return that row, or None if the
+        message was already dead-lettered, skipped, or erased.
         """
         now = self._runtime.now()
         dead_lettering = self._changed(
@@ -418,10 +426,11 @@ class Inbox:
         return dead_lettering
 
     def _under_former_key(self, row: InboxRow) -> InboxRow:
-        """Return the row with the key that version 0.1 used, if that version began to dead-letter the message.
+        """Return a copy of ``row`` with its key changed to the format of release 0.1, if the table has a row there.
 
-        Otherwise, return the row unchanged. Like `look`, this checks for the old row by making a write that is always
-        rejected: no stored row has the new owner token.
+        Such a row means that release 0.1 began to dead-letter the message. If there's none, return ``row`` unchanged.
+        Like `look`, this checks for the old row by making a write that is always rejected, because no stored row has
+        the new owner token.
         """
         former = dataclasses.replace(row, key=tables.former_dead_letter_key(row.sqs_message_id))
         refused = self._table.replace(former, guard=_guard(row, row.state))
@@ -433,16 +442,20 @@ class Inbox:
         self._replace(dead_lettered, _guard(row, "DEAD_LETTERING"))
 
     def reopen(self, row: InboxRow) -> None:
-        """Cancel an unfinished dead-lettering after the DLQ was removed, so that the gate can take the row again."""
+        """Change a row from ``DEAD_LETTERING`` back to ``FAILED``, so that its message can be processed again.
+
+        This is needed if the consumer's DLQ was removed while the message was being dead-lettered.
+        """
         failed = self._changed(row, state="FAILED", lease_until=0.0)
         self._replace(failed, _guard(row, "DEAD_LETTERING", with_lease=True))
 
     # --- Repairs that operators make through the CLI ----------------------------------------------------------------
 
     def rerun(self, row: InboxRow) -> None:
-        """Reopen a row that `can_be_rerun`, so that the event is processed again when its message arrives.
+        """Reopen a completed row, so that the event is processed again when its message arrives.
 
-        A skipped load resumes from its position.
+        The row must satisfy `can_be_rerun`. If an operator skipped the event partway through a resumable load, the load
+        continues after its last committed item.
         """
         reopened = self._changed(
             row,
@@ -487,10 +500,12 @@ class Inbox:
     def replace_payload(
         self, row: InboxRow, envelope: Envelope, *, exists: bool, state: InboxState = "DEAD_LETTERED"
     ) -> InboxRow:
-        """Point a row at a different payload of the same event, keeping the position and digest of a load.
+        """Update an event's row to refer to a new payload, which ``envelope`` describes.
 
-        Besides the CLI, the consumer calls this when a file is uploaded to a drop location again. The consumer already
-        has the new message, so it passes ``state="FAILED"``.
+        If a resumable load was under way, the row keeps the load's position and the digest of the committed items.
+
+        The CLI calls this for ``dlq replace``. The consumer also calls it when a file is uploaded again to a watched S3
+        prefix. The consumer already has the new message, so it passes ``state="FAILED"``.
         """
         replaced = self._changed(
             with_claim_of(row, envelope),
@@ -509,10 +524,11 @@ class Inbox:
     def mark_deleted(self, row: InboxRow, *, note: str) -> None:
         """Record that an operator deleted a dead-lettered message. If the row has changed since, nothing is written.
 
-        The row isn't completed, so the event is processed if it's published again. It expires in a day, with two
-        exceptions that keep their ``ttl``. A partial load needs its position, or the committed items would be applied
-        again. A dropped file needs its row, or ``catch-up`` would conclude that it was never received. The row's
-        copy of the message is removed right away.
+        The row isn't completed, so the event is processed if it's published again. The row's copy of the message is
+        removed right away. The row normally expires in a day, but two kinds of row keep their existing ``ttl``. The row
+        of a partly committed load is kept because, without the saved position, the committed items would be applied
+        again. The row of a file that was uploaded to a watched S3 prefix is kept because ``catch-up`` would otherwise
+        conclude that the file was never received.
         """
         now = self._runtime.now()
         expires = row.ttl if row.position.loops or is_of_file(row) else int(now) + DAY_SECONDS
@@ -554,17 +570,18 @@ class Inbox:
     def look(self, key: str) -> InboxRow | None:
         """Return the row with this key, if there is one.
 
-        A consumer may have no permission to read rows. Instead, this makes a write whose condition can't hold, because
-        a rejected write returns the stored row.
+        A consumer may not have permission to read rows, so this method doesn't use a read. It makes a write whose
+        condition always fails, and the database returns the stored row with the rejection.
         """
         nothing = InboxRow(key=key, state="COMPLETED", consumer=self._consumer, sqs_message_id="")
         refused = self._table.replace(nothing, guard=Guard(owner="nobody", state="FAILED"))
         return None if refused is None else refused.row
 
     def keep_forever(self, row: InboxRow, *, fingerprint: str) -> None:
-        """Stop a row from expiring, and set its fingerprint to the one that its event has with ``once_per``.
+        """Stop a row from expiring, and store ``fingerprint`` as its event's fingerprint.
 
-        The row must not be leased.
+        This converts the row of a file that was uploaded before the ``once_per`` option was set. That option detects
+        repeated uploads by comparing fingerprints, so it needs the row permanently. The row must not be leased.
         """
         position = row.fingerprint.removeprefix(row.event_fingerprint)
         kept = dataclasses.replace(row, ttl=NEVER, fingerprint=fingerprint + position)
@@ -605,10 +622,10 @@ class Inbox:
         return dataclasses.replace(lease, row=row, copy=copy)
 
     def _was_replaced(self, row: InboxRow, fingerprint: str) -> bool:
-        """Whether a message can be deleted because its payload was replaced and the event is completed.
+        """Whether a message is obsolete, because its payload was replaced and its event is now completed.
 
-        Until the event is completed, the old message may be the only one it has: the replacement may never have been
-        sent, or may have been deleted.
+        An obsolete message can be deleted. Before the event is completed, deleting the old message could lose the
+        event, because the replacement message may never have been sent, or may have been deleted.
         """
         return row.state == "COMPLETED" and self.look(replaced_key(row.key, fingerprint)) is not None
 
@@ -628,7 +645,10 @@ class Inbox:
             raise Unavailable("the inbox row changed while the gate was checking it")
 
     def _with_first_message(self, row: InboxRow, envelope: Envelope, delivery: Delivery) -> InboxRow:
-        """Add a duplicate's message to a completed row that has no stored message."""
+        """Return a completed row with the message in ``delivery`` stored in it, so that the event can be rerun later.
+
+        This is used when a duplicate of a completed event arrives, and the event's row has no stored message yet.
+        """
         changed = dataclasses.replace(
             with_claim_of(row, envelope), group_id=delivery.group_id, correlation_id=envelope.correlation_id
         )
