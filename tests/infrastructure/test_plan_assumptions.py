@@ -17,7 +17,7 @@ def test_the_assumed_alarm_cost_matches_a_default_pipeline() -> None:
     assert alarms == pytest.approx(assumed.ALARM_METRICS * assumed.AWS["usd"]["CloudWatch alarm metric month"])
 
 
-def test_the_assumed_short_retention_matches_what_the_construct_computes() -> None:
+def test_plan_command_assumes_the_payload_retention_that_a_short_lived_pipeline_gets() -> None:
     stack = make_stack()
     pipeline = ClaimCheckPipeline(
         stack,

@@ -82,7 +82,7 @@ def test_the_migration_causes_no_warnings_or_cdk_nag_findings(stack):
     assert [finding for finding in findings(stack) if "Migration" in finding[1] or "Trigger" in finding[1]] == []
 
 
-def test_an_owner_store_for_a_different_database_is_rejected():
+def test_migration_rejects_owner_and_store_arguments_that_name_different_databases():
     stack = make_stack()
     secret = secretsmanager.Secret(stack, "Secret")
     store = PostgresStore(secret, database_name="shop")

@@ -186,7 +186,7 @@ def test_the_url_of_an_rds_instance_uses_its_endpoint_address_and_port() -> None
     assert [one["Fn::GetAtt"][1] for one in parts if "Fn::GetAtt" in one] == ["Endpoint.Address", "Endpoint.Port"]
 
 
-def test_the_database_secret_in_the_context_replaces_the_apps_database() -> None:
+def test_every_store_connects_with_the_database_secret_named_in_the_cdk_context() -> None:
     stack = make_stack(app=App(context={DATABASE_CONTEXT: "local"}))
     cluster = dsql.CfnCluster(stack, "Cluster")
     secret = secretsmanager.Secret.from_secret_name_v2(stack, "Secret", "shop")
@@ -418,7 +418,7 @@ def test_the_asset_includes_psycopg_built_for_lambda(shop: Shop) -> None:
     assert all("cpython-314-aarch64" in one for one in libraries)
 
 
-def test_sharing_only_the_store_of_an_inbox_with_a_longer_ttl_causes_a_warning() -> None:
+def test_pipeline_warns_if_another_inbox_in_the_same_database_has_a_longer_ttl() -> None:
     stack = make_stack()
     store = PostgresStore(dsql.CfnCluster(stack, "Dsql"), user="app")
     ClaimCheckPipeline(stack, "Earlier", store=store, alarms=False)

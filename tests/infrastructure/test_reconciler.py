@@ -142,7 +142,7 @@ def test_the_role_can_read_but_not_write_outbox_rows() -> None:
     assert [one for one in findings(stack) if one[1].startswith(made.node.path)] == []
 
 
-def test_keep_completed_grants_deletion_and_lists_each_receivers_payloads(sample: Sample) -> None:
+def test_keep_completed_grants_s3_delete_and_passes_key_patterns_for_each_consumer(sample: Sample) -> None:
     stack = make_stack()
     payloads = PayloadBucket(stack, "Payloads")
     all_types, one_type = (
@@ -192,7 +192,7 @@ def test_keep_completed_fails_synthesis_if_an_unlisted_construct_uses_the_bucket
     [(True, 0, ["Forgotten/Queue"]), (False, 1, []), (True, 1, ["Forgotten/Queue"]), (False, 2, ["Bare0", "Bare1"])],
     ids=["a pipeline", "its own queue", "its own queue and a pipeline", "more queues than such consumers"],
 )
-def test_an_external_consumer_accounts_for_only_one_unlisted_queue(
+def test_validation_fails_if_a_queue_uses_the_bucket_but_matches_no_reconciler_consumer(
     *, forgotten: bool, bare_queues: int, refused: list[str]
 ) -> None:
     stack = make_stack()

@@ -82,7 +82,7 @@ def test_the_asset_hash_is_unaffected_by_newer_releases_and_the_project_location
     assert bundle(requirements_lock=file) == first
 
 
-def test_a_change_in_an_included_file_changes_only_that_package(tmp_path, wheelhouse) -> None:
+def test_raising_a_version_in_an_included_requirements_file_upgrades_no_other_package(tmp_path, wheelhouse) -> None:
     project = write_files(tmp_path / "project", {"requirements.txt": "-r base.txt", "base.txt": "imaging"})
     installed(project / "requirements.txt")
     make_wheel(wheelhouse, "codec", version="2.0")
@@ -218,7 +218,9 @@ def test_a_locked_wheel_is_installed_once_it_is_listed_in_uv_sources(tmp_path) -
 
 
 @pytest.mark.parametrize("reason", ["not needed", "same file", "other platform"])
-def test_a_locked_source_is_accepted_if_no_index_package_replaces_it(tmp_path, wheelhouse, reason) -> None:
+def test_lock_file_may_name_a_local_wheel_if_it_is_unused_or_the_index_is_equivalent(
+    tmp_path, wheelhouse, reason
+) -> None:
     name, source = SOURCES[0]
     digest = hashlib.sha256(next(wheelhouse.glob("codec-*")).read_bytes()).hexdigest()
     entries = {
@@ -294,7 +296,7 @@ def test_the_users_version_of_a_shared_dependency_replaces_the_librarys(tmp_path
     assert [info.name for info in asset.glob("*.dist-info")] == ["aws_lambda_powertools-3.9.dist-info"]
 
 
-def test_the_librarys_version_is_kept_unless_the_user_requires_another_for_lambda(tmp_path, powertools) -> None:
+def test_bundled_powertools_version_is_kept_if_unpinned_or_pinned_only_for_windows(tmp_path, powertools) -> None:
     ours = {"aws-lambda-powertools": "3.30"}
     assert installed(project_with(tmp_path / "any", "requirements.txt", "aws-lambda-powertools")) == ours
     on_windows = powertools["3.9"].replace(" --hash", " ; sys_platform == 'win32' --hash")

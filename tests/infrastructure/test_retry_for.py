@@ -220,7 +220,7 @@ def test_the_retries_example_sets_retry_for(tmp_path: Path) -> None:
     assert '"CLAIM_CHECK_RETRY_FOR_SECONDS": "900"' in json.dumps(template)
 
 
-def test_a_worker_receives_the_setting() -> None:
+def test_retry_for_is_included_in_the_environment_variables_for_a_worker() -> None:
     made = ClaimCheckPipeline(new_stack(), "Worker", retry_for=Duration.minutes(10))
     assert made.consumer_environment()["CLAIM_CHECK_RETRY_FOR_SECONDS"] == "600"
 

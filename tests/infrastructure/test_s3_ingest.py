@@ -362,7 +362,7 @@ def test_a_shared_ledger_keeps_tombstones_for_the_longest_retention_plan() -> No
     assert int(variables(template, "OneIngester")["CLAIM_CHECK_INGEST_TOMBSTONE_SECONDS"]) == life
 
 
-def test_a_tombstone_retention_below_the_plan_fails_synthesis() -> None:
+def test_tombstone_retention_below_the_required_minimum_fails_synthesis() -> None:
     stack = make_stack()
     ingest(stack, ledger=LedgerTable(stack, "Ledger", tombstone_retention=cdk.Duration.days(10)))
     with pytest.raises(RuntimeError, match=r"tombstone_retention = 10 d: must be at least 39 d"):

@@ -126,7 +126,7 @@ def test_passing_a_wrapper_or_its_resource_gives_the_same_retention_and_grants(s
     assert "dynamodb:DeleteItem" not in dict(expected["WorkerB"])
 
 
-def test_a_wrappers_longer_retention_applies_when_only_its_resource_is_passed():
+def test_pipeline_given_a_raw_bucket_and_table_keeps_the_retention_their_constructs_set():
     stack = unbundled_stack()
     payloads = PayloadBucket(stack, "Payloads", expiration=days(365))
     inbox = InboxTable(stack, "Inbox", time_to_live=days(400))
@@ -134,7 +134,7 @@ def test_a_wrappers_longer_retention_applies_when_only_its_resource_is_passed():
     assert (payload_days(Template.from_stack(stack), payloads), row_days(pipeline)) == (365, 400)
 
 
-def test_an_archive_on_a_second_wrapper_of_the_queue_extends_retention():
+def test_dlq_archive_added_through_a_second_queue_construct_extends_payload_and_row_retention():
     stack = unbundled_stack()
     pipeline = make_pipeline(stack)
     add_archive(stack, MessageQueue(stack, "Wrapped", queue=pipeline.queue.queue))
@@ -179,7 +179,7 @@ def test_the_error_for_a_short_lifecycle_rule_includes_the_subscriptions_deliver
         Template.from_stack(stack)
 
 
-def test_a_fixed_expiration_that_a_subscription_outlasts_is_only_a_warning():
+def test_extended_client_bucket_that_expires_too_soon_for_an_sns_subscriber_causes_a_warning():
     stack = unbundled_stack()
     subscribe_foreign(stack, ExtendedClientBucket(stack, "Extended", expiration=days(60)))
     (warning,) = warnings_of(stack, "shared-retention")
@@ -187,7 +187,7 @@ def test_a_fixed_expiration_that_a_subscription_outlasts_is_only_a_warning():
 
 
 @pytest.mark.parametrize("kept", [39, 112])
-def test_a_lifecycle_rule_that_a_subscription_outlasts_is_only_a_warning(kept):
+def test_lifecycle_rule_that_expires_payloads_too_soon_for_an_sns_subscriber_causes_a_warning(kept):
     stack = unbundled_stack()
     subscribe_foreign(stack, s3.Bucket(stack, "Theirs", lifecycle_rules=[s3.LifecycleRule(expiration=days(kept))]))
     (warning,) = warnings_of(stack, "payload-retention")
@@ -230,7 +230,7 @@ def pipelines_on_an_imported_bucket(stack):
     return pipelines
 
 
-def test_keep_completed_fails_if_a_subscriber_of_an_imported_bucket_is_left_out():
+def test_keep_completed_fails_synthesis_if_the_reconciler_omits_a_subscriber_of_the_same_topic():
     stack = unbundled_stack()
     topic = sns.Topic(stack, "Topic")
     for pipeline in pipelines_on_an_imported_bucket(stack):
@@ -239,7 +239,7 @@ def test_keep_completed_fails_if_a_subscriber_of_an_imported_bucket_is_left_out(
         Template.from_stack(stack)
 
 
-def test_keep_completed_only_warns_about_an_unlisted_pipeline_that_shares_no_topic():
+def test_keep_completed_warns_if_the_reconciler_omits_a_pipeline_that_shares_just_the_bucket():
     stack = unbundled_stack()
     pipelines_on_an_imported_bucket(stack)
     (warning,) = warnings_of(stack, "keep-completed")
@@ -264,7 +264,7 @@ def test_a_table_grant_that_could_cause_a_stack_cycle_is_skipped_with_a_warning(
     assert "Workers/Results" in warning
 
 
-def test_a_copied_older_payload_bucket_keeps_its_expiration_when_its_bucket_is_passed():
+def test_vendored_older_bucket_construct_keeps_its_expiration_if_a_pipeline_uses_the_raw_bucket():
     class Copy(PayloadBucket):
         def _register(self):
             """Earlier releases didn't call this."""
@@ -275,7 +275,7 @@ def test_a_copied_older_payload_bucket_keeps_its_expiration_when_its_bucket_is_p
     assert payload_days(Template.from_stack(stack), payloads) == 365
 
 
-def test_a_bucket_lists_the_queues_that_copied_reconcilers_expect():
+def test_bucket_construct_lists_the_queues_that_reconcilers_from_older_releases_check():
     """A copy of an earlier release's reconciler fails if one of them isn't among its consumers."""
     stack = unbundled_stack()
     first = make_pipeline(stack)

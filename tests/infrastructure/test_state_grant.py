@@ -61,7 +61,7 @@ def test_a_wildcard_tenant_is_rejected():
         pipeline.grant_read_state(role, tenants=["t-*"])
 
 
-def test_with_postgres_the_grant_allows_connecting_and_rejects_tenants():
+def test_grant_read_state_on_postgres_grants_the_secret_and_rejects_the_tenants_argument():
     stack = make_stack()
     store = PostgresStore(secretsmanager.Secret(stack, "Database"))
     pipeline, role = pipeline_and_role(stack, store=store)

@@ -248,7 +248,7 @@ def test_a_queue_in_the_same_stack_as_the_topic_can_be_subscribed():
     assert "Data" in str(only(Template.from_stack(shop), "AWS::SNS::Subscription")["TopicArn"])
 
 
-def test_a_second_topic_with_the_same_id_leaves_the_first_subscriptions_logical_ids():
+def test_subscribing_to_a_second_topic_with_the_same_id_does_not_change_existing_logical_ids():
     def synthesized(*topic_stacks: str) -> Template:
         shop = make_stack("Shop")
         scans = pipeline(shop, alarms=True)

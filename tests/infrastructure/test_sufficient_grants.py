@@ -34,7 +34,7 @@ def test_an_ingest_can_read_the_versions_in_an_existing_bucket(imported):
 
 
 @pytest.mark.parametrize("with_flags", [True, False])
-def test_a_bus_allows_each_publisher_of_another_account_once(with_flags):
+def test_event_bus_gets_one_policy_statement_for_each_cross_account_publisher(with_flags):
     stack = make_stack(env=HOME, with_flags=with_flags)
     bus = events.EventBus(stack, "Bus")
     pipeline = without_function(stack)

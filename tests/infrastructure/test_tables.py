@@ -146,7 +146,7 @@ def _synth_error(stack: cdk.Stack) -> str:
     return str(raised.value)
 
 
-def test_a_ttl_below_the_plan_fails_the_synthesis_and_prints_the_terms() -> None:
+def test_too_short_inbox_ttl_fails_synthesis_and_shows_how_the_minimum_is_calculated() -> None:
     stack = make_stack()
     queue = MessageQueue(stack, "Queue")
     InboxTable(stack, "Inbox", time_to_live=cdk.Duration.days(38)).retain_for(queue)

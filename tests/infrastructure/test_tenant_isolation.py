@@ -37,7 +37,7 @@ def test_a_direct_grant_on_dropped_files_is_a_warning(kind, keys, is_reported):
 
 
 @pytest.mark.parametrize("keys, is_reported", [("exports/acme/*", True), ("templates/*", False)])
-def test_a_direct_grant_on_another_producers_payloads_is_a_warning(keys, is_reported):
+def test_synthesis_warns_if_the_function_role_itself_can_read_another_producers_payloads(keys, is_reported):
     stack = new_stack()
     bucket = s3.Bucket(stack, "Exports")
     foreign = ForeignMessages(buckets=[bucket], prefix="exports/{tenant}/")

@@ -108,7 +108,9 @@ def test_every_watched_index_exists_on_its_table(templates: dict[str, Template])
             assert index in {one["IndexName"] for one in table["GlobalSecondaryIndexes"]}
 
 
-def test_times_are_never_summed_and_retention_left_uses_the_minimum(templates: dict[str, Template]) -> None:
+def test_duration_metrics_never_use_sum_and_days_left_metrics_always_use_minimum(
+    templates: dict[str, Template],
+) -> None:
     """Sums of ages, or averages of counts, would be numbers without a meaning."""
     for _, metric in everything(templates):
         if metric.name.endswith(("Seconds", "Milliseconds", "Duration", "Latency", "OldestMessage")):

@@ -17,7 +17,7 @@ from tests.support.pages import EXAMPLES, run_app
 from tests.support.templates import findings, make_stack, only, resources, statements
 
 
-def test_the_example_has_a_queue_that_outlasts_outages_and_a_narrow_role(tmp_path: Path) -> None:
+def test_webhook_example_synthesizes_with_the_expected_retry_limits_and_permissions(tmp_path: Path) -> None:
     stack = run_app(EXAMPLES / "webhooks" / "app.py", tmp_path)["stack"]
     assert {rule for rule, _ in findings(stack)} == {"AwsSolutions-S1"}, "it has no bucket for access logs"
     template = Template.from_stack(stack)
@@ -72,6 +72,6 @@ def test_each_pipeline_argument_is_either_supported_or_rejected_with_a_specific_
     assert misspelled == {**dict.fromkeys(others, False), "max_concurency": True}
 
 
-def test_unsupported_arguments_are_accepted_with_neutral_values():
+def test_unsupported_pipeline_options_are_accepted_if_set_to_none_false_or_zero():
     neutral = {"fifo": None, "retention": None, "isolate_tenants": False, "max_batching_window": Duration.seconds(0)}
     assert not WebhookDelivery(make_stack(), "Webhooks", **neutral).pipeline.queue.queue.fifo

@@ -90,7 +90,7 @@ def test_cdk_nag_findings_are_the_same_as_with_alarms():
     assert findings(without) == findings(usual)
 
 
-def test_arguments_for_the_alarms_are_rejected():
+def test_alarm_options_are_rejected_when_alarms_are_disabled():
     stack = make_stack()
     topic = sns.Topic(stack, "Topic")
     with pytest.raises(InvalidSettingsError, match="has no effect with alarms=False") as raised:

@@ -64,7 +64,9 @@ def test_canary_strings_are_stored_in_the_expected_places(canaries: CanaryRun) -
     assert set(canaries.holding()) <= canaries.content.secrets
 
 
-def test_canary_strings_do_not_leak_anywhere_else(canaries: CanaryRun, places: Texts) -> None:
+def test_canary_strings_in_payloads_and_file_names_do_not_leak_from_their_storage(
+    canaries: CanaryRun, places: Texts
+) -> None:
     assert [name for name, texts in places.items() if not texts] == []
     assert canaries.content.leaks(places) == []
     assert canaries.names.leaks(places) == []

@@ -225,7 +225,7 @@ def test_status_works_with_its_documented_policy(shop, page, operator):
     assert "shop/scans" in [component["name"] for component in status["components"]]
 
 
-def test_status_without_the_optional_route_permissions_only_adds_notes(page, operator):
+def test_status_notes_the_skipped_checks_if_it_lacks_eventbridge_and_s3_permissions(page, operator):
     documented = page.of_section("Check the status")
     optional = ("events:", "s3:")
     limited = operator([one for one in documented if not one["Action"][0].startswith(optional)])

@@ -33,7 +33,7 @@ def drilled(reads: list[Read], *, moved: int = 1) -> DrillRun:
     return run
 
 
-def test_reads_within_the_limits_pass_the_drill() -> None:
+def test_replay_load_test_passes_if_payload_reads_stay_within_the_rate_limits() -> None:
     assert drilled([Read(float(number), MIB) for number in range(30)]).problems == []
 
 
@@ -46,7 +46,9 @@ def test_reads_within_the_limits_pass_the_drill() -> None:
     ],
     ids=["none", "too many", "too large"],
 )
-def test_reads_beyond_a_limit_make_the_drill_fail(reads: list[Read], words: str) -> None:
+def test_replay_load_test_fails_if_payload_reads_are_absent_or_exceed_a_rate_limit(
+    reads: list[Read], words: str
+) -> None:
     run = drilled(reads)
     assert any(words in problem for problem in run.problems)
     assert not run.succeeded

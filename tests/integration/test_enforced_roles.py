@@ -193,7 +193,9 @@ def test_roles_page_covers_every_use_case_and_function(roles: ModuleType, functi
     assert set(functions) == set(FUNCTIONS)
 
 
-def test_every_documented_reason_belongs_to_a_granted_permission(roles: ModuleType, templates: dict[str, Any]) -> None:
+def test_permissions_documented_as_necessary_match_the_permissions_that_roles_are_granted(
+    roles: ModuleType, templates: dict[str, Any]
+) -> None:
     every = [right for stack, template in templates.items() for right in roles.rights(stack, template)]
     assert {(one.kind, one.target, one.action) for one in every if one.case} == set(roles.NEEDS)
     with_get = [right for right in every if right.unseen == "reads in the transaction"]

@@ -41,7 +41,7 @@ def test_wallet_scenario_leaves_every_account_in_the_expected_state(wallet_run: 
     assert [row.name for row in wallet_run.rows] == ["salary", "savings", "broken"]
 
 
-def test_movements_apply_once_in_order_and_poison_affects_only_its_account(
+def test_wallet_transactions_apply_once_in_order_and_a_poison_message_affects_one_account(
     wallet_run: Wallet,
 ) -> None:
     """Sent, in order, overdrafts, dead-lettered and balance; the scenario itself compares the order."""

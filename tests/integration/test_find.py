@@ -249,7 +249,7 @@ def test_unreadable_inbox_makes_the_search_incomplete_but_the_dlq_is_searched(ac
     assert "No matching" not in printed
 
 
-def test_missing_postgres_driver_is_reported_as_a_gap(account, monkeypatch):
+def test_find_reports_the_outbox_as_not_searched_if_the_postgres_driver_is_missing(account, monkeypatch):
     account.put_row("1")
     account.functions["relay"] |= RelaySettings.to_environment(table="postgresql://localhost/shop")
     monkeypatch.setitem(sys.modules, "claim_check.sql", None)
@@ -279,7 +279,7 @@ def test_max_rows_counts_scanned_rows_of_other_tenants(account):
     assert "No matching" not in printed
 
 
-def test_partly_read_fifo_group_is_reported_as_a_gap(account):
+def test_find_reports_how_many_messages_of_a_fifo_group_it_could_not_read(account):
     for number in range(12):
         account.aws.sqs.send_message(
             QueueUrl=account.settings("scans").dlq_url,

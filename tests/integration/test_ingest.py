@@ -239,7 +239,7 @@ def test_invalid_notification_is_dead_lettered(direct: IngestDeployment, body: s
     assert found == "InvalidNotification"
 
 
-def test_a_notification_of_another_bucket_is_dead_lettered(direct: IngestDeployment) -> None:
+def test_notification_from_an_unexpected_bucket_is_dead_lettered(direct: IngestDeployment) -> None:
     foreign = record(direct, "incoming/x", size=1, eTag="0" * 32, sequencer="01")
     foreign["s3"]["bucket"]["name"] = "somebody-elses"
     message_id = send(direct, {"Records": [foreign]})

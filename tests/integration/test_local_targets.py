@@ -36,7 +36,7 @@ def up(*statements, options=(), while_running=lambda: None):
         return CliRunner().invoke(app, ["local", "up", *options], catch_exceptions=False)
 
 
-def test_stack_with_an_env_processes_a_file_and_prints_its_warning_once():
+def test_local_up_runs_a_stack_with_an_explicit_region_and_prints_a_cdk_warning_once():
     def send():
         Path("july.csv").write_text("invoice\n" + "1\n" * 1000)
         arguments = ["--local", "send", "july.csv", "--tenant", "t-1", "--type", "InvoicesUploaded", "--wait"]

@@ -140,7 +140,7 @@ def open_rows(looked: Looked) -> object:
     [("dynamodb:BatchGetItem", rows_by_key), ("dynamodb:Query", open_rows)],
     ids=["BatchGetItem", "Query"],
 )
-def test_removing_any_granted_action_denies_its_call(
+def test_inbox_read_is_denied_when_its_dynamodb_action_is_removed_from_the_policy(
     looked: Looked, action: str, call: Callable[[Looked], object]
 ) -> None:
     role = looked.aws.iam

@@ -127,7 +127,7 @@ def test_the_deployed_function_skips_young_payloads_and_finds_dead_pointers(stan
     assert "payloads/" not in json.dumps(report)
 
 
-def test_the_deployed_function_reports_every_class_and_runs_once_a_day(stand: Stand) -> None:
+def test_deployed_reconciler_counts_payloads_by_state_and_then_waits_until_the_next_run(stand: Stand) -> None:
     due = {"CLAIM_CHECK_RECONCILER_PAYLOAD_PREFIX": PREFIX, "CLAIM_CHECK_RECONCILER_GRACE_SECONDS": "0"}
     with stand.settings(**due, CLAIM_CHECK_RECONCILER_EVERY_SECONDS="1"):
         report = wait_until(stand.due, what="a run is due again")

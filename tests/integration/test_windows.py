@@ -103,7 +103,7 @@ def windows(embedded_aws: EmbeddedAws, tmp_path_factory: pytest.TempPathFactory)
     return Windows(embedded_aws, tmp_path_factory.mktemp("windows"))
 
 
-def test_every_command_has_help_and_only_local_loads_the_emulator() -> None:
+def test_every_command_prints_help_and_only_the_local_subcommands_import_the_emulator() -> None:
     command = [sys.executable, "-c", EVERY_HELP, like_windows.__file__]
     done = subprocess.run(command, capture_output=True, encoding="cp1252", check=False)  # noqa: S603 - our own script
     assert done.returncode == 0, done.stderr

@@ -57,7 +57,7 @@ def test_hyphenated_receipt_handles_break_the_python_client_but_not_our_consumer
     assert [one.content for one in pipeline.seen] == [SMALL]
 
 
-def test_visibility_changes_get_the_original_handle(pipeline: Pipeline) -> None:
+def test_consumer_changes_visibility_with_the_unmodified_sqs_receipt_handle(pipeline: Pipeline) -> None:
     """awslabs/amazon-sqs-java-extended-client-lib#9: there the embedded handle is sent to SQS."""
     pipeline.sqs(always=True).send_message(QueueUrl=pipeline.queue_url, MessageBody=SMALL)
     asked: Any = {"WaitTimeSeconds": 2, "MessageAttributeNames": ["All"], "MessageSystemAttributeNames": ["All"]}
@@ -97,7 +97,7 @@ def test_one_missing_payload_fails_one_message_of_the_batch(pipeline: Pipeline) 
     assert pipeline.telemetry.counts[ErrorCode.MISSING_PAYLOAD] == 1
 
 
-def test_foreign_buckets_are_not_followed(pipeline: Pipeline) -> None:
+def test_message_that_points_to_an_untrusted_bucket_never_reaches_the_handler(pipeline: Pipeline) -> None:
     """amazon-sqs-extended-client 1.0.1: it reads, and can delete, whatever bucket a message names."""
     secret = f"{pipeline.name}-secret"
     pipeline.aws.s3.create_bucket(Bucket=secret)

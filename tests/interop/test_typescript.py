@@ -172,7 +172,7 @@ def test_invalid_events_write_nothing(publish, fifo):
 
 
 @both
-def test_settings_choose_the_group_on_a_standard_queue(publish, pipeline):
+def test_fair_queues_and_tenant_groups_settings_set_the_message_group_id_on_a_standard_queue(publish, pipeline):
     without_group = {name: value for name, value in EVENT.items() if name != "groupId"}
     steps = [
         {"event": without_group | {"messageId": "none"}},
@@ -249,7 +249,7 @@ def test_an_existing_object_is_reused_only_if_it_matches_and_will_not_expire_ear
     assert [name for name, _ in consumed(pipeline)] == ["attempt-2", "doc-789-v3"]
 
 
-def test_a_compressed_object_of_another_producer_is_not_claimed_as_uncompressed(pipeline):
+def test_producer_uses_a_new_key_if_another_producer_stored_the_payload_compressed(pipeline):
     vector = VECTORS["compressed"]
     key = vector["envelope"]["payloadRef"]["key"]
     body = base64.b64decode(vector["objectBase64"])
@@ -259,7 +259,7 @@ def test_a_compressed_object_of_another_producer_is_not_claimed_as_uncompressed(
     assert consumed(pipeline) == [("doc-789-v3", base64.b64decode(vector["payloadBase64"]))]
 
 
-def test_optional_fields_arrive_and_sensitive_or_large_json_is_stored(pipeline):
+def test_envelope_carries_optional_fields_and_sensitive_or_large_json_goes_to_s3(pipeline):
     event = EVENT | {"contentType": "application/json", "payloadBase64": base64.b64encode(b"{}").decode()}
     optional = {"correlationId": "case-41", "occurredAt": "2026-07-06T10:15:30Z", "sensitive": True}
     escaped = base64.b64encode(json.dumps('"' * 20_000).encode()).decode()  # small only outside of the envelope

@@ -310,7 +310,7 @@ def test_reconcile_keeps_its_0_1_json_keys_and_accepts_deprecated_options(pipeli
         ("drill --claims 3", "drill --claims=3 --rate=20.0 --max-mib-per-second=32.0"),
     ],
 )
-def test_local_run_and_drill_start_the_demo_only_in_a_checkout(tmp_path, line, passed):
+def test_old_run_and_drill_subcommands_start_the_demo_only_in_a_source_checkout(tmp_path, line, passed):
     (tmp_path / "demo").mkdir()
     (tmp_path / "demo" / "__init__.py").touch()
     program = "import pathlib, sys; pathlib.Path('arguments').write_text(' '.join(sys.argv[1:])); sys.exit(7)"

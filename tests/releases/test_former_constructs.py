@@ -135,7 +135,7 @@ def test_in_compatibility_mode_the_orders_stack_deletes_no_completed_payloads():
     assert "s3:DeleteObject" not in json.dumps(template_of(stack))
 
 
-def test_compatibility_mode_reaches_bare_and_user_defined_functions():
+def test_compatibility_mode_is_set_on_standalone_and_user_defined_lambda_functions():
     stack = new_stack({"claim-check:compatibility": 0.1})
     ClaimCheckFunction(stack, "Bare")
     bare_pipeline(stack).add_consumer(
@@ -184,7 +184,7 @@ def test_deprecated_monitors_keep_their_logical_ids_and_members(name):
     assert_keeps(stack, name)
 
 
-def test_dlq_archive_forwards_its_options_and_grants_the_key_of_a_given_bucket():
+def test_dlq_archive_applies_its_options_and_lets_operators_decrypt_a_supplied_bucket():
     stack = new_stack()
     bucket = s3.Bucket(stack, "Own")
     archive = former("DlqArchive")(
@@ -246,7 +246,7 @@ def test_grant_read_includes_the_key_of_an_imported_extended_client_bucket():
     assert "kms:Decrypt" in actions_after(stack, theirs.grant_read)
 
 
-def test_the_key_of_an_imported_dlq_is_granted():
+def test_grant_consume_lets_the_consumer_use_the_kms_key_of_an_imported_dlq():
     stack = new_stack()
     queue = MessageQueue(stack, "Queue", dead_letter_queue=imported_queue(stack), encryption_key=kms.Key(stack, "Key"))
     assert "kms:GenerateDataKey" in actions_after(stack, queue.grant_consume)
@@ -256,7 +256,7 @@ def test_the_key_of_an_imported_dlq_is_granted():
 
 
 @pytest.mark.parametrize("tenant_groups", [True, False])
-def test_tenant_groups_reaches_every_producer_and_is_emitted_only_when_false(tenant_groups):
+def test_tenant_groups_variable_is_set_on_every_producer_only_when_the_option_is_false(tenant_groups):
     stack = new_stack()
     fifo = FifoOptions(on_poison="block", tenant_groups=tenant_groups)
     pipeline = ClaimCheckPipeline(stack, "Pipeline", fifo=fifo, alarms=False, **HANDLER)
@@ -291,7 +291,7 @@ def test_deprecated_on_poison_values_mean_dead_letter(value):
         assert FifoOptions(on_poison=value) == FifoOptions(on_poison="dead-letter")
 
 
-def test_on_poison_park_means_continue_for_an_outbox():
+def test_outbox_treats_the_deprecated_poison_policy_named_park_as_continue():
     stack = new_stack()
     outbox = Outbox(stack, "Outbox")
     with deprecated("'continue'"):
@@ -456,7 +456,7 @@ def test_blocking_queue_sets_the_alarms_to_half_of_its_retention():
     assert [alarms[name].node.default_child.threshold for name in ("HalfOfRetention", "QueueAge")] == [86_400] * 2
 
 
-def test_explicit_times_for_an_imported_queue_determine_the_payload_retention():
+def test_retention_periods_passed_for_an_imported_queue_determine_the_payload_retention():
     stack = new_stack()
     bucket = PayloadBucket(stack, "Payloads")
     with deprecated("MessageQueue"):
@@ -483,7 +483,7 @@ def test_deprecated_retention_plan_options_still_work_with_a_warning():
         assert not RetentionTerms(dead_letters_by_receive_count_only=True).dead_letters_by_receive_count_only
 
 
-def test_mistake_accepts_the_deprecated_way_out_argument():
+def test_validation_error_entry_still_accepts_its_fix_under_the_deprecated_argument_name():
     with deprecated("fix"):
         assert library.Mistake("size", 0, "must be more", way_out="raise it").way_out == "raise it"
 
@@ -571,7 +571,7 @@ def test_a_queue_keeps_its_deprecated_metric_methods():
     assert {metric.statistic for metric in metrics} == {"Maximum"}
 
 
-def test_key_filter_matches_and_foreign_messages_environment_still_work():
+def test_deprecated_methods_of_the_key_filter_and_foreign_messages_classes_still_work():
     key_filter = library.KeyFilter(prefix="in/", suffix=".csv")
     with deprecated(".prefix"):
         assert [key_filter.matches(key) for key in ("in/a.csv", "in/a.txt", "a.csv")] == [True, False, False]
@@ -646,7 +646,7 @@ def with_data(stack):
 
 
 @pytest.mark.filterwarnings("ignore::DeprecationWarning")
-def test_copied_0_1_queue_bucket_and_inbox_constructs_work_in_a_pipeline(copied):
+def test_pipeline_accepts_constructs_that_a_user_vendored_from_release_0_1(copied):
     queues = copied("0.1", "message_queue")
     stack = new_stack()
     pipeline = ClaimCheckPipeline(
@@ -678,7 +678,7 @@ def test_copied_0_1_constructs_still_reject_invalid_settings(copied):
 
 
 @pytest.mark.filterwarnings("ignore::DeprecationWarning")
-def test_a_copied_0_1_ledger_grants_what_the_current_reconciliation_needs(copied):
+def test_ledger_construct_vendored_from_release_0_1_gives_the_reconciler_update_permission(copied):
     stack = new_stack()
     ledger = copied("0.1", "ledger_table").LedgerTable(stack, "Ledger")
     S3Ingest(stack, "Ingest", ledger=ledger, **INGEST)
@@ -705,7 +705,7 @@ def test_a_copied_0_2_construct_creates_the_same_resources_as_the_current_one(co
 
 
 @pytest.mark.filterwarnings("ignore::DeprecationWarning")
-def test_a_pipeline_accepts_foreign_messages_and_a_bucket_from_a_copied_module(copied):
+def test_foreign_message_constructs_vendored_from_release_0_2_produce_the_same_template(copied):
     templates = []
     for module in (copied("0.2", "extended_client"), library):
         stack = new_stack()

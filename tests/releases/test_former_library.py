@@ -124,7 +124,7 @@ def test_pickles_that_refer_to_deprecated_modules_and_factories_still_load():
 
 
 @pytest.mark.slow
-def test_a_current_program_loads_no_compat_module_and_gets_current_errors():
+def test_program_without_deprecated_apis_loads_no_compat_module_and_gets_no_legacy_errors():
     program = """
 import sys
 from claim_check import Event, InvalidEvent, Producer, Worker, handlers, settings, testing
@@ -481,7 +481,7 @@ def test_the_legacy_extended_client_format_is_written_and_read():
     assert world.telemetry.counts[Metric.PROCESSED] == 1
 
 
-def test_a_message_accepts_0_1_arguments_and_payloads_keep_content_id():
+def test_release_0_1_message_arguments_and_the_payload_content_id_attribute_still_work():
     world = harness.Fakes()
     former_producer(world, inline="never").publish(event())
     envelope = decode(world.queue.messages(world.queue_url)[0].message.body)

@@ -129,7 +129,7 @@ def payload_reconciliation(world, checkpoints, *, has_outbox=True, **planned):
     )
 
 
-def test_a_payload_reconciliation_runs_from_a_0_1_plan():
+def test_payload_reconciliation_runs_with_the_settings_object_of_release_0_1():
     world = reconciliation_world.ReconciliationFakes()
     world.put("done")
     world.completed("done")
@@ -159,12 +159,12 @@ def test_a_payload_reconciliation_runs_from_a_0_1_plan():
     assert busy == former("reconciliation.Outcome")(status="busy", tally=former("reconciliation.Tally")())
 
 
-def test_a_plan_with_delete_is_rejected_and_points_to_the_lifecycle_rule():
+def test_release_0_1_delete_option_is_rejected_with_advice_to_use_the_lifecycle_rule():
     with pytest.raises(InvalidSetting, match="lifecycle rule"):
         payload_reconciliation(reconciliation_world.ReconciliationFakes(), _Checkpoints(), delete=True)
 
 
-def test_a_0_1_outcome_keeps_its_tally_growth_and_samples():
+def test_release_0_1_reconciliation_result_serializes_its_counts_and_samples():
     steps = {"removed": 1, "held": 2, "spared": 3, "unlooked": 4, "lists": 5, "reads": 6, "looks": 7, "rechecks": 8}
     tally = former("reconciliation.Tally")(**steps)
     tally.add("unpublished", 9)

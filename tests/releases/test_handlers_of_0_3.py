@@ -63,7 +63,7 @@ def test_a_payment_that_is_announced_twice_is_credited_once(adds_first):
     assert (second.dead_lettered, total_of(outbox.writes + second.writes)) == ("AlreadyStaged", 500)
 
 
-def test_a_file_that_is_announced_twice_before_its_loop_is_counted_once():
+def test_staging_a_duplicate_event_before_a_resumable_loop_dead_letters_with_no_writes():
     outbox = InMemoryOutbox()
 
     def count(_, tx):
@@ -97,7 +97,7 @@ def summing_handler(write, save_total, *, fails_at):
 
 
 @pytest.mark.parametrize("fails_at", [30, "after the loop"])
-def test_a_transient_error_does_not_change_the_total_of_a_small_file(fails_at):
+def test_sum_computed_in_a_short_resumable_loop_is_correct_after_a_transient_error(fails_at):
     handle = summing_handler(lambda tx, number: tx.put(ROWS, {"id": number}), add, fails_at=fails_at)
     result = run(handle, interruptions=0)
     assert (result.attempts, len(result.rows("rows")), total_of(result.writes)) == (2, 3, 60)
@@ -111,7 +111,7 @@ def test_a_transient_error_does_not_change_the_total_of_a_small_file_in_postgres
 
 
 @pytest.mark.parametrize("leaves_early", [False, True])
-def test_a_repeated_small_file_that_a_condition_rejects_is_not_counted(monkeypatch, leaves_early):
+def test_short_resumable_loop_commits_nothing_if_a_later_conditional_write_fails(monkeypatch, leaves_early):
     commit = InMemoryInbox.complete
 
     def commit_unless_conditional(self, row, *, writes, **options):
