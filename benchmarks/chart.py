@@ -1,4 +1,7 @@
-"""Draws each comparison as a bar on a logarithmic scale: to the right if this library is better, else to the left."""
+"""Draws the bar chart that compares this library with each baseline, on a logarithmic scale.
+
+A bar points right if this library is better than the baseline, and left if it's worse.
+"""
 
 from __future__ import annotations
 

@@ -19,7 +19,11 @@ def note_message() -> None:
 
 
 def handle(message: Message, _transaction: object) -> None:
-    """Parse the payload, as fanferro does before it calls a handler."""
+    """Parse the payload as JSON, and log the CPU time used so far.
+
+    The benchmark compares this library with fanferro, another SQS consumer library. fanferro parses every message
+    before it calls a handler, so parsing here keeps the comparison fair.
+    """
     message.json()
     note_message()
 

@@ -48,7 +48,10 @@ class _Server(socketserver.ThreadingTCPServer):
 
 
 class FarDatabase:
-    """The proxy, as a context manager. It runs on threads, so this process should stay idle during a measurement."""
+    """A context manager that proxies a local PostgreSQL server, to add network latency and count round trips.
+
+    The proxy runs on threads in this process, so the process should do nothing else during a measurement.
+    """
 
     def __init__(self, url: str, *, seconds: float = 0.0) -> None:
         """Bind a free port.

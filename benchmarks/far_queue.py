@@ -72,7 +72,11 @@ class FarQueue:
         return messages
 
     def _can_deliver(self) -> bool:
-        """Return whether the oldest message can be delivered. Ignoring the rest is accurate for one FIFO group."""
+        """Return whether the oldest message can be delivered: it exists, and its FIFO group has no message in flight.
+
+        Real SQS would also look for messages of other groups, so this simulation is accurate only if a FIFO queue has a
+        single group.
+        """
         return bool(self._backlog) and _group(self._backlog[0]) not in self._groups_in_flight.values()
 
     def _delete(self, entries: list[dict[str, Any]]) -> None:

@@ -106,17 +106,17 @@ def far_services(
     sqs_seconds: float | None = None,
     tls: tuple[Path, Path] | None = None,
 ) -> Iterator[str]:
-    """Start the stand-in in a new process, and yield its endpoint URL.
+    """Start a fake S3, SQS, and DynamoDB server in a new process, and yield its endpoint URL.
 
     Args:
-        content: The object to serve, as a number of zero bytes or the absolute path of a file.
+        content: The S3 object to serve, as a number of zero bytes or the absolute path of a file.
         s3_seconds: The latency of S3.
         other_seconds: The latency of the other services.
         sqs_seconds: The latency of SQS. Defaults to ``other_seconds``.
         tls: A certificate and a key, to serve HTTPS.
 
     Raises:
-        BenchmarkError: The stand-in didn't start.
+        BenchmarkError: The server didn't start.
     """
     latencies = (s3_seconds, other_seconds, other_seconds if sqs_seconds is None else sqs_seconds)
     process = subprocess.Popen(  # noqa: S603 - runs this project's code

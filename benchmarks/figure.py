@@ -60,7 +60,7 @@ class Figure:
 
     @classmethod
     def noted(cls, name: str, value: Value, *, unit: str, how: str) -> Self:
-        """Create an informational figure, which has no limit."""
+        """Create a benchmark result that is only for information, and has no pass/fail threshold."""
         return cls(name=name, value=value, limit=None, unit=unit, passed=True, how=how)
 
     @classmethod
@@ -73,7 +73,11 @@ class Figure:
         return replace(self, is_goal=True)
 
     def on_page(self, topic: Topic, *rows: Row) -> Self:
-        """Return a copy that's shown on the benchmarks page as ``rows``, followed by `how`. Its limit is a goal."""
+        """Return a copy of this benchmark result that is shown in docs/benchmarks.md, under ``topic``.
+
+        The page shows ``rows`` in a table, followed by `how`, the description of the measurement. If the copy misses
+        its pass/fail threshold (`limit`), the miss is reported but doesn't fail the benchmark run.
+        """
         return replace(self.as_goal(), topic=topic, rows=rows)
 
     @property
@@ -88,7 +92,7 @@ class Figure:
 
     @property
     def shown_limit(self) -> str:
-        """The limit with its bound and unit, or an empty string if there's no limit."""
+        """The pass/fail threshold as text, such as ``at most 1.3 x``, or an empty string if there is no threshold."""
         return "" if self.limit is None else f"{self.bound} {shown(self.limit, self.unit)}".lstrip()
 
 

@@ -18,7 +18,10 @@ _PRODUCTS: Final = ("kettle", "keyboard", "backpack", "desk lamp", "frying pan",
 
 
 def order_json(size: int, seed: int) -> bytes:
-    """Return an order of exactly ``size`` bytes (at least 600), with as many items as fit and a padded reference."""
+    """Return a JSON order of exactly ``size`` bytes, which must be at least 600.
+
+    The order has as many items as fit. Random digits in its ``reference`` field fill the remaining bytes.
+    """
     chance = random.Random(seed)  # noqa: S311 - seeded, so that every run gets the same documents
     order = _order(chance)
     length = len(_dump(order)) - 1  # the first item has no comma

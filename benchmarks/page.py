@@ -53,10 +53,10 @@ uses more CPU time than shown here, except in the row that measures this case.""
 
 
 def write(figures: Sequence[Figure], folder: Path = DOCS) -> None:
-    """Write the page and its chart from all of a run's figures.
+    """Write docs/benchmarks.md and its chart, given all the results of a benchmark run.
 
     Raises:
-        BenchmarkError: The run failed, or has no figure for the page. No file is changed.
+        BenchmarkError: The run failed, or no result is marked with `Figure.on_page`. No file is changed.
     """
     failed = [figure.name for figure in figures if figure.fails_the_run]
     if failed:

@@ -1,4 +1,4 @@
-"""The sections, topics, and table rows that figures contribute to docs/benchmarks.md."""
+"""The sections, subheadings, and table rows in which docs/benchmarks.md shows benchmark results."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ class Unit(StrEnum):
 
 
 class Verdict(StrEnum):
-    """How this library compares with the other side."""
+    """Whether this library's benchmark result is better than, worse than, or about equal to the baseline's result."""
 
     BETTER = "better"
     EQUAL = "about equal"
@@ -52,7 +52,7 @@ class Topic:
 
 @dataclass(frozen=True, slots=True)
 class Row:
-    """One measurement, with this library's result and the other side's, if there is one."""
+    """One table row on the benchmarks page: this library's result (`ours`), and the baseline's (`theirs`), if any."""
 
     label: str
     unit: Unit
@@ -61,19 +61,19 @@ class Row:
 
     @property
     def results(self) -> list[str]:
-        """The result of each side, with its unit."""
+        """This library's result and then the baseline's result, if there is one, each formatted with its unit."""
         return [self.unit.value.format(side) for side in (self.ours, self.theirs) if side is not None]
 
     @property
     def ratio(self) -> float:
-        """Our result divided by theirs."""
+        """This library's result divided by the baseline's result."""
         if self.theirs is None:
             raise ValueError(f"{self.label!r} has nothing to compare with")
         return self.ours / self.theirs
 
     @property
     def advantage(self) -> float:
-        """The ratio, inverted where needed so that above 1 always favors this library."""
+        """How many times better this library's result is than the baseline's. A value below 1 means that it's worse."""
         return self.ratio if self.unit is Unit.RATE else 1 / self.ratio
 
     @property

@@ -1,4 +1,4 @@
-"""Measures groups of figures, prints them with their limits, and reports whether the regression checks pass."""
+"""Runs the benchmarks, prints each result with its threshold, and reports whether the regression checks pass."""
 
 from __future__ import annotations
 
@@ -138,7 +138,7 @@ def with_progress(groups: Mapping[str, Measure]) -> list[Figure]:
 
 
 def measured(name: str, measure: Measure, stand: Stand) -> Iterator[Figure]:
-    """Yield a group's figures. If the group fails or yields nothing, yield a figure that reports the failure."""
+    """Run one benchmark and yield its results. If it fails or yields nothing, yield a result that says so."""
     count = 0
     try:
         for figure in measure(stand):
@@ -152,7 +152,7 @@ def measured(name: str, measure: Measure, stand: Stand) -> Iterator[Figure]:
 
 
 def exit_code(figures: Iterable[Figure]) -> int:
-    """Return 1 if any figure fails the run, and otherwise 0."""
+    """Return 1 if any measurement couldn't be taken or any regression check missed its threshold, and otherwise 0."""
     return BROKEN if any(figure.fails_the_run for figure in figures) else PASSED
 
 

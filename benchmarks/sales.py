@@ -55,7 +55,7 @@ def json_by_hand(lines: Iterable[str], create: Callable[..., _Sale]) -> Iterator
 
 
 def by_hand(rows: Iterable[dict[str, str]], create: Callable[..., _Sale]) -> Iterator[_Sale]:
-    """Convert the rows of a `csv.DictReader`, without validation."""
+    """Turn each row of a `csv.DictReader` into a sale object by calling ``create``, without validating the row."""
     for row in rows:
         yield create(
             id=row["id"],

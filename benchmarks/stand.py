@@ -21,7 +21,7 @@ class Stand:
     """The shared servers, as a context manager. Leaving it stops them and deletes their temporary files."""
 
     def __init__(self, say: Callable[[str], None] = lambda _: None) -> None:
-        """Create a stand that calls ``say`` with a description of each step, to show progress."""
+        """Set up without starting any server. ``say`` is called with a description of each step, to show progress."""
         self.say = say
         self._stack = ExitStack()
 

@@ -15,7 +15,10 @@ if TYPE_CHECKING:
 
 
 class WriteUnits:
-    """Counts one client's write units, including the index of open rows. Each table's only key must be ``pk``."""
+    """Counts the DynamoDB write units that one client uses, including writes to the index of unfinished rows.
+
+    Each table's only key must be ``pk``.
+    """
 
     def __init__(self, client: DynamoDBClient, *, reader: DynamoDBClient) -> None:
         """Start counting ``client``'s writes. Items are looked up with ``reader``, which must be another client."""

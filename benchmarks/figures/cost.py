@@ -41,7 +41,10 @@ _PRICE_METHOD: Final = (
 
 
 def measure(stand: Stand) -> Iterator[Figure]:
-    """Compare the write units, and their price including storage."""
+    """Compare the inbox's DynamoDB write units and cost per message with those of Powertools' idempotency utility.
+
+    The cost includes storage.
+    """
     counted = child.run(f"{__name__}:count", environment=stand.environment())
     units = {name: usage[0] for name, usage in counted.items()}
     usd = {name: dynamodb_cost(usage[0], usage[1], RETENTION_DAYS) * 1e6 for name, usage in counted.items()}
@@ -108,7 +111,10 @@ def ours(size: int, *, keep_messages: bool = True, steady: bool = True) -> tuple
 
 
 def powertools(size: int) -> tuple[float, float]:
-    """Return Powertools' write units and bytes per message, keyed by message ID, for a function that does nothing."""
+    """Return the DynamoDB write units and stored bytes per message for Powertools' idempotency utility.
+
+    The utility wraps a function that does nothing, and uses the message ID as the idempotency key.
+    """
     clients = Clients()
     pipeline = Pipeline.make(clients, uuid.uuid4().hex)
     store = idempotency.DynamoDBPersistenceLayer(pipeline.inbox, key_attr="pk", boto3_client=clients.dynamodb)

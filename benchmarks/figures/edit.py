@@ -35,7 +35,10 @@ _HOW: Final = (
 
 
 def measure(stand: Stand) -> Iterator[Figure]:
-    """Edit the same handler twice. The redeployment comes first, before the emulator starts watching the sources."""
+    """Measure the CPU time of applying a handler edit, first with ``cdk deploy`` and then with ``local up``'s reload.
+
+    ``cdk deploy`` is measured first, before the emulator starts watching the source files for edits.
+    """
     stand.say("deploying a new project")
     project = stand.folder / "edited"
     with contextlib.redirect_stdout(io.StringIO()):

@@ -27,7 +27,10 @@ LIMIT: Final = 1.2
 
 
 def measure(stand: Stand) -> Iterator[Figure]:
-    """Count PostgreSQL row reads and S3 requests at both sizes. Nothing is timed."""
+    """Count the PostgreSQL row reads and S3 requests of CLI commands, with 5,000 and with 50,000 stored records.
+
+    Nothing is timed.
+    """
     sizes = f"{SIZES[1]:,} : {SIZES[0]:,}"
     with closing(large_tables.new_database(stand.postgres.url, "growth")) as database:
         few, many = (_read_for_each_row(database, rows) for rows in SIZES)

@@ -33,7 +33,10 @@ _BYTES: Final = 1024
 
 
 def measure(_: object = None) -> Iterator[Figure]:
-    """Measure publishing and consuming, and compare each with its expected ratio."""
+    """Count the CPU instructions that it takes to publish a claim, and to consume one.
+
+    Each count is divided by the count of a fixed reference task. That ratio is then checked against `EXPECTED`.
+    """
     if shutil.which("valgrind") is None:
         raise BenchmarkError("valgrind is not installed.")
     with tempfile.TemporaryDirectory() as name:
@@ -52,7 +55,10 @@ def measure(_: object = None) -> Iterator[Figure]:
 
 
 def main() -> None:
-    """Run the fixed task and the steps. Callgrind writes its counts at each call of ``getppid``."""
+    """Run the code that Callgrind measures: a reference task (copying JSON), publishing a claim, and consuming a claim.
+
+    Callgrind writes its instruction counts at each call of ``getppid``.
+    """
     gc.disable()
     client = SimpleNamespace(
         put_object=lambda **_: {},

@@ -72,7 +72,11 @@ class _BilledInbox(InMemoryInbox):
 
 
 def measure(stand: Stand) -> Iterator[Figure]:
-    """Measure the example as written, and again with one running total that all files share."""
+    """Measure the DynamoDB write units per row of the example handler in docs/guides/large-loads.md.
+
+    The handler keeps a running total for each file. It's measured unchanged, and again with one total that all files
+    share.
+    """
     stand.say(f"loading {FILES} files at once")
     handle = example("test_load_orders.py")["handle"]
 

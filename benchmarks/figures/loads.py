@@ -68,7 +68,10 @@ _METHOD: Final = (
 
 
 def measure(stand: Stand) -> Iterator[Figure]:
-    """Compare the rates for DynamoDB and PostgreSQL, and then check memory growth."""
+    """Compare the rows per second of `tx.load` and a plain loop, for both DynamoDB and PostgreSQL.
+
+    Then check how much the peak memory of `tx.load` grows when the file has ten times as many rows.
+    """
     stand.say("loading into DynamoDB")
     seconds = _run(stand, "dynamodb_seconds", _orders(stand, DYNAMODB_ROWS))
     yield _rate("DynamoDB", DYNAMODB_ROWS, seconds, goal=0.85)

@@ -1,4 +1,7 @@
-"""Compares the outbox relay's rate with sequential calls, and measures the CPU cost of blocked rows in PostgreSQL."""
+"""Measures how much faster the outbox relay sends events than a baseline that makes one request at a time.
+
+Also measures PostgreSQL's CPU time per event while many rows are blocked behind failed rows.
+"""
 
 from __future__ import annotations
 

@@ -36,7 +36,11 @@ _SIZE: Final = f"{LARGE_BYTES // MIB} MiB"
 
 
 def measure(stand: Stand) -> Iterator[Figure]:
-    """Have each side publish and read a small file and then the large one, with a new process for each step."""
+    """Measure the CPU time and memory of uploading and downloading a large file, with this library and with boto3.
+
+    The file has the largest size that a default pipeline accepts. Each of the four measurements runs in a new process,
+    which first transfers a 1 MiB file to set the memory baseline.
+    """
     environment = stand.environment_with_s3()
     files = {stand.folder / "small": SMALL_BYTES, stand.folder / "large": LARGE_BYTES}
     for path, size in files.items():
@@ -68,13 +72,13 @@ def measure(stand: Stand) -> Iterator[Figure]:
 
 
 def publish(files: list[str]) -> list[float]:
-    """Publish the files, and return their `_costs`."""
+    """Publish a small file and then a large one. Return the large file's CPU seconds and added peak memory in MiB."""
     producer = Pipeline.make(shared(), _NAME).producer()
     return _costs(*(partial(producer.publish, event(path, path.name)) for path in map(Path, files)))
 
 
 def consume(files: list[str]) -> list[float]:
-    """Consume the published files, and return their `_costs`."""
+    """Consume a small payload and then a large one. Return the large one's CPU seconds and added peak memory in MiB."""
     pipeline = Pipeline.find(shared(), _NAME)
     consumer = pipeline.consumer(visibility_seconds=VISIBILITY_SECONDS)
     records = sorted(pipeline.receive(len(files)), key=lambda record: '"large"' in record["body"])
@@ -82,7 +86,10 @@ def consume(files: list[str]) -> list[float]:
 
 
 def upload(files: list[str]) -> list[float]:
-    """Upload the files with boto3, and return their `_costs`. Like the library, it hashes the file and each part."""
+    """Upload a small and a large file with boto3. Return the large file's CPU seconds and added peak memory in MiB.
+
+    To do the same work as this library, the function hashes each whole file and each uploaded part.
+    """
     s3 = boto3.Session().client("s3")
 
     def hash_and_upload(path: Path) -> None:
@@ -95,7 +102,10 @@ def upload(files: list[str]) -> list[float]:
 
 
 def download(files: list[str]) -> list[float]:
-    """Download and verify the files with boto3, and return their `_costs`."""
+    """Download a small and a large file with boto3. Return the large file's CPU seconds and added peak memory in MiB.
+
+    Each download is verified against its SHA-256.
+    """
     s3 = boto3.Session().client("s3")
 
     def download_and_verify(key: str) -> None:

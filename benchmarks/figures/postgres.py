@@ -51,7 +51,10 @@ Batch: TypeAlias = Sequence[dict[str, Any]]
 
 
 def measure(stand: Stand) -> Iterator[Figure]:
-    """Count the round trips, and then compare batch times."""
+    """Count the PostgreSQL inbox's database round trips per message, and time a batch of ten messages.
+
+    The batch time is compared with that of a minimal inbox written with psycopg.
+    """
     url = stand.postgres.url
     with far_services(KIB, sqs_seconds=SQS_SECONDS) as endpoint:
         environment = stand.bare_environment() | {"AWS_ENDPOINT_URL": endpoint}

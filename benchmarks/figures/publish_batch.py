@@ -1,4 +1,4 @@
-"""Compares publishing a batch of large payloads with Amazon's Extended Client, using the same number of threads."""
+"""Compares how fast this library and Amazon's Extended Client publish large payloads, with equal thread counts."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ PRODUCER_SETTINGS: Final = {
 
 
 def measure(stand: Stand) -> Iterator[Figure]:
-    """Compare the two publishing rates."""
+    """Compare how many large payloads this library and Amazon's Extended Client each publish per second."""
     folder = stand.folder / "batch"
     folder.mkdir()
     for number in range(EVENTS):

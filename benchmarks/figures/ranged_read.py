@@ -32,7 +32,11 @@ FIRST_BYTE_SECONDS: Final = 0.02
 
 
 def measure(stand: Stand) -> Iterator[Figure]:
-    """Compare the read time with a single connection's, and the memory used with the read-ahead budget."""
+    """Measure the time and memory that a worker needs to read a 200 MB payload over several connections.
+
+    The time is compared with the time that one connection would take. The memory is compared with the worker's memory
+    budget for reading ahead.
+    """
     stand.say("reading 200 MB")
     bodies = [claim_record("bench", f"{number}", PAYLOAD_BYTES)["body"] for number in range(ROUNDS)]
     with far_services(PAYLOAD_BYTES, s3_seconds=FIRST_BYTE_SECONDS, sqs_seconds=SQS_SECONDS) as endpoint:

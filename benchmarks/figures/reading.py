@@ -37,7 +37,11 @@ MEGABYTES: Final = {"json": 20, "read": 100, "text": 25, "parse": 10}
 
 
 def measure(stand: Stand) -> Iterator[Figure]:
-    """Measure line iteration, and then memory. tests/integration/test_memory_cap.py covers all methods but parse()."""
+    """Measure the CPU time of iterating over a payload's lines, and the peak memory for a batch of large payloads.
+
+    Memory is measured for handlers that call ``message.read()`` or ``message.parse()``. The other ways to read a
+    message are left to tests/integration/test_memory_cap.py, which covers all of them except ``parse()``.
+    """
     stand.say("reading lines")
     ratio = child.run(f"{__name__}:lines", environment=stand.bare_environment())
     how = (

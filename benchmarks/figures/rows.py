@@ -45,7 +45,10 @@ _ON_PAGE: Final = tuple(case for case in _CASES if case.model == "dataclass")
 
 
 def measure(stand: Stand) -> Iterator[Figure]:
-    """Compare the CPU times, and then check memory growth."""
+    """Compare the CPU time of `rows()` with that of `csv.DictReader` and `json.loads`.
+
+    Then check how much the peak memory of `rows()` grows when the file has ten times as many rows.
+    """
     how = (
         f"The file has {CPU_ROWS:,} rows, each with {sales.COLUMNS}. Both sides build the same objects. `rows()` does "
         "more work: it verifies the payload, copies it to a temporary file, and validates it before returning any "

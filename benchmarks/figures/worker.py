@@ -19,7 +19,10 @@ SLOWDOWN: Final = 15
 
 
 def measure(stand: Stand) -> Iterator[Figure]:
-    """Measure the rate and SQS requests at high concurrency, and then the rate within one FIFO group."""
+    """Measure a worker's messages per second, first at concurrency 100 and then on a FIFO queue with one group.
+
+    The first run also counts SQS requests.
+    """
     stand.say("the worker at concurrency 100")
     run = work_off(stand, [*WORKER, "--concurrency", "100"], 1500, slowdown=SLOWDOWN)
     one_poller = SQS_MAX_BATCH_ENTRIES / (SQS_SECONDS * SLOWDOWN)

@@ -21,9 +21,10 @@ to it. This is how ``retention=Duration.days(4)`` becomes the bucket's lifecycle
    that method from `RetainedForQueues`, which records the queue for later.
 3. `PayloadBucket._lifecycle_rules` has already created the rule ``expire-payloads``, with a lazy value as its number of
    days. The CDK resolves that value at synthesis, so a subscription or an outbox that you add later still counts.
-4. At synthesis, `RetainedForQueues._kept_seconds` takes the longest plan among the recorded queues. Each one comes from
-   `MessageQueue.retention_plan`, where ``retention`` becomes the term ``source``.
-5. `RetentionPlan.seconds` adds up the terms, and `RetentionPlan.days` rounds up. The defaults allow one day for the
+4. At synthesis, `MessageQueue.retention_plan` returns a `RetentionPlan` for each recorded queue. A plan is the list of
+   durations for which a payload must be kept. One of those durations, named ``source``, is the ``retention`` argument.
+   `RetainedForQueues._kept_seconds` uses the plan with the longest total.
+5. `RetentionPlan.seconds` is that total, and `RetentionPlan.days` rounds it up. The defaults allow one day for the
    upload, two passes through the queue and the DLQ (4 days + 14 days + the visibility timeout), and one day for triage.
    That's a little over 38 days, so the rule expires payloads after 39. The inbox's TTL is computed the same way.
 6. Overrides and aspects can still change the template. `RetainedForQueues._check_final_retention` therefore repeats the

@@ -18,7 +18,10 @@ _PACKAGE: Final = "claim_check_cdk"
 
 
 def install() -> None:
-    """Install the hooks. The package calls this once, after it has imported its constructs."""
+    """Patch the package so that deprecated module names, class members, and arguments still work.
+
+    The package calls this function once, after it has imported its constructs.
+    """
     sys.meta_path.append(FormerModuleFinder(_PACKAGE, _spec_of))
     for module in former_names.MOVED_NAMES:
         forward(_absolute(module), _moved_name)

@@ -35,9 +35,9 @@ def variables(scope: IConstruct) -> dict[str, str]:
 
 
 def warn_of_new_groups(fifo_queue: IConstruct) -> None:
-    """Warn that FIFO message group IDs differ from those of version 0.1, even with the compatibility setting.
+    """Warn that FIFO message group IDs have changed since version 0.1, if the app asks for that version's behavior.
 
-    Only apps that have the compatibility setting get the warning.
+    An app asks for it with the ``claim-check:compatibility`` context key. That key doesn't restore the old group IDs.
     """
     if keeps_0_1(fifo_queue):
         Annotations.of(fifo_queue).add_warning_v2(

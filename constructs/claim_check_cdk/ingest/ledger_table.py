@@ -60,5 +60,8 @@ class LedgerTable(RetainedTable):
         return self._grant(grantee, "GetItem", "PutItem", "UpdateItem")
 
     def grant_reconciler(self, grantee: iam.IGrantable) -> iam.Grant:
-        """Grant a reconciliation permission to get and query rows and save its checkpoint. It can't scan or delete."""
+        """Allow the reconciliation function to get and query rows, and to save its checkpoint.
+
+        The function can't scan the table or delete rows.
+        """
         return self._grant(grantee, "GetItem", "Query", "UpdateItem")

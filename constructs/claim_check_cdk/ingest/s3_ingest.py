@@ -168,7 +168,7 @@ class S3Ingest(Construct):
         log_retention: logs.RetentionDays = logs.RetentionDays.ONE_MONTH,
         function_options: Mapping[str, Any] | None = None,
     ) -> None:
-        """Create the ingest.
+        """Create the resources that call your handlers when objects are created in or deleted from a bucket.
 
         Args:
             scope: The parent construct, usually your stack.
@@ -183,11 +183,11 @@ class S3Ingest(Construct):
                 ``uv.lock``. By default, the construct looks for such a file in ``handler_package``, and also in the
                 parent folder if ``handler_package`` is named ``src``. There is no search if ``handler_package`` is a
                 Python package.
-            ingest_name: The name that identifies this ingest in metrics and checkpoints. Don't change it after you
+            ingest_name: The name that identifies this `S3Ingest` in metrics and checkpoints. Don't change it after you
                 deploy. Defaults to the construct ID.
-            bucket: An existing bucket to watch, from your app or imported. By default, the ingest creates one.
-            bucket_name: The name for the bucket that the ingest creates. By default, it's derived from the stack name,
-                construct path, account, and Region.
+            bucket: An existing bucket to watch, from your app or imported. By default, the construct creates one.
+            bucket_name: The name for the bucket that the construct creates. By default, it's derived from the stack
+                name, construct path, account, and Region.
             versioned: Whether to turn on versioning for a new bucket. An existing bucket works with or without
                 versioning, whatever you pass.
             filters: The keys to ingest, selected by prefix and suffix. Filters must not overlap. By default, all keys
@@ -195,26 +195,27 @@ class S3Ingest(Construct):
             through: How events reach the queue. With ``notification``, S3 sends them directly. With ``eventbridge``,
                 they go through an EventBridge rule, which you need for a FIFO queue or when several consumers watch the
                 same objects.
-            manage_notifications: Whether the ingest configures the bucket's notifications. If you pass False, the
+            manage_notifications: Whether the construct configures the bucket's notifications. If you pass False, the
                 bucket's owner must apply ``notification_configuration`` once the queue exists.
             queue: The queue to consume: a `MessageQueue`, or any queue in your app that has a DLQ. By default, the
-                ingest creates one.
-            ledger: A ledger to share with ingests that watch other buckets. By default, the ingest creates one.
+                construct creates one.
+            ledger: A ledger to share with `S3Ingest` constructs that watch other buckets. By default, the construct
+                creates one.
             fifo: Creates a FIFO queue with one message group per object, so that each object's events are processed in
-                order. By default, the ingest uses a standard queue.
-            retention: How long the queue that the ingest creates keeps a message. Defaults to 4 days, or longer if
-                ``retry_for`` requires it.
+                order. By default, the construct uses a standard queue.
+            retention: How long messages are kept in the queue that the construct creates. Defaults to 4 days, or longer
+                if ``retry_for`` requires it.
             dead_letter_retention: How long the DLQ keeps a message. Defaults to 14 days, the SQS maximum.
-            retention_terms: Adjusts the retention plan, which determines how long the ledger remembers deleted objects.
+            retention_terms: Durations that go into the calculation of how long the ledger remembers deleted objects.
                 Defaults to `RetentionTerms()`. With EventBridge, ``delivery`` defaults to 15 days, the time for which
                 undelivered events are retried and kept.
             sequencer_pad: Which side to pad the shorter S3 sequencer on when two sequencers are compared. You can't
                 change this argument once the ledger exists.
             payload_access: How ``apply_put`` reads objects, which determines the function's size. With ``stream``, the
-                handler can read objects in any way, and large objects wait until there is enough space. ``memory`` and
-                ``file`` reserve enough memory or temporary storage for every concurrent record to have the largest
-                object. With ``none``, object contents aren't read.
-            max_object: The largest object that the ingest accepts. Defaults to 512 MiB.
+                handler can read objects in any way, and large objects wait until there is enough space. ``memory``
+                reserves enough memory to hold ``concurrent_records`` objects of size ``max_object`` at once. ``file``
+                does the same with temporary storage. With ``none``, object contents aren't read.
+            max_object: The size of the largest object to accept. Defaults to 512 MiB.
             expansion_factor: The space that an object takes up in your handler, as a multiple of the object's size.
                 Used to size the function when ``payload_access`` is ``memory`` or ``file``.
             concurrent_records: How many notifications one invocation processes at the same time. Defaults to the batch
@@ -245,10 +246,10 @@ class S3Ingest(Construct):
                 of one hour and ``retry_for`` plus 15 minutes, but at most half of the queue's retention.
             alarm_topic: An SNS topic to notify when an alarm goes into ALARM and when it returns to OK. By default,
                 alarms notify no one.
-            access_logs_bucket: Where to send server access logs for the bucket that the ingest creates. By default,
+            access_logs_bucket: Where to send server access logs for the bucket that the construct creates. By default,
                 access isn't logged.
-            encryption_key: A customer managed KMS key for the bucket, queues, and table that the ingest creates. S3 is
-                granted permission to use it. By default, each service uses its own keys.
+            encryption_key: A customer managed KMS key for the bucket, queues, and table that the construct creates. S3
+                is granted permission to use it. By default, each service uses its own keys.
             tracing: Whether to turn on X-Ray active tracing.
             log_tracebacks: Whether to log errors with their messages and tracebacks, which can contain payload data. By
                 default, logs show only an error's type, file, and line.
@@ -351,9 +352,11 @@ class S3Ingest(Construct):
     # --- Creating ---------------------------------------------------------------------------------------------------
 
     def _with_delivery(self, terms: RetentionTerms) -> RetentionTerms:
-        """Return the retention terms, with a default for ``delivery`` if events arrive through EventBridge.
+        """Return ``terms``, the durations that determine how long data is kept, adjusted for EventBridge.
 
-        The default is EventBridge's retry period plus the retention of the ``undelivered`` queue.
+        ``terms.delivery`` is the longest time that an event can take to reach the queue. If events arrive through
+        EventBridge and that time isn't set, it becomes EventBridge's retry period plus the retention of the
+        ``undelivered`` queue.
         """
         if not self._eventbridge or terms.delivery.to_seconds() > 0:
             return terms

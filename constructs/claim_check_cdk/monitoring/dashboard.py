@@ -264,7 +264,7 @@ class PipelineDashboard(ServiceDashboard):
         dashboard_name: str | None = None,
         period: Duration | None = None,
     ) -> None:
-        """Create both dashboards.
+        """Create two CloudWatch dashboards for the pipeline: an overview and a detailed view.
 
         Args:
             scope: The parent construct, usually your stack.

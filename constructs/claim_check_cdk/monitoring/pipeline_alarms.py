@@ -174,9 +174,10 @@ class PipelineAlarms(Construct):
                 consumer name.
             function: The consumer's Lambda function, for alarms on errors and throttles. Omit it for a worker, or pass
                 it to `add_function` later.
-            dead_letter_queue: The consumer's DLQ, or None for a FIFO queue that blocks.
-            queue: The queue that the consumer reads. Pass it to get alarms on the queue's age and its in-flight
-                messages.
+            dead_letter_queue: The consumer's DLQ. Pass None for a FIFO queue with ``on_poison="block"``, where a
+                failing message blocks its message group instead of being dead-lettered.
+            queue: The queue that the consumer reads. Pass it to get alarms on the age of the oldest message and on the
+                number of in-flight messages.
             blocking_retention: The retention of a FIFO queue with ``on_poison="block"``. Pass it to get alarms when a
                 group is blocked, and when a message has been in the queue for half of this time.
             inbox_table: The consumer's inbox table. Pass it to get an alarm on throttled writes.
@@ -255,7 +256,7 @@ def add_route_alarms(
 
 
 def add_publisher_alarms(alarms: PipelineAlarms, service: str) -> None:
-    """Add the alarm on publishing, unless it has already been added.
+    """Add the ``PublishFailed`` alarm, which triggers when producers fail to publish, unless it already exists.
 
     All functions that are passed to ``add_producer`` emit metrics under one service name, so they share the alarm.
     """

@@ -110,7 +110,7 @@ class Outbox(Construct):
         log_retention: logs.RetentionDays = logs.RetentionDays.ONE_MONTH,
         function_options: Mapping[str, Any] | None = None,
     ) -> None:
-        """Create the table, the relay, and the sweep.
+        """Create the outbox table, the relay that sends its rows, and a scheduled sweep that sends any missed rows.
 
         Args:
             scope: The parent construct, usually your stack.
@@ -119,8 +119,8 @@ class Outbox(Construct):
                 a name after you deploy. You can also add pipelines with `add_destination`.
             store: A PostgreSQL database to keep the rows in. By default, the outbox creates a DynamoDB table.
             name: The name that identifies this outbox in metrics. Defaults to the construct ID.
-            before_send: How long a row can wait to be sent before it fails. The pipelines' retention plans include this
-                time. Defaults to one day.
+            before_send: How long a row can wait to be sent before it fails. The destination pipelines add this time to
+                how long they keep payloads and inbox rows. Defaults to one day.
             max_attempts: How many times the queue can reject a row before the row fails. Outages don't count. Ten
                 attempts take about half an hour.
             sweep_every: How often the sweep runs, in whole minutes. Defaults to every minute.
@@ -309,10 +309,11 @@ class Outbox(Construct):
     # --- Making -----------------------------------------------------------------------------------------------------
 
     def _late_seconds(self) -> int:
-        """Return how late an operator can retry a row, in seconds, without exceeding any receiver's retention plan.
+        """Return how many seconds after ``before_send`` has passed an operator can still retry a row.
 
-        For each receiving pipeline, this takes the time that is left in its plan after ``before_send`` and one pass
-        through the queue and the DLQ. The result is the shortest of those times.
+        Each receiving pipeline keeps payloads for a limited time. That time must cover ``before_send``, the delay of
+        the retry, and one pass of the message through the queue and the DLQ. The result is the longest delay that all
+        receiving pipelines allow.
         """
         receivers: list[Any] = list(self._destinations.values())
         receivers += [

@@ -20,10 +20,11 @@ from claim_check_cdk.shared.tables import add_open_index, grant_actions, make_ta
 class OutboxTable(RetainedTable):
     """The DynamoDB table that holds an outbox's rows, with a stream that triggers the relay.
 
-    The stream contains only keys, so no message content passes through it. A sent row is kept for the longest retention
-    plan among the queues that you pass to `retain_for`. While the row exists, staging the same event again is
-    recognized as a duplicate. A consumer that subscribes to a topic keeps its inbox rows longer than this table keeps
-    sent rows. Unsent rows never expire, and a sparse, sharded index lists them.
+    The stream contains only keys, so no message content passes through it. Unsent rows never expire, and a sparse,
+    sharded index lists them. A sent row is kept for as long as its message could still be processed from any queue that
+    you pass to `retain_for`. While the row exists, staging the same event again is recognized as a duplicate. After the
+    row expires, a consumer that subscribes to a topic may still recognize the duplicate, because that consumer keeps
+    its inbox rows longer.
 
     The table uses on-demand billing and point-in-time recovery, and is retained when you remove it from the stack.
 
@@ -47,8 +48,9 @@ class OutboxTable(RetainedTable):
             scope: The parent construct, usually your stack.
             construct_id: An ID that is unique within ``scope``.
             store: A PostgreSQL database to keep the rows in. By default, a DynamoDB table is created.
-            time_to_live: How long to keep a row after it's sent. If it's shorter than any queue's retention plan,
-                synthesis fails and prints the plan. Defaults to the longest plan.
+            time_to_live: How long to keep a row after it's sent. Defaults to the longest time for which a message could
+                still be processed from any destination queue. If you pass less, synthesis fails and prints the
+                calculation of that time.
             encryption_key: A customer managed KMS key for the table. By default, DynamoDB uses an AWS owned key.
 
         Raises:

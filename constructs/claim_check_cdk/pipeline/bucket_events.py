@@ -42,7 +42,10 @@ class BucketEvents(Construct):
     """
 
     def __init__(self, scope: Construct, construct_id: str, *, bucket: s3.IBucket, queue: sqs.IQueue) -> None:
-        """Create the first rule. Its event pattern is set when you call `select`."""
+        """Create an EventBridge rule that sends the bucket's events to the queue, without an event pattern yet.
+
+        Call `select` afterward. It sets the pattern, and adds more rules if the key filters don't fit in one rule.
+        """
         super().__init__(scope, construct_id)
         self.bucket = bucket
         self.filters: list[KeyFilter] = []

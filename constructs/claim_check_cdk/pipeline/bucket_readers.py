@@ -33,20 +33,23 @@ class Reader:
 
 @dataclass(frozen=True, slots=True)
 class BucketReaders:
-    """A bucket, and the consumers that were passed to its reconciler.
+    """Checks that a reconciler was told about every consumer that reads payloads from its bucket.
 
-    Use this class at synthesis, when all queues and subscriptions are known.
+    Otherwise, the reconciler could delete a payload that a consumer still needs. ``listed`` holds the consumers that
+    were passed to the reconciler. Run the checks at synthesis, when all queues and subscriptions are known.
     """
 
     bucket: PipelineBucket
     listed: Sequence[Reader]
 
     def received_keys(self, *, deletes: bool) -> str | None:
-        """Return the key patterns of the payloads that each subscriber receives, as JSON.
+        """Return JSON that maps each topic subscriber to the S3 key patterns of the payloads that it receives.
 
-        A consumer that isn't in the result may receive any payload. ``deletes`` says whether the reconciler deletes
-        payloads. If it doesn't, the patterns are optional, and the result is None when no subscriber has a filter or
-        when the JSON is too long.
+        A consumer that isn't in the result may receive any payload.
+
+        ``deletes`` says whether the reconciler deletes payloads. A reconciler that deletes always gets the JSON. Any
+        other reconciler only previews deletions, and can work without the patterns. For such a reconciler, the result
+        is None if no subscriber has a filter, or if the JSON is too long.
         """
         patterns: dict[str, list[str]] = {}
         for reader in self.listed:
@@ -79,11 +82,15 @@ class BucketReaders:
         return [other for other in retained if isinstance(other, Subscription) and _is_same_queue(other, queue)]
 
     def _must_be_listed(self, queue: PlannedQueue) -> bool:
-        """Return whether it's an error, rather than a warning, to leave this queue's consumer off the list.
+        """Return whether not passing this queue's consumer to the reconciler is an error, rather than a warning.
 
-        The omission is only a warning if the pipeline doesn't share a topic with a listed consumer, and was passed an
-        imported bucket or another construct's ``bucket`` attribute. Earlier releases accepted that setup, and it's safe
-        unless that pipeline and a listed consumer receive the same event.
+        It's only a warning if both of these are true:
+
+        - The consumer's pipeline was given an imported bucket, or another construct's ``bucket`` attribute.
+        - The pipeline shares no topic with a consumer that was passed to the reconciler.
+
+        Earlier releases accepted that setup. It's safe unless the pipeline receives the same event as one of the
+        reconciler's consumers.
         """
         if queue in queues_retained_by(self.bucket, all_wrappers=False):
             return True
@@ -94,11 +101,11 @@ class BucketReaders:
         return any(is_same_resource(one.topic, topic) for one in self._subscriptions_of(queue) for topic in topics)
 
     def _forgotten_queues(self) -> list[PlannedQueue]:
-        """Return the queues that the bucket keeps payloads for, and that no listed consumer reads.
+        """Return the queues that the bucket keeps payloads for, but whose consumers weren't passed to the reconciler.
 
-        A consumer can be listed without a queue. Such a consumer is assumed to read the queue of the pipeline that has
-        the same consumer name. If there is no such pipeline, the consumer is assumed to read one of the queues that
-        have no pipeline in this app.
+        A consumer can be passed to the reconciler by name, without a queue. Such a consumer is assumed to read the
+        queue of the pipeline that has the same consumer name. If there is no such pipeline, the consumer is assumed to
+        read one of the queues that have no pipeline in this app.
         """
         without_queue = {reader.name for reader in self.listed if reader.queue is None}
         seen = [reader.queue for reader in self.listed]

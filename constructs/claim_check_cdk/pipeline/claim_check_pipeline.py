@@ -97,7 +97,8 @@ class ClaimCheckPipeline(PipelineMetrics):
     """Runs your handler for each event, and creates the queue, bucket, inbox, function, and alarms that it needs.
 
     The pipeline adds a stack output from which `Producer.from_stack` and `EventStates.from_stack` read their settings.
-    A pipeline without a function adds a second output, which the ``claim-check`` CLI uses to find its worker.
+    Instead of a Lambda function, a long-running worker process can consume the queue. So if the pipeline has no
+    function, it adds a second output, from which the ``claim-check`` CLI reads the worker's settings.
 
     Attributes:
         bucket: The construct for the payload bucket. The S3 bucket itself is ``bucket.bucket``.
@@ -111,7 +112,8 @@ class ClaimCheckPipeline(PipelineMetrics):
         consumer_name: The name that identifies this consumer in inbox rows.
         service: The name used in logs, metrics, and traces: ``<stack name>/<consumer_name>``. If another consumer in
             the stack already has that name, the construct path replaces ``consumer_name``.
-        retention_terms: The parts of the retention plan that don't come from the queue's settings.
+        retention_terms: The durations, such as the time allowed for triage, that are added to the queue's own settings
+            to calculate how long payloads must be kept.
         payload_role: The role that reads payloads when ``isolate_tenants`` is on, otherwise None. If your handler calls
             ``message.derive``, pass this role to ``bucket.grant_put``.
     """
@@ -538,9 +540,11 @@ class ClaimCheckPipeline(PipelineMetrics):
     def _own_environment(self) -> dict[str, str]:
         """Return the result of `consumer_environment`, without recording that the app has read the variables.
 
-        Once the app has called `consumer_environment`, `load_from` fails, because it can't update the app's copy of the
-        variables. Use this method only for a consumer whose variables `load_from` can still update. It calls the public
-        method because a subclass can override that method.
+        `load_from` changes the variables. It fails once the app has called `consumer_environment`, because it can't
+        update the app's copy. This method doesn't trigger that failure, so use it only where the pipeline can still
+        update the variables later.
+
+        This method goes through `consumer_environment` because a subclass can override that method.
         """
         was_copied = self._environment_was_copied
         variables = self.consumer_environment()
@@ -963,7 +967,7 @@ class ClaimCheckPipeline(PipelineMetrics):
         return grant_read_state(where, grantee, self.inbox.table, consumer=self.consumer_name, tenants=tenants)
 
     def grant_consume(self, grantee: iam.IGrantable) -> iam.Grant:
-        """Grant a consumer that has its own inbox access to the queue, DLQ, and payloads.
+        """Allow a consumer to use the queue, the DLQ, and the payloads. The consumer must have its own inbox.
 
         The consumer can be in another account. Each message goes to only one consumer, so don't let anything else read
         this queue.

@@ -49,10 +49,10 @@ class DropFolder(SenderBucket):
         suffix: str,
         once_per: OncePer | None,
     ) -> None:
-        """Create the location, and warn if ``once_per`` is missing.
+        """Define a drop location (an S3 prefix that is watched for uploads), and warn if ``once_per`` is missing.
 
-        ``seen`` is the same bucket as ``bucket``, for use in references. It's imported by name if that avoids a
-        reference to another stack.
+        ``seen`` is the same bucket as ``bucket``, and supplies the bucket's name and ARN for the template. If importing
+        the bucket by name avoids a cross-stack reference, ``seen`` is that import.
         """
         super().__init__(
             scope, construct_id, bucket=bucket, prefix=prefix, suffix=suffix, named_by="bucket", fails_by_default=False

@@ -200,7 +200,7 @@ class ExtendedClientBucket(RetainedForQueues):
         access_logs_bucket: s3.IBucket | None = None,
         access_logs_prefix: str = "extended-client-bucket/",
     ) -> None:
-        """Create the bucket, or use one that the clients already write to.
+        """Create a bucket for the payloads of Amazon's Extended Clients, or use one that they already write to.
 
         Args:
             scope: The parent construct, usually your stack.
@@ -209,8 +209,9 @@ class ExtendedClientBucket(RetainedForQueues):
                 default, a new bucket is created.
             prefix: The key prefix of the payloads. End it with a slash to select a folder. ``{tenant}/`` stands for the
                 message's tenant. By default, the whole bucket is used.
-            expiration: How long payloads are kept, in whole days. It can't be shorter than any queue's retention plan.
-                Required for an existing bucket; otherwise it defaults to the longest plan.
+            expiration: How long payloads are kept, in whole days. It must cover the longest time for which a message
+                could still be processed from any queue that you pass to `retain_for`. For a new bucket, it defaults to
+                that time. For an existing bucket, it's required.
             encryption_key: The bucket's customer managed KMS key. By default, a new bucket uses S3 managed keys, and an
                 existing one uses ``bucket.encryption_key``.
             access_logs_bucket: Where to send server access logs. By default, access isn't logged.
@@ -260,11 +261,11 @@ class ExtendedClientBucket(RetainedForQueues):
         return with_key(grant, grantee, self._key_of_given_bucket, *keys)
 
     def _plans(self) -> Iterator[tuple[PlannedQueue, RetentionPlan]]:
-        """Yield each queue with its retention plan.
+        """Yield each queue that uses this bucket, with the calculation of how long the queue's payloads must be kept.
 
-        The result includes the queues of pipelines that were passed the underlying ``bucket`` instead of this
-        construct. Those queues are left out if ``expiration`` was passed, because their pipelines check the expiration
-        themselves.
+        A pipeline can be given the underlying S3 ``bucket`` instead of this construct. Such a pipeline's queue is
+        yielded only if this construct computes the expiration. If ``expiration`` was passed, the pipeline checks that
+        value itself.
         """
         yield from super()._plans()
         if self._given is not None:

@@ -53,8 +53,9 @@ class InboxTable(RetainedTable):
             table: An existing table whose only key is the string ``pk``, or a `PostgresStore`. If your app creates the
                 table, the index and TTL are added to it. If it's imported, a warning tells you what it needs. By
                 default, a new table is created.
-            time_to_live: How long to keep a row. If it's shorter than any queue's retention plan, synthesis fails and
-                prints the plan. Defaults to the longest plan.
+            time_to_live: How long to keep a row. Defaults to the longest time for which a message could still be
+                processed from any queue that you pass to `retain_for`. If you pass less, synthesis fails and prints the
+                calculation of that time.
             encryption_key: A customer managed KMS key for the table. By default, DynamoDB uses an AWS owned key.
 
         Raises:
@@ -75,11 +76,12 @@ class InboxTable(RetainedTable):
             self._registry.wrappers.add(table, self)
 
     def _peers(self) -> Sequence[RetainedForQueues]:
-        """Return the `InboxTable` constructs that share a retention period, including this one.
+        """Return the `InboxTable` constructs that share a retention period with this one, including this one.
 
-        When a pipeline is passed a plain DynamoDB table, it wraps the table in an implicit `InboxTable`. If the app
-        also created an `InboxTable` for the same table, the implicit wrappers share their retention with it. Otherwise,
-        wrappers of the same table are independent, because each consumer sets the expiry of its own rows.
+        Several constructs can wrap the same DynamoDB table. The app can create one explicitly, and a pipeline that is
+        passed the plain table creates one implicitly. An explicit construct shares its retention period with all the
+        implicit ones. If there is no explicit construct, each implicit one has its own period, because each consumer
+        sets the expiry of its own rows.
         """
         wrappers = [] if isinstance(self.table, PostgresStore) else self._registry.wrappers.of(self.table)
         implicit = [wrapper for wrapper in wrappers if wrapper._is_implicit]  # noqa: SLF001 - same class
@@ -90,9 +92,9 @@ class InboxTable(RetainedTable):
     def _conflicts(self) -> Iterator[str]:
         """Yield warnings about retention settings that conflict.
 
-        This adds a warning for each pipeline that keeps its rows in the same PostgreSQL database with a shorter TTL. A
-        pipeline that is passed only the ``store`` doesn't adopt this inbox's TTL, because unrelated pipelines can share
-        a database.
+        A pipeline that is passed a PostgreSQL ``store``, rather than this `InboxTable`, computes its own TTL, because
+        unrelated pipelines can share a database. In addition to the base class's warnings, this method warns if such a
+        pipeline uses this inbox's database and its TTL is shorter than this inbox's ``time_to_live``.
         """
         yield from super()._conflicts()
         if self._given is None:

@@ -107,7 +107,7 @@ def rename(call: Call, argument: Argument, value: object) -> None:
 
 
 def function_option(call: Call, argument: Argument, value: object) -> None:
-    """Pass the value in ``function_options``."""
+    """Move a deprecated argument's value into the call's ``function_options`` mapping."""
     options = call.arguments.get("function_options") or {}
     if argument.target in options:
         raise Refused("given", "is also set in function_options", "leave it out")
@@ -194,7 +194,11 @@ def max_message_size(call: Call, _argument: Argument, size: Size) -> None:
 
 @dataclass(frozen=True, slots=True)
 class _StatedQueue:
-    """A plain ``sqs.IQueue``, with the retention terms that the caller passed for it, in seconds."""
+    """A plain ``sqs.IQueue``, with the durations that the caller passed in deprecated arguments of ``retain_for``.
+
+    The durations are in seconds. They override the queue's own values, such as its retention period, in the calculation
+    of how long payloads must be kept.
+    """
 
     queue: sqs.IQueue
     stated: dict[str, Any]
