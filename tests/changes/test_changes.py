@@ -32,12 +32,12 @@ def drill(aws, versions, expired_before=(), catch_up_after=()):
 
 
 @pytest.mark.parametrize("name", CHOSEN)
-def test_change_passes_the_drill_when_deployed_in_the_documented_steps(aws, name):
+def test_stack_change_is_safe_under_traffic_when_deployed_in_the_documented_steps(aws, name):
     drill(aws, CASES[name].versions, CASES[name].expired_before, CASES[name].catch_up_after)
 
 
 @pytest.mark.parametrize("name", [name for name in CHOSEN if len(CASES[name].steps) > 1])
-def test_change_fails_the_drill_when_deployed_in_one_step(aws, name):
+def test_multi_step_stack_change_is_unsafe_under_traffic_when_deployed_in_one_step(aws, name):
     case = CASES[name]
     with pytest.raises(DrillFailed, match=case.shortcut_fails):
         drill(aws, [case.start, case.versions[-1]])

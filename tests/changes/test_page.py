@@ -12,7 +12,7 @@ ROWS = dict(re.findall(r"^\| (.+) \| (.+) \|$", _SECTION, re.MULTILINE)[1:])
 
 
 @pytest.mark.parametrize("name", CASES)
-def test_drill_case_has_the_same_steps_as_its_row_on_the_upgrade_page(name):
+def test_each_tested_stack_change_has_the_steps_that_the_upgrade_page_lists(name):
     case = CASES[name]
     (steps,) = (text.split("<br>") for change, text in ROWS.items() if case.row in change)
     for text, step in zip(steps, case.steps, strict=True):

@@ -26,7 +26,7 @@ def test_update_order_respects_dependencies_through_an_unchanged_resource():
     assert Update(template(1, **needs), template(2, **needs)).orders() == [["B", "A"]]
 
 
-def test_removed_resources_are_deleted_last_and_before_their_dependencies():
+def test_stack_update_deletes_resources_at_the_end_in_reverse_dependency_order():
     update = Update(template(1, A=[], B=["A"], C=[]), template(2, C=[], D=["C"]))
     (order,) = update.orders()
     assert order == ["C", "D", "B", "A"]

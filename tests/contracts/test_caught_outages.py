@@ -70,7 +70,9 @@ def run_in(where, table, keys, client):
 
 @pytest.mark.parametrize("where", ["handler", "load", "ingest"])
 @pytest.mark.parametrize("code", ["AccessDeniedException", "ResourceNotFoundException"])
-def test_a_denied_read_is_dead_lettered_with_its_fix(clients, monkeypatch, capsys, where, code):
+def test_denied_dynamodb_read_dead_letters_the_message_and_logs_how_to_fix_the_error(
+    clients, monkeypatch, capsys, where, code
+):
     def deny(**_):
         raise ClientError({"Error": {"Code": code}}, "GetItem")
 

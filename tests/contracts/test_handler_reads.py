@@ -134,7 +134,7 @@ def test_retries_after_concurrent_changes_do_not_count_toward_max_attempts(bank,
     assert (bank.result.attempts, bank.result.dead_lettered) == (11, None)
 
 
-def test_an_item_that_always_changes_is_dead_lettered(bank):
+def test_message_is_dead_lettered_if_the_item_it_reads_changes_before_every_commit(bank):
     deposits = [lambda balance=balance: bank.put(A, balance=balance) for balance in range(2 * MAX_CALLS)]
     assert bank.run(bank.withdraw, *deposits, max_attempts=2) == [{**A, "balance": 2 * MAX_CALLS - 1}]
     assert (bank.result.attempts, bank.result.dead_lettered) == (2 * MAX_CALLS, "CommitFailed")
@@ -289,7 +289,7 @@ def test_every_attribute_type_is_read_as_plain_python_and_can_be_written_back(ba
 
 
 @pytest.mark.parametrize("width, error", [(100, None), (101, "compare 101 attributes")])
-def test_an_item_can_be_read_and_rewritten_up_to_the_attribute_limit(bank, width, error):
+def test_reading_and_rewriting_an_item_works_with_100_attributes_and_fails_with_101(bank, width, error):
     bank.put(B, **{f"column{index}": index for index in range(width)})
     bank.run(lambda _, tx: tx.put(bank.table, tx.get(bank.table, B), condition=Attr("column1").eq(1)))
     assert bank.result.dead_lettered == (error and "HandlerFailed")
@@ -458,7 +458,7 @@ def test_a_read_by_another_thread_does_not_let_a_stale_put_through(bank):
     assert (bank.run(withdraw_twice), bank.result.dead_lettered) == ([{**A, "balance": 1000}], "HandlerFailed")
 
 
-def test_a_batch_is_still_split_if_it_ignores_the_result_of_a_second_read(bank):
+def test_load_loses_no_update_if_the_handler_rereads_an_item_but_uses_the_stale_value(bank):
     def withdraw_each(amounts, tx):
         account = tx.get(bank.table, A)
         for index, amount in enumerate(amounts):
@@ -477,7 +477,7 @@ def test_a_read_after_deleting_a_previously_read_item_returns_none(bank):
     assert bank.run(recreate) == [{**A, "was_there": False}]
 
 
-def test_a_second_put_based_on_a_stale_read_is_rejected_or_splits_the_batch(bank):
+def test_second_put_from_a_stale_read_fails_in_a_handler_but_loses_no_update_in_a_load(bank):
     def withdraw_each(amounts, tx):
         account = tx.get(bank.table, A)
         for amount in amounts:

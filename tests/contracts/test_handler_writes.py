@@ -183,7 +183,7 @@ def test_each_reserved_word_is_rejected_by_dynamodb(dynamodb):
     assert taken == []
 
 
-def test_floats_are_committed_with_their_shortest_digits(dynamodb):
+def test_floats_are_stored_as_decimals_without_binary_rounding_errors(dynamodb):
     key = new_key()
 
     def commit(write):

@@ -283,7 +283,9 @@ def test_a_guarded_write_requires_the_same_owner_state_and_lease(
 
 
 @pytest.mark.parametrize("position", [Position(1, 5), Position(1, 5, "digest")], ids=["loop", "load"])
-def test_the_gate_keeps_a_loads_position_and_a_guard_without_it_fails(case: Case, position: Position) -> None:
+def test_gate_keeps_a_loads_saved_position_and_rejects_writes_that_expect_no_position(
+    case: Case, position: Position
+) -> None:
     first = row_of()
     case.seed(key=first.key, state="FAILED", fingerprint=first.fingerprint_at(position))
     row = case.table.take(first, now=first.updated_at, max_attempts=5).row

@@ -308,7 +308,7 @@ def test_a_sent_row_is_removed_from_its_group(items: Case) -> None:
     assert items.row(first.key) == sent(first)
 
 
-def test_only_the_first_row_in_a_group_can_be_settled(items: Case) -> None:
+def test_row_cannot_be_marked_as_sent_before_an_earlier_row_of_its_fifo_group(items: Case) -> None:
     first, second = two()
     key = leased(items, first, second)
     assert not items.requests.settle_head(sent(second), group=key, owner="me")
@@ -337,7 +337,7 @@ def test_drop_head_keeps_a_row_that_still_needs_sending(items: Case, state: Any,
     assert (found.pending == ()) is dropped
 
 
-def test_releasing_a_group_as_emptied_fails_if_a_row_was_just_staged(items: Case) -> None:
+def test_marking_a_fifo_group_as_empty_fails_if_a_row_was_just_staged(items: Case) -> None:
     first, second = two()
     key = leased(items, first)
     items.requests.settle_head(sent(first), group=key, owner="me")
@@ -351,7 +351,7 @@ def test_releasing_a_group_as_emptied_fails_if_a_row_was_just_staged(items: Case
     assert items.requests.lease_group(key, owner="you", now=NOW, until=UNTIL) is not None
 
 
-def test_staging_for_an_empty_group_keeps_it_from_expiring(real: Case, clients: Clients) -> None:
+def test_staging_an_event_removes_the_ttl_from_the_item_of_an_empty_fifo_group(real: Case, clients: Clients) -> None:
     assert isinstance(real.table, DynamoDbOutbox)
     table = real.table.name
     first, second = two()

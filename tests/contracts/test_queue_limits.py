@@ -35,7 +35,9 @@ def warnings_of_worker(clients: Clients, url: str) -> str:
 
 
 @pytest.mark.parametrize("receives", [16, None])
-def test_a_queue_that_allows_the_retries_is_accepted(clients: Clients, receives: int | None) -> None:
+def test_worker_logs_no_warning_if_max_receive_count_is_unset_or_covers_the_retry_period(
+    clients: Clients, receives: int | None
+) -> None:
     assert warnings_of_worker(clients, make_queue(clients, receives=receives)) == ""
 
 

@@ -139,7 +139,7 @@ def undo_what_a_session_has_committed(tx):
         undo_what_a_session_has_committed,
     ],
 )
-def test_any_other_rollback_that_undoes_a_write_fails_the_attempt(deliver, roll_back):
+def test_rollback_by_a_third_party_library_that_undoes_a_write_fails_the_attempt(deliver, roll_back):
     row, uploads = deliver(around(roll_back))
     assert_failed(row, "a rollback undid")
     assert uploads == []
@@ -217,7 +217,7 @@ def test_a_handler_cannot_commit_by_any_other_route(deliver, commit):
     [("COMMIT", ["plain"]), ("ROLLBACK", []), ("COMMIT; BEGIN", ["plain"]), ("ROLLBACK AND CHAIN", [])],
 )
 @pytest.mark.parametrize("then", [lambda _: None, lambda tx: tx.connection.execute(INSERT), lambda _: 1 / 0])
-def test_a_commit_or_rollback_that_bypasses_the_checks_is_dead_lettered_immediately(deliver, end, committed, then):
+def test_raw_sql_commit_or_rollback_in_a_handler_dead_letters_the_message_immediately(deliver, end, committed, then):
     """Each further attempt would commit the same writes again."""
 
     def steps(tx):
@@ -255,7 +255,7 @@ def engine_of(tx, **options):
 @pytest.mark.parametrize(
     "order", sampled(list(permutations(["example", "insert", "stage", "core"])), every=5), ids="-".join
 )
-def test_the_example_works_in_any_order_with_other_writes(deliver, database, order):
+def test_sqlalchemy_session_example_commits_whether_other_writes_come_before_or_after(deliver, database, order):
     publishing = OutboxWorld()
     publishing.table = PostgresOutbox(database)
 
@@ -355,7 +355,7 @@ def write_with_the_plain_connection(tx, *, closes=False):
         connection.close()
 
 
-def test_an_engine_on_the_plain_connection_works_if_it_writes_first(deliver):
+def test_sqlalchemy_engine_on_tx_connection_commits_if_nothing_was_written_before_it(deliver):
     def steps(tx):
         write_with_the_plain_connection(tx)
         tx.connection.execute(INSERT)
@@ -365,7 +365,7 @@ def test_an_engine_on_the_plain_connection_works_if_it_writes_first(deliver):
 
 
 @pytest.mark.parametrize("writes_before, closes", [(True, False), (False, True), (True, True)])
-def test_an_engine_on_the_plain_connection_fails_the_attempt_if_it_loses_a_write(deliver, writes_before, closes):
+def test_attempt_fails_if_a_sqlalchemy_engine_on_tx_connection_rolls_back_a_write(deliver, writes_before, closes):
     """SQLAlchemy rolls back when it connects for the first time, and when it closes."""
 
     def steps(tx):

@@ -87,7 +87,7 @@ def test_a_non_rds_servers_certificate_is_not_verified(behind_tls):
     assert database.execute(b"SELECT 1") == [(1,)]
 
 
-def test_a_region_without_known_authorities_works_with_a_warning(behind_tls):
+def test_region_without_known_ca_certificates_connects_with_a_warning(behind_tls):
     database, _ = behind_tls(GOVCLOUD)
     with pytest.warns(UserWarning, match=r"is not verified.* Fix: set PGSSLROOTCERT"):
         assert database.execute(b"SELECT 1") == [(1,)]

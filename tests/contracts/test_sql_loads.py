@@ -77,7 +77,7 @@ def test_a_load_stops_exactly_before_the_row_that_copy_rejects(database):
 
 
 @pytest.mark.usefixtures("url")
-def test_a_deferred_constraint_stops_a_load_at_its_item(database):
+def test_load_stops_at_the_item_that_violates_a_deferred_constraint(database):
     database.execute(b"ALTER TABLE written ADD UNIQUE (number) DEFERRABLE INITIALLY DEFERRED")
     text = last_error(database, lambda _, tx: tx.load([*range(30), 7, 99], save))
     assert text.startswith("item 31: PostgreSQL rejected the commit")
@@ -130,7 +130,7 @@ def test_a_read_before_the_load_does_not_block_a_batch(database, url):
 )
 @pytest.mark.parametrize("place", ["the handler", "the iterator of tx.load()"])
 @pytest.mark.usefixtures("url")
-def test_anything_but_a_plain_read_outside_the_batches_is_rejected(database, place, statement, text):
+def test_writes_locks_and_setting_changes_outside_the_tx_load_callback_are_rejected(database, place, statement, text):
     database.execute(b"INSERT INTO written VALUES (-1)")
     database.execute(
         b"CREATE OR REPLACE FUNCTION write_one() RETURNS void AS 'INSERT INTO written VALUES (1)' LANGUAGE sql"
@@ -276,7 +276,7 @@ def test_two_loads_that_deadlock_repeat_only_a_batch_and_keep_their_heartbeats(d
     assert not any(closed)
 
 
-def test_the_heartbeat_stops_only_for_the_batch_that_was_in_conflict_with_it(database, url, leases):
+def test_lease_renewal_pauses_only_while_a_batch_is_retried_after_a_serialization_conflict(database, url, leases):
     extended = []
 
     def apply(numbers, tx):

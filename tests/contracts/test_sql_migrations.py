@@ -120,7 +120,7 @@ def test_an_older_version_works_with_newer_tables(empty: Connect) -> None:
     use(database)
 
 
-def test_a_newer_version_reports_older_tables(empty: Connect) -> None:
+def test_reading_a_missing_or_outdated_inbox_table_raises_an_error_that_says_to_migrate(empty: Connect) -> None:
     database = empty()
     for change in (None, "ALTER TABLE claim_check.inbox DROP COLUMN message"):
         if change is not None:

@@ -78,7 +78,7 @@ def test_an_event_can_be_staged_in_a_sqlalchemy_session(world: SqlWorld) -> None
     assert (world.orders(), world.states()) == (["o-1"], ["PENDING"])
 
 
-def test_a_handler_stages_in_the_transaction_of_its_message(world: SqlWorld) -> None:
+def test_outbox_event_staged_by_a_handler_commits_or_rolls_back_with_the_handlers_writes(world: SqlWorld) -> None:
     source, outbox = Fakes(clock=world.clock), world.outbox()
 
     def handle(message: Message, tx: Transaction) -> None:

@@ -166,7 +166,7 @@ HARMLESS = {
 
 
 @pytest.mark.parametrize("use", HARMLESS)
-def test_a_type_lookup_keeps_the_proxys_settings(open_pool, monkeypatch, use):
+def test_psycopg_type_lookup_behind_a_proxy_does_not_reset_the_session_settings(open_pool, monkeypatch, use):
     monkeypatch.setattr(psycopg.ConnectionInfo, "backend_pid", 1)
     pool = open_pool("SET app.pool = shared")
     assert deliver_to(pool, HARMLESS[use])
@@ -174,7 +174,9 @@ def test_a_type_lookup_keeps_the_proxys_settings(open_pool, monkeypatch, use):
 
 
 @pytest.mark.parametrize("cursor_of", [psycopg.ClientCursor, lambda connection: connection.cursor("named")])
-def test_settings_made_by_a_function_on_another_cursor_are_reset_behind_a_proxy(open_pool, monkeypatch, cursor_of):
+def test_behind_a_proxy_session_settings_are_reset_after_a_custom_cursor_changes_them(
+    open_pool, monkeypatch, cursor_of
+):
     monkeypatch.setattr(psycopg.ConnectionInfo, "backend_pid", 1)
     pool = open_pool()
     pool.execute(b"CREATE OR REPLACE FUNCTION enter() RETURNS text RETURN set_config('app.tenant', 'acme', false)")

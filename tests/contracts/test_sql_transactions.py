@@ -226,7 +226,9 @@ def test_connection_attributes_set_by_a_handler_do_not_affect_the_next_message(p
     ],
     ids=["search path", "temporary table"],
 )
-def test_a_changed_session_does_not_reach_the_next_message(pipeline: Pipeline, statement: Any) -> None:
+def test_search_path_and_temp_tables_are_reset_before_the_next_message_is_handled(
+    pipeline: Pipeline, statement: Any
+) -> None:
     """It would write into the schema of another tenant, for instance."""
 
     def change(message: Message, tx: Transaction) -> None:
@@ -460,7 +462,7 @@ def test_a_denied_statement_names_its_table(pipeline: Pipeline, statement: str, 
     assert re.fullmatch(f"InsufficientPrivilege at test_sql_transactions.py{ending}", cause.error)
 
 
-def test_blocking_on_an_idle_transaction_names_its_process_and_costs_no_attempt(
+def test_waiting_on_an_idle_transactions_lock_costs_no_attempt_and_the_blocking_pid_is_reported(
     world: Fakes, database: Database, postgres_server: EmbeddedPostgres, request: pytest.FixtureRequest
 ) -> None:
     ((name,),) = database.execute(b"SELECT current_database()")

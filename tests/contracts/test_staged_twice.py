@@ -113,7 +113,7 @@ def test_a_duplicate_with_any_other_write_is_dead_lettered(store, other):
     assert "catch AlreadyStaged" in store.world.telemetry.events("error")[-1]
 
 
-def test_a_handler_that_catches_already_staged_chooses_which_writes_are_committed(store):
+def test_handler_that_catches_the_duplicate_event_error_still_commits_its_other_writes(store):
     def handler_of(name):
         def handle(_, tx):
             with suppress(AlreadyStaged):
@@ -139,7 +139,7 @@ def test_staging_twice_in_one_transaction_is_dead_lettered_unless_caught(store, 
     assert outcome == (([], ["shared"], ["0"]) if catches else (["AlreadyStaged"], [], []))
 
 
-def test_catching_already_staged_for_one_event_type_commits_despite_another_duplicate(store):
+def test_redelivery_succeeds_if_the_handler_catches_only_one_of_two_duplicate_event_errors(store):
     def handle(_, tx):
         store.outbox.stage(event("seen", event_type="Seen"), tx)
         with suppress(AlreadyStaged):
@@ -165,7 +165,7 @@ def test_different_content_with_the_same_id_is_a_conflict(store, in_one_transact
 
 
 @pytest.mark.parametrize("catches", [False, True])
-def test_a_load_never_writes_for_a_duplicate(store, catches):
+def test_load_commits_no_row_for_an_item_whose_outbox_event_is_a_duplicate(store, catches):
     def book(numbers, tx):
         for number in numbers:
             with suppress(AlreadyStaged) if catches else nullcontext():
@@ -177,7 +177,7 @@ def test_a_load_never_writes_for_a_duplicate(store, catches):
 
 
 @pytest.mark.parametrize("catches", [False, True])
-def test_a_write_after_a_load_with_duplicates_repeats_only_if_they_are_caught(store, catches):
+def test_second_load_of_the_same_events_commits_its_final_write_only_if_duplicates_are_caught(store, catches):
     def announce(numbers, tx):
         for number in numbers:
             with suppress(AlreadyStaged) if catches else nullcontext():
@@ -203,7 +203,7 @@ def announcing(store, *, catches=False):
     return announce
 
 
-def test_a_load_that_only_stages_may_look_things_up_and_skip_items(store):
+def test_load_that_only_stages_events_tolerates_duplicates_despite_reads_and_skipped_items(store):
     def announce(names, tx):
         if isinstance(store, Postgres):
             tx.connection.execute("SELECT count(*) FROM booked")
@@ -214,7 +214,7 @@ def test_a_load_that_only_stages_may_look_things_up_and_skip_items(store):
     assert store.staged() == ["b", "c"]
 
 
-def test_a_load_that_only_stages_may_end_with_another_event(store):
+def test_load_that_only_stages_events_tolerates_duplicates_if_an_event_is_staged_afterward(store):
     def handle(_, tx):
         tx.load(list("aab"), announcing(store))
         store.outbox.stage(event("done"), tx)
@@ -225,7 +225,9 @@ def test_a_load_that_only_stages_may_end_with_another_event(store):
 
 @pytest.mark.parametrize("is_interrupted", [False, True])
 @pytest.mark.parametrize("other", ["earlier item", "later item", "earlier load", "later load", "afterward", "no ID"])
-def test_a_load_with_a_duplicate_and_any_other_write_is_dead_lettered(store, other, is_interrupted):
+def test_message_is_dead_lettered_if_a_load_stages_a_duplicate_event_and_writes_anything_else(
+    store, other, is_interrupted
+):
     seen = set()
 
     def apply(names, tx):
@@ -263,7 +265,7 @@ def test_a_load_with_a_duplicate_and_any_other_write_is_dead_lettered(store, oth
     assert set(store.staged()) <= {"shared", "new", "last"}
 
 
-def test_a_redrive_commits_the_write_after_a_load_only_once_the_handler_catches_the_duplicate(store):
+def test_redriven_load_completes_only_if_the_handler_now_catches_the_duplicate_event_error(store):
     def redrive(*, catches):
         def handle(_, tx):
             tx.load(list("abac"), announcing(store, catches=catches))
@@ -279,7 +281,7 @@ def test_a_redrive_commits_the_write_after_a_load_only_once_the_handler_catches_
 
 
 @pytest.mark.parametrize("change", ["catches one type", "no longer stages it"])
-def test_an_uncaught_duplicate_in_a_load_is_remembered_across_redrives(store, change):
+def test_redriven_load_is_dead_lettered_again_while_any_duplicate_event_error_is_not_caught(store, change):
     def redrive(*, is_changed):
         def announce(names, tx):
             for name in names:
@@ -302,7 +304,7 @@ def test_an_uncaught_duplicate_in_a_load_is_remembered_across_redrives(store, ch
 
 @pytest.mark.integration
 @pytest.mark.parametrize("statement", ["INSERT INTO claim_check.own VALUES (1)", "SELECT * FROM booking"])
-def test_an_indirect_write_alongside_a_duplicate_is_detected(database, statement):
+def test_duplicate_event_plus_a_write_through_a_view_or_in_the_library_schema_is_dead_lettered(database, statement):
     store = Postgres(database)
     database.execute(b"""
         CREATE TABLE IF NOT EXISTS claim_check.own (id int);
@@ -340,7 +342,7 @@ def test_a_duplicate_in_a_separate_outbox_transaction_is_dead_lettered(store):
 @pytest.mark.integration
 @pytest.mark.parametrize("through", ["connection", "session"])
 @pytest.mark.parametrize("writes", [False, True])
-def test_a_duplicate_staged_through_a_joined_connection_or_session_is_recognized(database, through, writes):
+def test_duplicate_event_is_detected_when_staged_through_sqlalchemy_or_tx_connection(database, through, writes):
     store = Postgres(database)
 
     def handle(_, tx):
@@ -377,7 +379,7 @@ def test_an_event_committed_elsewhere_during_its_upload_is_a_duplicate(database)
 
 
 @pytest.mark.parametrize("writes", [False, True])
-def test_an_ingest_handlers_duplicate_is_dead_lettered_only_with_other_writes(writes):
+def test_s3_ingest_dead_letters_on_a_duplicate_outbox_event_only_if_the_handler_also_writes(writes):
     outbox = InMemoryOutbox()
     with outbox.transaction() as tx:
         outbox.stage(event("shared"), tx)

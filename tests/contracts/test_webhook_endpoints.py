@@ -48,7 +48,7 @@ def breaker(items, now, *, attempt=2, age=0.0):
     return Breaker(items, endpoint, delivery_id="d", attempt=attempt, published_at=now - age)
 
 
-def test_five_failures_in_a_row_open_the_breaker_and_one_delivery_probes(items) -> None:
+def test_five_failures_in_a_row_open_the_circuit_breaker_until_one_trial_delivery_is_allowed(items) -> None:
     def pause(now):
         return breaker(items, now).pause(now)
 
@@ -101,7 +101,7 @@ def test_the_next_probe_is_reserved_for_the_delivery_with_the_fewest_attempts(it
     assert items.find(TENANT, ONE.endpoint_id).next_rank is None
 
 
-def test_a_probe_reservation_ends_if_it_is_unused_or_the_endpoint_recovers(items) -> None:
+def test_reserved_turn_to_test_a_failing_endpoint_ends_if_unused_or_the_endpoint_recovers(items) -> None:
     due = NOW + OPEN_SECONDS
     items.add(replace(ONE, failures=FAILURES, open_until=due, last_answer="503"))
     assert breaker(items, NOW).pause(NOW) == OPEN_SECONDS

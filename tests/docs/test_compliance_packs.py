@@ -32,7 +32,7 @@ def violations(stack):
                 yield name, violation.rule_name.partition("-")[2], resource.construct_path
 
 
-def test_the_table_lists_what_the_packs_report_for_the_example(monkeypatch):
+def test_security_page_lists_the_cdk_nag_findings_of_the_readme_example(monkeypatch):
     monkeypatch.setattr(cdk, "App", partial(cdk.App, context=CONTEXT))
     stack = runpy.run_path(str(EXAMPLES / "readme" / "app.py"))["stack"]
     packs_by_rule = defaultdict(set)
@@ -42,7 +42,7 @@ def test_the_table_lists_what_the_packs_report_for_the_example(monkeypatch):
     assert [rule for rule, _ in findings(stack)] == ["AwsSolutions-S1"], "only the access logs"
 
 
-def test_following_the_advice_leaves_only_the_findings_to_acknowledge():
+def test_stack_hardened_as_the_security_page_advises_has_only_the_documented_cdk_nag_findings():
     stack = cdk.Stack(cdk.App(context=CONTEXT), "Sales")
     key = kms.Key(stack, "Key", enable_key_rotation=True)
     key.grant_encrypt_decrypt(iam.ServicePrincipal(f"logs.{stack.region}.amazonaws.com"))

@@ -53,7 +53,7 @@ def test_the_postgres_example_opens_the_database_to_the_pipeline(tmp_path: Path)
     assert cluster["EngineVersion"].isdecimal(), "RDS retires minor versions, and chooses one for a major version"
 
 
-def test_the_own_function_example_configures_a_container_function_as_the_consumer(tmp_path: Path) -> None:
+def test_example_with_a_user_defined_container_function_configures_it_as_the_consumer(tmp_path: Path) -> None:
     template = template_of(EXAMPLES / "own_function" / "app.py", tmp_path)
     function = {one["Type"]: one["Properties"] for one in template["Resources"].values()}["AWS::Lambda::Function"]
     assert function["PackageType"] == "Image"
@@ -158,7 +158,9 @@ def test_the_invoice_example_commits_three_writes_together() -> None:
 
 
 @pytest.mark.parametrize("write, code, dead_lettered", [(0, "DuplicateInvoice", True), (1, "CustomerUnknown", False)])
-def test_a_failed_condition_is_handled_as_the_invoice_handler_declared(write, code, dead_lettered) -> None:
+def test_invoice_example_dead_letters_a_duplicate_invoice_but_not_an_unknown_customer(
+    write, code, dead_lettered
+) -> None:
     world = Fakes()
     world.table.refuse_write = write
     run(load("handlers/book_invoice.py").handle, INVOICE, world=world)

@@ -52,7 +52,7 @@ def project(folder: Path, *, queue: tuple[str, str] = QUEUE_CHANGE, bucket: tupl
     return app
 
 
-def test_a_copy_that_breaks_a_guarantee_is_reported(tmp_path: Path) -> None:
+def test_synthesis_fails_if_a_forked_construct_breaks_the_tls_or_retention_rules(tmp_path: Path) -> None:
     queue = ("retention_period=self._retention", "retention_period=Duration.days(14)")
     bucket = ("enforce_ssl=True,\n            minimum_tls_version=1.2,", "")
     with pytest.raises(RuntimeError) as error:

@@ -170,7 +170,7 @@ def test_the_log_line_has_allowed_fields_only() -> None:
     assert set(line) <= telemetry.ALLOWED_FIELDS | {"level", "message", "timestamp", "service", "xray_trace_id"}
 
 
-def test_the_readme_shows_messages_that_make_run_really_sends() -> None:
+def test_every_demo_message_shown_in_the_readme_exists_in_the_demo_source() -> None:
     source = (ROOT / "demo" / "document_messages.py").read_text()
     sent = re.findall(r'(?:Case|_file|_wrong)\(\s*"([^"]+)"', source)
     shown = re.findall(r"^ (\S.*?)  .* yes$", (ROOT / "README.md").read_text(), re.MULTILINE)

@@ -41,7 +41,9 @@ def test_the_fifo_argument_creates_fifo_queues() -> None:
     Template.from_stack(stack).all_resources_properties("AWS::SQS::Queue", {"FifoQueue": True})
 
 
-def test_the_fork_replaces_the_pipelines_queue(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_readme_example_with_a_copied_queue_construct_replaces_the_pipelines_own_queue(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     (source,) = re.findall(r"copy `(\S+)` to `team_queue.py`", TEXT)
     copy = (ROOT / source).read_text(encoding="utf-8").replace("class MessageQueue(", "class TeamQueue(")
     (tmp_path / "team_queue.py").write_text(copy, encoding="utf-8")

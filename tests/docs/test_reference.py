@@ -102,7 +102,7 @@ def test_every_attribute_and_state_of_a_row_is_described() -> None:
     assert states("Outbox") == set(OutboxState.__args__)  # type: ignore[attr-defined]
 
 
-def test_every_table_of_postgresql_is_described() -> None:
+def test_reference_describes_every_postgres_table_and_view_that_the_migrations_create() -> None:
     migrations = "".join(path.read_text() for path in (ROOT / "lambda_src").rglob("*.sql"))
     created = set(re.findall(r"^CREATE (?:TABLE IF NOT EXISTS|OR REPLACE VIEW) (\S+)", migrations, re.MULTILINE))
     assert "claim_check.inbox" in created

@@ -113,7 +113,7 @@ def test_each_alarm_and_code_says_what_to_check_and_how_to_fix_it() -> None:
     assert [name for name in headings if not commands(name, "Check") or "\n**Fix:** " not in section(name)] == []
 
 
-def test_advice_to_send_an_event_again_warns_that_a_load_can_be_doubled() -> None:
+def test_advice_to_resend_an_event_warns_that_its_data_can_be_loaded_twice() -> None:
     """Or it links to the section that explains why."""
     again = re.compile(r"new (ID|event|key)|(publish|upload|send)\w*( \w+){1,3} again", re.IGNORECASE)
     warning = re.compile(r"(load|process)[\w ]* twice|#a-file-is-partly-loaded\)")

@@ -83,7 +83,7 @@ def test_the_first_result_for_install_is_the_install_page(site: str, browser: Br
     assert browser.evaluate("location.pathname") == "/docs/install.html"
 
 
-def test_the_search_answers_how_long_a_failure_is_retried(site: str, browser: Browser) -> None:
+def test_site_search_for_a_question_about_retries_finds_the_retries_guide_first(site: str, browser: Browser) -> None:
     open_first_result(site, browser, "how long is a failure retried")
     assert browser.evaluate("location.pathname") == "/docs/guides/retries.html"
 

@@ -58,7 +58,7 @@ def test_a_message_that_sqs_moves_keeps_its_age_unless_the_queue_is_fifo(account
     assert day_of(account, shop.invariants.outlive_printed_deadline()) == day
 
 
-def test_a_stopped_archiver_does_not_extend_the_deadline(account, shop):
+def test_printed_expiry_of_a_dead_letter_stays_at_14_days_if_the_archiver_is_stopped(account, shop):
     shop.deploy(monitored, archive=True)
     shop.dead_letter("order")
     account.function("dead_letters").enabled = False

@@ -147,7 +147,7 @@ def test_dlq_show_with_json_needs_no_access_to_the_source_queue(account, shop):
     assert [message["redriveLeftDays"] for message in shop.report("dlq show a")["messages"]] == [None]
 
 
-def test_the_copy_of_an_expired_message_is_deleted_by_its_id(account, shop, tmp_path):
+def test_dlq_delete_by_id_removes_the_inbox_copy_of_a_message_that_expired_from_the_dlq(account, shop, tmp_path):
     shop.deploy()
     shop.dead_letter("a", inline())
     shop.dead_letter("b", inline())
@@ -183,7 +183,7 @@ def test_a_rerun_names_each_id_that_it_does_not_send(account, shop):
     assert (result.exit_code, "outside the time range" in result.stderr) == (0, True)
 
 
-def test_find_says_to_rerun_an_expired_load_before_replacing_its_file(account, shop, tmp_path):
+def test_find_advises_rerun_before_replace_if_a_partly_loaded_files_dead_letter_has_expired(account, shop, tmp_path):
     (tmp_path / "corrected.csv").write_bytes(csv_file(110))
     shop.deploy()
     shop.dead_letter("file", csv_file(100), good_rows=60)

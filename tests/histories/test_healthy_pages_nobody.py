@@ -33,7 +33,7 @@ def test_a_first_deployment_and_an_idle_weekend_page_nobody(account, deploy, app
     assert pages(scene) == []
 
 
-def test_an_outbox_pages_until_its_first_sweeps_as_the_runbook_says(account, deploy):
+def test_new_outbox_triggers_the_lag_alarm_after_one_minute_and_clears_it_after_three(account, deploy):
     scene = deploy(apps.outbox)
     account.wait(minutes=15)
     assert [page[:3] for page in pages(scene)] == [(1, "OutboxLag", "ALARM"), (3, "OutboxLag", "OK")]
@@ -73,7 +73,7 @@ def test_a_message_waiting_behind_a_long_handler_pages_nobody(account, deploy):
 
 
 @pytest.mark.parametrize("traffic", TRAFFIC)
-def test_one_retry_for_every_message_pages_nobody(account, deploy, traffic):
+def test_no_alarm_fires_if_every_message_is_retried_once(account, deploy, traffic):
     scene = deploy(apps.pipeline)
     seen = set()
 

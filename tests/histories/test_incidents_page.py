@@ -213,19 +213,23 @@ CASES = [
 
 
 @pytest.mark.parametrize("incident, traffic", CASES, ids=name_of)
-def test_each_incident_first_pages_with_the_expected_alarm_and_delay(account, monkeypatch, incident, traffic):
+def test_each_incident_triggers_the_expected_alarm_first_and_after_the_expected_delay(
+    account, monkeypatch, incident, traffic
+):
     check(Scene(account, monkeypatch, incident.app), incident, traffic)
 
 
 @pytest.mark.parametrize("traffic", TRAFFIC)
 @pytest.mark.parametrize("store_url", ["postgres"], indirect=True)
-def test_a_read_only_postgres_database_pages_with_function_errors(account, monkeypatch, store_url, traffic):
+def test_read_only_postgres_database_triggers_the_function_errors_alarm(account, monkeypatch, store_url, traffic):
     incident = Incident(apps.pipeline, causes.postgres_is_read_only, "FunctionErrors", (2, 2, 2), ("Unavailable",))
     check(Scene(account, monkeypatch, incident.app, database_url=store_url), incident, traffic)
 
 
 @pytest.mark.parametrize("app, cause, deadlines", SLOW_INCIDENTS, ids=name_of)
-def test_each_slow_incident_triggers_its_alarms_by_their_deadlines(account, monkeypatch, app, cause, deadlines):
+def test_incident_with_only_one_message_triggers_each_expected_alarm_within_its_time_limit(
+    account, monkeypatch, app, cause, deadlines
+):
     changes = run(Scene(account, monkeypatch, app), cause, "a single message", max(deadlines.values()), only=deadlines)
     in_time = {one.alarm for one in changes if one.state == "ALARM" and one.minute <= deadlines[one.alarm]}
     assert in_time == set(deadlines), changes
@@ -247,7 +251,7 @@ def test_a_six_hour_outage_pages_once_per_alarm(account, monkeypatch):
     assert {page.alarm: page.state for page in scene.pager.pages()} == {"FunctionErrors": "OK", "Unavailable": "OK"}
 
 
-def test_a_late_dead_letter_pages_three_days_before_expiry_even_if_it_was_read(account, monkeypatch):
+def test_alarm_fires_three_days_before_a_dead_letter_expires_even_if_it_arrived_old_and_was_read(account, monkeypatch):
     scene = Scene(account, monkeypatch, apps.pipeline)
     scene.pager.sample_hourly()
     dlq = scene.shop.dlq

@@ -34,7 +34,9 @@ def rows(shop):
 
 
 @pytest.mark.parametrize("payload", [LARGE, inline()], ids=["claim", "inline"])
-def test_a_later_duplicate_renews_the_kept_message_but_not_its_metadata(account, shop, seen, payload):
+def test_duplicate_extends_how_long_the_inbox_stores_a_message_but_keeps_the_first_metadata(
+    account, shop, seen, payload
+):
     shop.deploy()
     shop.publish("a", payload, domain_ref={"order": "first"}, correlation_id="first")
     account.wait(days=30)
@@ -45,7 +47,7 @@ def test_a_later_duplicate_renews_the_kept_message_but_not_its_metadata(account,
     assert seen == [({"order": "first"}, "first")] * 2
 
 
-def test_a_duplicate_that_is_too_large_to_keep_leaves_the_kept_message_intact(account, shop, seen):
+def test_duplicate_too_large_to_store_in_the_inbox_leaves_the_original_available_for_rerun(account, shop, seen):
     shop.deploy()
     shop.publish("a", inline(5000), sensitive=True)
     account.wait(days=1)
@@ -55,7 +57,7 @@ def test_a_duplicate_that_is_too_large_to_keep_leaves_the_kept_message_intact(ac
     assert (rerun(account), len(seen)) == (0, 2)
 
 
-def test_a_later_duplicate_also_renews_the_copy_of_a_skipped_event(account, shop, seen):
+def test_duplicate_extends_how_long_a_skipped_event_can_be_rerun(account, shop, seen):
     shop.deploy()
     shop.error = ConnectionError()
     shop.publish("a", inline(5000), correlation_id="first")
