@@ -13,9 +13,10 @@ from stacks.settings import Settings
 
 
 class UpgradableStack(PlainStack):
-    """The plain stack, plus the upload API and the DLQ archive from version 0.1 if ``Settings.keeps_0_1`` is set.
+    """A `PlainStack` that can keep two resources from version 0.1: the upload API and the DLQ archive.
 
-    Both of them extend the retention plan, so removing them would also expire existing payloads sooner.
+    The stack keeps them if ``Settings.keeps_0_1`` is set. Each of the two lengthens the time for which the pipeline
+    keeps payloads, so removing them would also make existing payloads expire sooner.
     """
 
     def __init__(self, scope: Construct, construct_id: str, *, settings: Settings, **stack: Any) -> None:
@@ -24,7 +25,11 @@ class UpgradableStack(PlainStack):
         super().__init__(scope, construct_id, settings=settings, **stack)
 
     def _publishers(self) -> list[str]:
-        """Return the dashboard's publishers. The upload API is created here, because the dashboard needs its name."""
+        """Return the names of the services that publish events, so that the dashboard can show their metrics.
+
+        If the stack keeps the upload API from version 0.1, that API is one of these services. The API is created here
+        because its service name is needed for this list.
+        """
         if not self._keeps_0_1:
             return super()._publishers()
         self._uploads = UploadApi(self, "UploadApi", pipeline=self.pipeline, **self.common)

@@ -44,7 +44,6 @@ class DocumentsStack(UpgradableStack):
     """
 
     def __init__(self, scope: Construct, construct_id: str, *, settings: Settings, **stack: Any) -> None:
-        """Create the stack."""
         super().__init__(scope, construct_id, settings=settings, **stack)
         self.reconciler = Reconciler(
             self,

@@ -45,7 +45,6 @@ class EvidenceStack(AppStack):
     """
 
     def __init__(self, scope: Construct, construct_id: str, *, settings: Settings, **stack: Any) -> None:
-        """Create the stack."""
         super().__init__(scope, construct_id, settings=settings, **stack)
         self.topic = sns.Topic(self, "Events", enforce_ssl=True)
         self.evidence = DomainTable(self, "Evidence", sort_key="sk")

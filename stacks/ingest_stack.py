@@ -61,7 +61,6 @@ class IngestStack(AppStack):
     """
 
     def __init__(self, scope: Construct, construct_id: str, *, settings: Settings, **stack: Any) -> None:
-        """Create the stack."""
         super().__init__(scope, construct_id, settings=settings, **stack)
         logs = AccessLogBucket(self, "AccessLogs").bucket
         shared: dict[str, Any] = {

@@ -42,7 +42,6 @@ class OrdersStack(AppStack):
     """
 
     def __init__(self, scope: Construct, construct_id: str, *, settings: Settings, **stack: Any) -> None:
-        """Create the stack."""
         super().__init__(scope, construct_id, settings=settings, **stack)
         self.orders = DomainTable(self, "Orders", sort_key="sk")
         self.pipeline = ClaimCheckPipeline(

@@ -45,7 +45,6 @@ class PlainStack(AppStack):
     _handler_package = HANDLER_PACKAGE
 
     def __init__(self, scope: Construct, construct_id: str, *, settings: Settings, **stack: Any) -> None:
-        """Create the stack."""
         super().__init__(scope, construct_id, settings=settings, **stack)
         self.documents = DomainTable(self, "Documents")
         self.access_logs = AccessLogBucket(self, "AccessLogs").bucket

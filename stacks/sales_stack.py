@@ -38,7 +38,6 @@ class SalesStack(AppStack):
         database_secret: str,
         **stack: Any,
     ) -> None:
-        """Create the stack."""
         super().__init__(scope, construct_id, settings=settings, **stack)
         secret = secretsmanager.Secret.from_secret_name_v2(self, "Database", database_secret)
         logs = AccessLogBucket(self, "AccessLogs").bucket

@@ -31,9 +31,8 @@ TIMEOUT: Final = Duration.minutes(3)
 class PipelineTemplate(NestedStack):
     """A template for one pipeline, whose handler and table are CloudFormation parameters.
 
-    It's a nested stack because the CDK gives only nested stacks a template that reads the stack's name at deployment,
-    and
-    that needs no bootstrap resources.
+    This class is a nested stack because of how the CDK synthesizes nested stacks. Their templates look up the stack's
+    name at deployment, and need no CDK bootstrap resources. The template of a top-level stack doesn't offer both.
 
     Attributes:
         pipeline: The pipeline that the template deploys.

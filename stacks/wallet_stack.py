@@ -37,7 +37,6 @@ class WalletStack(AppStack):
     """
 
     def __init__(self, scope: Construct, construct_id: str, *, settings: Settings, **stack: Any) -> None:
-        """Create the stack."""
         super().__init__(scope, construct_id, settings=settings, **stack)
         self.wallet = DomainTable(self, "Wallet", sort_key="sk")
         self.pipeline = ClaimCheckPipeline(

@@ -1,7 +1,8 @@
-"""Estimates the shortest retention that a consumer's inbox rows may have had.
+"""Estimates how soon a consumer's older inbox rows expire, in case the inbox's retention has since been raised.
 
-An archive or a topic lengthens the inbox's retention, but existing rows keep their TTL, and nothing records the change.
-So a missing row proves that an event wasn't processed only if the event is younger than any earlier retention.
+Adding an archive or a topic to a pipeline raises the inbox's retention. Rows that already exist keep their shorter TTL,
+and nothing records the change. So an old event can have no row even though it was processed. A missing row proves that
+an event wasn't processed only if the event is too recent for even the shorter TTL to have passed.
 """
 
 from __future__ import annotations
@@ -31,7 +32,11 @@ def former_retention(queued_seconds: float) -> float:
 
 
 def former_retention_of(settings: ConsumerSettings) -> float:
-    """Return the `former_retention` estimate for a consumer, or the inbox's current retention if that is shorter."""
+    """Estimate the retention of a consumer's inbox before any archive or topic was added, in seconds.
+
+    `former_retention` computes the estimate from the retention of the consumer's queues. The result is capped at the
+    inbox's current retention.
+    """
     urls = filter(None, (settings.queue_url, settings.dlq_url))
     try:
         former = former_retention(sum(get_queue(shared().sqs, url).retention_seconds for url in urls))

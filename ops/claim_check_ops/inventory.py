@@ -100,7 +100,10 @@ class Inventory:
 
     @cached_property
     def event_source_mappings(self) -> Sequence[Mapping[str, Any]]:
-        """All event source mappings. Botocore errors propagate unchanged, so that callers can continue without them."""
+        """All Lambda event source mappings in the account and Region.
+
+        Botocore errors aren't wrapped, so that a caller can catch them and continue without the mappings.
+        """
         return aws.event_source_mappings(aws.client("lambda"))
 
     def workers(self, stack: str | None = None) -> list[Deployment]:

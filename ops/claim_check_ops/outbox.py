@@ -99,9 +99,9 @@ def retry(
     """Send failed messages again, and end the backoff of pending ones. The next sweep sends them.
 
     FIFO groups keep their order. A message that has waited longer than the outbox's `before_send` limit is sent too,
-    along with the messages that waited behind it. However, enough of its retention must remain for one pass through the
-    queues, which by default is true for about 20 days. Older messages, and messages whose payload no longer exists, are
-    not sent.
+    along with the messages that waited behind it. However, a message's payload must not expire while the message could
+    still be in the queue or the dead-letter queue. By default, that lets you retry a message for about 20 days. Older
+    messages, and messages whose payload no longer exists, are not sent.
 
     Exits with 0 if all will be sent, 1 if some will not, and 2 on a usage or AWS error.
     """

@@ -60,7 +60,10 @@ class Selection:
         return EventIds(self.ids)
 
     def has_key(self, key: str) -> bool:
-        """Return whether an inbox or outbox row key has a selected consumer, tenant, and idempotency key."""
+        """Return whether the key of an inbox or outbox row passes the ``consumers``, ``tenants``, and ``ids`` filters.
+
+        A row key has the form ``consumer#tenant#hash``, where the last part is the hash of the event's idempotency key.
+        """
         consumer, _, rest = key.partition("#")
         tenant, _, hashed = rest.partition("#")
         return (
@@ -75,7 +78,10 @@ class Selection:
         return _among(parts.id_hash if parts else None, self.event_ids.hashes)
 
     def has_row(self, row: InboxRow) -> bool:
-        """Return whether an inbox row is selected. The row's key also counts as an ID."""
+        """Return whether an inbox row passes this selection's filters.
+
+        The ``ids`` filter accepts the row's primary key as well as the event's IDs.
+        """
         return (
             _among(row.consumer, self.consumers)
             and not is_replaced_record(row)

@@ -287,7 +287,11 @@ def _send(producer: Producer, files: Sequence[File], sent: list[Sent], *, as_jso
 
 
 def _wait(awaited: Awaited, sent: list[Sent], *, seconds: float, as_json: bool) -> bool:
-    """Wait for each published file's state, record and print it, and return whether the wait was interrupted."""
+    """Wait up to ``seconds`` for the consumer to finish with the published files.
+
+    Each file's outcome, such as completed or dead-lettered, is recorded in ``sent``, and is printed unless ``as_json``
+    is set. Returns whether the wait was interrupted.
+    """
     published = {index: attempt.result for index, attempt in enumerate(sent) if isinstance(attempt.result, Published)}
     try:
         with exit_on_sigterm():
@@ -372,7 +376,10 @@ class SendProgress:
     """Progress bars for hashing and uploading all files."""
 
     def __init__(self, progress: Progress, files: Sequence[File]) -> None:
-        """Create the bars. A stream's size is added to the total once it's known."""
+        """Create one progress bar for hashing and one for uploading.
+
+        A stream's size isn't known in advance, so it's added to the bars' totals later.
+        """
         self._progress = progress
         self._sizes = {index: file.size for index, file in enumerate(files) if file.size is not None}
         self._done: dict[Step, dict[int, int]] = {"hash": {}, "upload": {}}

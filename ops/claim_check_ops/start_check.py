@@ -85,7 +85,10 @@ class StartCheck:
         self.ended = False
 
     def poll(self) -> None:
-        """Advance the check without blocking. Call this repeatedly while waiting for a message to be received.
+        """Check in a background thread whether the Lambda function can start, without blocking.
+
+        Call this repeatedly while waiting for the function to receive a message. The check begins `PATIENCE_SECONDS`
+        after the first call, and a later call raises any failure that the check has found.
 
         Raises:
             CannotStart: The function can't start.

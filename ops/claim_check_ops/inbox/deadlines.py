@@ -38,7 +38,11 @@ class Deadlines:
 
 
 def deadlines_of(row: InboxRow, settings: ConsumerSettings, *, now: float) -> Deadlines | None:
-    """Return the deadlines that apply if an event is skipped now, or None if its row has no message copy."""
+    """Work out until when an event could still be exported and rerun, if an operator skipped the event now.
+
+    Returns None if the event's inbox row doesn't store a copy of the SQS message, because exports and reruns need that
+    copy.
+    """
     if not has_message(row):
         return None
     delivery = kept_delivery(row, settings)

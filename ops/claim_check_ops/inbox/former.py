@@ -47,14 +47,19 @@ _FORGOTTEN: Final = "its row in the live inbox may have expired. If your tables 
 
 @dataclass(slots=True)
 class MissingEvents:
-    """The selected events that the live inbox hasn't completed, represented by their rows in the former inbox.
+    """The events whose results were lost when a database was restored from a backup.
+
+    The former inbox is the inbox that was in use before the restore, and the live inbox is the one in use now. These
+    events match the operator's filters, and the live inbox hasn't completed them. Each event is represented by its row
+    in the former inbox.
 
     Attributes:
         rows: The events to send, in the order in which they were completed.
         left_out: The events that must not be sent, each with the reason.
         records: The rows to copy to the live inbox, for erased, skipped, and deleted events that have no row there.
         unknown_ids: IDs that the operator named, and that the former inbox doesn't have.
-        replaced: The live rows whose payloads ``dlq replace`` replaced after the restore point, by key.
+        replaced: The live inbox's rows that still refer to an outdated payload, by key. An operator ran ``dlq replace``
+            on these events after the backup was taken.
     """
 
     rows: list[InboxRow] = field(default_factory=list)
@@ -77,7 +82,9 @@ class InboxComparison:
         self._tenants_with_data: set[str] = set()
 
     def missing(self, former: InboxStore, live: InboxReader) -> MissingEvents:
-        """Return the events that the restore has undone.
+        """Compare two inboxes, and return the events whose results were lost by restoring a database backup.
+
+        ``former`` is the inbox that was in use before the restore, and ``live`` is the inbox that is in use now.
 
         Raises:
             InvalidSetting: ``former`` has no rows for this consumer, or an ID matches events of several tenants.
@@ -165,7 +172,11 @@ class InboxComparison:
         )
 
     def _how_to_repeat(self, row: InboxRow, present: InboxRow | None) -> str:
-        """Return advice for repeating a skip or deletion that the restore has undone, or an empty string."""
+        """Return advice on how to skip or delete an event again, after restoring a database backup brought it back.
+
+        ``row`` is the event's inbox row from before the restore, and ``present`` is its current row. Returns an empty
+        string if the event wasn't skipped or deleted, or if that action can't be repeated now.
+        """
         if present is None or not (is_deleted(row) or (row.state == "COMPLETED" and was_skipped(row))):
             return ""
         if is_dead_letter(present) and has_message(present):

@@ -1,4 +1,7 @@
-"""Text that the CLI and the console show for a load, which is an event that commits in batches with ``tx.load``."""
+"""Text that the CLI and the console show about resumable loads.
+
+In a resumable load, the handler calls ``tx.load`` to write a payload's items to the database in several transactions.
+"""
 
 from __future__ import annotations
 
@@ -54,9 +57,10 @@ def committed_items(row: InboxRow | None) -> int | None:
 
 
 def what_stays(rows: Iterable[InboxRow | None], *, replaceable: bool = True, by_name: bool = False) -> str:
-    """Return a warning that the committed items of these events stay even if the events are skipped or deleted.
+    """Return a warning that skipping or deleting a partly loaded event doesn't undo its database writes.
 
-    Returns "" if the events have no committed items.
+    A resumable load commits a payload's items, such as CSV rows, in batches. The committed items stay in the user's
+    tables. Returns "" if none of the events in ``rows`` has committed any items.
     """
     loads = [row for row in rows if row is not None and row.position.items]
     items = {row.key: row.position.items for row in loads}

@@ -39,7 +39,11 @@ class EventIds:
     """
 
     def __init__(self, ids: Collection[str]) -> None:
-        """Hash every idempotency key that the IDs could stand for."""
+        """Precompute the hashes by which to find the inbox rows for ``ids``.
+
+        A row key contains the hash of the event's idempotency key. That key defaults to the event ID, with a prefix if
+        the event is a direct upload. So each ID is hashed both with and without the prefix.
+        """
         self._ids = ids
         self._ids_by_hash = defaultdict[str, set[str]](set)
         for identity in ids:
@@ -48,7 +52,7 @@ class EventIds:
         self.hashes = frozenset(self._ids_by_hash)
 
     def of(self, row: InboxRow) -> set[str]:
-        """Return the IDs that match a row."""
+        """Return those of the operator's IDs that equal a row's key, event ID, SQS message ID, or idempotency key."""
         named = {name for name in (row.key, row.message_id, row.sqs_message_id) if name and name in self._ids}
         return named | self._ids_by_hash.get(event_key(row).rpartition("#")[2], set())
 
@@ -60,9 +64,10 @@ class EventIds:
         ]
 
     def rows_by_key(self, reader: InboxReader, consumers: Collection[str], tenants: Collection[str]) -> list[InboxRow]:
-        """Read the rows whose keys can be computed from the IDs.
+        """Read the inbox rows for the operator's IDs by primary key, without scanning the table.
 
-        An ID that is itself a row key or an SQS message ID can match a row of another consumer or tenant.
+        The result can include rows outside ``consumers`` and ``tenants``, because each ID is also tried as a complete
+        row key and as an SQS message ID. Those two lookups ignore both arguments.
         """
         if not self._ids:
             return []

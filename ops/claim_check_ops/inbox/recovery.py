@@ -34,7 +34,11 @@ class RecoveryPlanner(RerunPlanner):
 
 
 class Recovery(Rerun):
-    """A rerun of events that the live inbox hasn't completed."""
+    """Resends the events whose results were lost when a database was restored from a backup.
+
+    The messages come from the inbox that was in use before the restore. Only events that the current inbox hasn't
+    completed are sent.
+    """
 
     def _is_first_completion(self, message: DeadLetteredMessage) -> bool:  # noqa: ARG002 - overrides a method
         return True

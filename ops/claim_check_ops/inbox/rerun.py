@@ -1,8 +1,11 @@
 """Reruns completed events. A rerun is a redrive that takes its messages from inbox rows.
 
-An event's row is reopened before its message is sent. If the process dies in between, the next run finds the row again.
-A dead-lettered event, or a rejected message that was skipped, has no completed row to reopen. Its message is simply
-sent, and the gate does the rest.
+Before an event's message is sent, its row is changed from ``COMPLETED`` to ``FAILED``, so that the consumer processes
+the event again. If the command dies between these two steps, the next run finds the row again.
+
+Two kinds of message have no completed row to change: a dead-lettered message, and a message that the consumer rejected
+and an operator then skipped. These messages are simply sent, and the gate decides whether to process them, as it does
+for any delivery.
 """
 
 from __future__ import annotations
@@ -61,10 +64,13 @@ def how_to_republish(row: InboxRow | None) -> str:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class CompletedEvents:
-    """A query for the selected events that were completed between two times, given in epoch seconds.
+    """A query for the inbox rows of the events to rerun.
 
-    A skipped or dead-lettered event must be named by ID. Without ``before``, no completed event is selected unless it
-    was skipped, so that repeating the command can't process an event twice.
+    The query selects the events that match ``selection`` and were completed between ``after`` and ``before``, in epoch
+    seconds. A skipped or dead-lettered event is selected only if ``selection`` names its ID.
+
+    Events that were processed successfully are selected only if ``before`` is set. A rerun gives an event a later
+    completion time, so repeating the command with the same ``before`` can't rerun the event twice.
     """
 
     selection: Selection
@@ -72,11 +78,12 @@ class CompletedEvents:
     before: float | None
 
     def find(self, inbox: InboxReader) -> tuple[list[InboxRow], list[str], dict[str, str]]:
-        """Find the rows of the selected events, including rows that an earlier run reopened.
+        """Find the inbox rows of the events to rerun, including events whose rerun was started but hasn't finished.
 
         Returns:
-            The rows in the order in which they were first received, the IDs that match no row, and the reason for each
-            ID that only matches rows that aren't selected.
+            A tuple of three values. The first is the rows, in the order in which their events were first received. The
+            second is the operator's IDs that match no row. The third is a dictionary of the IDs whose events exist but
+            won't be rerun, with the reason for each, such as "it was erased".
 
         Raises:
             InvalidSetting: An ID matches events of several tenants.
@@ -93,7 +100,11 @@ class CompletedEvents:
         return sorted(rows, key=lambda row: (row.first_seen_at, row.updated_at)), self._unknown_ids(named), passed_over
 
     def _scan(self, inbox: InboxReader) -> Iterator[InboxRow]:
-        """Yield the candidate rows. With IDs, yield every row, so that a rerun event isn't reported as unknown."""
+        """Scan the inbox for rows that might need a rerun. The caller filters the rows further.
+
+        If the operator named events by ID, yield every row, whatever its state or time. Otherwise an event that has
+        already been rerun would fall outside the time range, and its ID would be reported as unknown.
+        """
         for consumer in self.selection.consumers:
             if self.selection.ids:
                 yield from inbox.completed_rows(consumer, after=0, before=END_OF_TIME)
@@ -152,7 +163,7 @@ class InboxSource:
         return set()
 
     def give_back(self) -> set[str]:
-        """Release nothing, because reading a row doesn't hide it."""
+        """Return an empty set, because inbox rows have no visibility timeout to reset, unlike SQS messages."""
         return set()
 
 
@@ -176,16 +187,24 @@ class KeptMessages(DeadLetterQueue):
         }
 
     def row_with(self, message: DeadLetteredMessage) -> InboxRow:
-        """Return the row that a message was copied from. ``message.row`` is the event's row in the live inbox."""
+        """Return the inbox row in which ``message`` was stored.
+
+        This row can differ from ``message.row``, which is always read from the consumer's current inbox. For example,
+        after a database restore, the stored messages come from the inbox that was in use before the restore.
+        """
         return self._rows_by_sqs_id[message.id]
 
     def count(self, source: Source, limit: int | None = None) -> int:  # noqa: ARG002 - overrides a method
-        """Return 0, because every row is read and none can be missed."""
+        """Return 0 as the message count, so that a rerun never reports unread messages.
+
+        A redrive uses this count to detect messages that SQS didn't return. A rerun reads every inbox row in its list,
+        so it can't miss a message.
+        """
         return 0
 
     @contextmanager
     def sources(self, hidden: set[str]) -> Iterator[Sequence[Source]]:  # noqa: ARG002 - overrides a method
-        """Yield the rows as the only source."""
+        """Yield a list with one message source, which reads the messages that are stored in ``self.rows``."""
         yield [InboxSource(self.rows, self.settings)]
 
 
@@ -198,7 +217,10 @@ class RerunPlanner(RedrivePlanner):
         self._events = events
 
     def may_have_lost_row(self, message: DeadLetteredMessage) -> bool:  # noqa: ARG002 - overrides a method
-        """Return False, because each message comes from a row that records what was committed."""
+        """Return False, because a rerun needn't worry that the message's inbox row has expired.
+
+        Each message was just read from an inbox row, and that row records what the handler has committed.
+        """
         return False
 
     def _decide(self, message: DeadLetteredMessage, payload: PayloadCheck) -> Planned:
@@ -214,7 +236,11 @@ class RerunPlanner(RedrivePlanner):
         return how_to_republish(message.row)
 
     def _with_other_uploads(self, step: Planned) -> Planned:
-        """Consider newer uploads only for a dead-lettered file. A rerun reads the version that was loaded before."""
+        """Adjust the plan for a dead-lettered file if a newer version has been uploaded to the same S3 key.
+
+        The plan for any other event is returned unchanged. Newer uploads don't matter there, because a rerun reads the
+        same version of the file that was loaded before.
+        """
         if not is_dead_letter(self._events.row_with(step.message)):
             return step
         step = super()._with_other_uploads(step)
@@ -258,16 +284,19 @@ class Rerun(Redrive):
         return cast("KeptMessages", self._dlq)
 
     def _is_rerun(self, message: DeadLetteredMessage) -> bool:
-        """Return whether to mark the message as a rerun, so that the consumer restores it from its short form.
+        """Return whether to mark the outgoing message as a rerun.
 
-        A full copy of a message needs no restoring, and is redriven as it was received.
+        An inbox row stores its message either in full or in a shortened form, which omits the fields that the row
+        already has. The mark tells the consumer that the message was rebuilt from the shortened form. A message that
+        was stored in full needs no mark, and is redriven as it was received.
         """
         return copy_in(self._events.row_with(message)) is None
 
     def _copy_of(self, step: Planned) -> OutgoingMessage:
-        """Give the copy a deduplication ID that is unique to this run, since every rerun sends the same message.
+        """Build the message to send. For a FIFO queue, make its deduplication ID unique to this run.
 
-        If a killed command is repeated, the queue may get two copies, and the inbox ignores the second.
+        Every rerun of an event sends the same message, so SQS could otherwise discard a later rerun as a duplicate. If
+        a killed command is repeated, the queue may get the message twice, and the inbox ignores the second delivery.
         """
         copy = super()._copy_of(step)
         if copy.deduplication_id is None:
@@ -287,7 +316,11 @@ class Rerun(Redrive):
         return super()._send(ready) if ready else []
 
     def _prepare_row(self, message: DeadLetteredMessage) -> None:
-        """Reopen the event's row. A dead-lettered event's row is already open, and a rejected message has none."""
+        """Mark a completed event's inbox row as ``FAILED``, so that the consumer processes the event again.
+
+        Do nothing for a dead-lettered event, because its row isn't completed. Also do nothing for a message that the
+        consumer rejected, because that message has no event row of its own.
+        """
         kept = self._events.row_with(message)
         if message.row is not None and not is_rejection(kept) and not is_dead_letter(kept):
             self._dlq.inbox_changes.rerun(message.row)

@@ -84,8 +84,9 @@ def rerun(
 ) -> None:
     """Process events from the messages that the inbox has kept. Without --go, list the events.
 
-    With --before, completed events are processed again, for example after a handler failed to do its work. Counters
-    are incremented again, and a load starts again at its first item. The effect token stays the same.
+    With --before, completed events are processed again, for example after a handler failed to do its work. Counters are
+    incremented again, and a resumable load starts again at its first item. `message.effect_token`, the idempotency
+    token for a handler's calls to external services, is the same as in the first run.
 
     With only --id, a skipped or dead-lettered event is processed, even if its message has expired from the
     dead-letter queue. A partial load resumes at its position.

@@ -40,7 +40,11 @@ def name_events(heading: str, events: Sequence[tuple[InboxRow, str]]) -> list[di
 
 
 def name_not_kept(rows: Sequence[InboxRow], events: KeptMessages) -> list[dict[str, str | None]]:
-    """Print the selected events whose rows have no message copy, with advice, and return them for the JSON output."""
+    """Print the events that can't be rerun because the inbox didn't store their SQS messages.
+
+    The output says how to process the events another way, such as by publishing them again. Returns the same events for
+    the JSON output.
+    """
     lost = [row for row in rows if not has_message(row)]
     unfinished = [row for row in lost if events.is_former or is_dead_letter(row)]
     completed = [row for row in lost if not (events.is_former or is_dead_letter(row))]

@@ -51,7 +51,8 @@ def skip_event(
 def _is_being_retried(row: InboxRow) -> bool:
     """Return whether a failed event is being processed again.
 
-    Such an event can't be skipped now, but it may be the event that the operator means by an ambiguous ID.
+    Such an event can't be skipped right now. It still counts when ``inbox skip`` checks whether its ID argument matches
+    several failed events, because otherwise the command could skip the wrong event.
     """
     return row.state == "IN_PROGRESS" and row.last_code not in {None, PAUSED}
 

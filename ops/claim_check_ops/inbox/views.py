@@ -94,7 +94,10 @@ def row_table(row: InboxRow, *, now: float) -> Table:
 
 
 def after_skip(row: InboxRow) -> str:
-    """Describe what happens after a skip. ``row`` is the row from before the skip."""
+    """Tell the operator when a skipped event's message will be deleted, which unblocks its FIFO group.
+
+    ``row`` is the event's inbox row as it was before ``inbox skip`` changed it.
+    """
     when = f"within {DEFAULT_BACKOFF.cap / 60:.0f} minutes"
     if row.state == "FAILED":
         when += f" of the last one (by {iso(row.updated_at + DEFAULT_BACKOFF.cap)})"

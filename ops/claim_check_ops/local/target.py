@@ -23,9 +23,10 @@ class OtherTargetError(EmbeddedAwsError):
     """The app's stacks target a different account or Region than the emulator's."""
 
     def __init__(self, targets: dict[str, Target], current: Target) -> None:
-        """List each stack's target in the error message.
+        """Build an error message that lists the account and Region of each stack.
 
-        ``wanted`` is set to the first target that differs from ``current``.
+        ``current`` is the emulator's account and Region. The ``wanted`` attribute is set to the first value in
+        ``targets`` that differs from ``current``.
         """
         stacks = "".join(f"  {stack}: {target}\n" for stack, target in targets.items())
         super().__init__(

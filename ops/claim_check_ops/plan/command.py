@@ -90,15 +90,16 @@ def plan(
       the messages it keeps, and DynamoDB rounds each write up to a whole KiB. For repetitive JSON of 1.4 kB, the
       DynamoDB estimate is about 40% too high, while random data can cost more than estimated.
     - At one message per second or more, the load is steady. Bursty traffic costs an extra 1.25 USD per million
-      messages, because more first attempts are written to the inbox's index.
+      messages. That's because a function adds each new event to the inbox's index of unfinished events, and skips
+      this DynamoDB write only while it's continuously busy.
     - A function downloads 78 MB per second in total, no matter how many messages it's processing.
 
-    The estimated requests, write units, and stored bytes are within 10% of what the emulator counts. Traces, and
-    Lambda's duration, batch sizes, and own log lines, are calculated rather than measured.
+    The estimated requests, write units, and stored bytes are within 10% of what the emulator counts. Four figures are
+    calculated rather than measured: traces, Lambda duration, Lambda batch sizes, and the log lines that Lambda itself
+    writes.
 
-    The estimate leaves out free tiers and volume discounts, the program that publishes (apart from its logs),
-    whatever your handler logs and stores, dashboards, scheduled functions, and what FIFO topics charge for data and
-    deliveries.
+    The estimate leaves out free tiers and volume discounts, the program that publishes (apart from its logs), whatever
+    your handler logs and stores, dashboards, scheduled functions, and what FIFO topics charge for data and deliveries.
     """
     work = Workload(
         rate=rate,

@@ -20,7 +20,10 @@ def fits_inline(payload: float) -> bool:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Workload:
-    """The inputs of an estimate: the command's options, plus the settings that the suggested savings change.
+    """The inputs of a cost estimate.
+
+    Most fields are options of ``claim-check plan``. The command also varies the fields itself, to work out how much a
+    change such as turning off tracing would save.
 
     Attributes:
         publish_batch: The number of messages in each publish call.

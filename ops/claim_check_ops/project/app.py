@@ -1,4 +1,4 @@
-"""The CDK app."""
+"""The entry point that the CDK CLI runs to synthesize this project's stack."""
 
 import aws_cdk as cdk
 

@@ -248,9 +248,13 @@ def _read_queue(
 
 
 def _read_skips(facts: QueueFacts) -> float | None:
-    """Return the time by which all recently skipped messages will have been retried, or None if there are none.
+    """Return the time by which the messages of recently skipped events will have left the queue.
 
-    The inbox is scanned for skipped messages only if a skip could explain why the queue looks stalled.
+    ``inbox skip`` only changes an event's inbox row. The message stays in the queue until SQS delivers it again, and
+    the consumer then deletes it.
+
+    Returns None if no event was skipped recently. Also returns None, without scanning the inbox, unless the queue looks
+    stalled and a skip could be the reason.
     """
     settings = facts.settings
     if not isinstance(settings, ConsumerSettings) or not checks.skip_could_explain(facts):
@@ -381,7 +385,10 @@ def _read_endpoints(settings: WebhookSettings, function: str | None, option: str
 
 
 def locks(*urls: str, seconds: float = 10) -> list[Component]:
-    """Return a component for each PostgreSQL server on which handlers have waited over ``seconds`` for a lock."""
+    """Return a status report entry for each PostgreSQL server on which a lock is blocking handlers.
+
+    Only handlers that have waited for longer than ``seconds`` count.
+    """
     return [
         Component(kind="database", name="PostgreSQL", findings=list(checks.held_locks(holders)))
         for holders in read_lock_holders(urls, seconds=seconds)
@@ -456,7 +463,7 @@ def unread_queues(sqs: SQSClient, cloudwatch: CloudWatchClient, used: Collection
 
 
 def _former_consumers(table: str, consumers: Iterable[ConsumerSettings]) -> list[Component]:
-    """Return a component for each consumer that is no longer deployed, but still has rows in an inbox."""
+    """Return a status report entry for each consumer that is no longer deployed, but still has rows in an inbox."""
     present = {consumer.consumer for consumer in consumers if consumer.inbox_table == table}
     try:
         names = wiring.inbox_table(table).consumers(rows=100) - present
@@ -466,7 +473,10 @@ def _former_consumers(table: str, consumers: Iterable[ConsumerSettings]) -> list
 
 
 def _former_destinations(table: str, relays: Iterable[RelaySettings]) -> list[Component]:
-    """Return a component for each destination that is no longer deployed, but has overdue rows in a shared outbox."""
+    """Return a status report entry for each removed outbox destination that still has overdue messages.
+
+    Only a shared outbox table is checked. A destination counts as removed if no deployed relay sends to it.
+    """
     store = wiring.outbox_table(table)
     if not store.shared:
         return []

@@ -46,15 +46,17 @@ def status(
     while another consumer is dead-lettering to the same queue.
 
     Each problem comes with its three most frequent errors. The errors are read from the inbox, up to 1,000 rows for
-    each state, so the command never hides messages from a redrive. A count that starts with "about" is an estimate,
-    because some messages have expired or were purged or archived. No error is shown for an ingest, a `Conflict`, or a
-    message that SQS itself moved to the dead-letter queue. Use `dlq list` to see those errors, and to get exact counts.
+    each state. The command doesn't receive SQS messages, because receiving them would make them invisible to a running
+    redrive. A count that starts with "about" is an estimate, because some messages have expired or were purged or
+    archived. No error is shown for an `S3Ingest`, a `Conflict`, or a message that SQS itself moved to the dead-letter
+    queue. Use `dlq list` to see those errors, and to get exact counts.
 
-    If no worker polls a queue, the finding is only a note for the first four minutes, because a service that scales
-    from zero needs that long to start. This finding is based on SQS metrics, so it lags by a minute or two, or by up to
-    15 minutes if the queue had been inactive for six hours. A stopped worker with an empty queue counts as healthy.
+    A queue that no worker polls is reported as a note for the first four minutes, and as a problem after that, because
+    a service that scales from zero needs that long to start. This check uses SQS metrics, so it lags by a minute or
+    two, or by up to 15 minutes if the queue had been inactive for six hours. A stopped worker with an empty queue
+    counts as healthy.
 
-    If unfinished events have lost their messages, as after a purge, the finding is only a note until the queue's
+    Unfinished events can lose their messages, for example in a purge. This is reported as a note until the queue's
     metrics confirm the loss, which takes a few minutes. If the queue and its dead-letter queue still hold at least half
     as many messages as there are unfinished events, the loss isn't noticed until the events are stuck.
 
@@ -65,10 +67,10 @@ def status(
 
     Exits with 0 if everything is healthy. Exits with 1 if something needs attention: messages are waiting and none is
     being completed, the oldest message is too old, invocations fail, a dead-letter queue has messages, work is stuck, a
-    handler hangs, crashes, or triggers itself, a message group is blocked, nothing polls a queue, dropped files can't
-    reach their queue, unfinished events have lost their messages, a removed pipeline's queue has messages, an outbox
-    isn't sending, a webhook endpoint is failing, a PostgreSQL session blocks handlers, or an alarm is in ALARM. Exits
-    with 2 if nothing is known to be wrong but something couldn't be read, or on a usage error.
+    handler hangs, crashes, or triggers itself, a message group is blocked, nothing polls a queue, notifications of
+    uploaded files can't reach their queue, unfinished events have lost their messages, a removed pipeline's queue has
+    messages, an outbox isn't sending, a webhook endpoint is failing, a PostgreSQL session blocks handlers, or an alarm
+    is in ALARM. Exits with 2 if nothing is known to be wrong but something couldn't be read, or on a usage error.
     """
     local = bool(context.find_root().params.get("local"))
     while True:

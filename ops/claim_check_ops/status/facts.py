@@ -99,12 +99,15 @@ class EventSourceMapping:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class FunctionFacts:
-    """The facts about a component's Lambda functions.
+    """What ``claim-check status`` has read from AWS about the Lambda functions of one component.
+
+    A component is anything that gets its own line in the status report, such as a consumer or an outbox.
 
     Attributes:
-        names: The function names. A worker has none.
-        mappings: The mappings from the component's queue or stream. None if unknown, or if there is nothing to poll.
-        failed_reads: The reads that failed for this component.
+        names: The function names. Empty for a worker, which runs outside Lambda.
+        mappings: The event source mappings that connect the component's queue or stream to the functions. None if they
+            couldn't be read, or if there is nothing to poll.
+        failed_reads: The AWS reads that failed for this component.
         selector: The CLI option that selects the component in suggested commands.
     """
 
@@ -122,13 +125,13 @@ class FunctionFacts:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class QueueFacts:
-    """The facts about a consumer or an ingest.
+    """What ``claim-check status`` has read from AWS about a consumer or an S3 ingest, including its queues.
 
     Attributes:
-        rows: The unfinished inbox rows. An ingest has none.
+        rows: The unfinished inbox rows. Empty for an S3 ingest, which has no inbox.
         dead_rows: The dead-lettered inbox rows.
         archived: The number of messages in the dead-letter queue's archive, or None if they couldn't be counted.
-        route_faults: The problems that stop dropped files from reaching the queue.
+        route_faults: The problems that stop S3's notifications of uploaded files from reaching the queue.
         log_group: A worker's log group, if known.
         continues_by: The time by which a recently skipped message's FIFO group will resume, in epoch seconds.
         now: When these facts were read, in epoch seconds.

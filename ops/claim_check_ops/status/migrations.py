@@ -10,9 +10,9 @@ from claim_check_ops.status.model import Component, Finding
 
 
 def pending_migrations(urls: Iterable[str]) -> list[Component]:
-    """Return a component with a note if any database has a pending migration.
+    """Return one entry for the status report if any of the databases needs a schema migration, or else an empty list.
 
-    A pending migration doesn't make the status unhealthy.
+    The entry is only a note, so a pending migration doesn't make the status unhealthy.
     """
     with ThreadPoolExecutor() as pool:
         if not any(pool.map(_is_pending, set(urls))):

@@ -38,7 +38,10 @@ class Cause:
 
 @dataclass(frozen=True, slots=True)
 class Finding:
-    """A problem, unknown, or note about a component, with the command to run next.
+    """One thing that ``claim-check status`` reports about a consumer or other resource, with the command to run next.
+
+    ``severity`` is "problem" if something is wrong, "unknown" if something couldn't be read, and "note" if the finding
+    is only for information.
 
     Attributes:
         causes: The most frequent errors among the affected messages.

@@ -28,8 +28,9 @@ def receive_from(url: str) -> str:
 
 
 def _configuration_of(function: str | None, query: str) -> str:
-    """Return a shell ``$(...)`` substitution that looks up one of a function's settings.
+    """Return a shell ``$(...)`` substitution that looks up one of a Lambda function's settings.
 
-    The setting's value may be too long to print in a terminal.
+    A suggested command contains this lookup instead of the setting's value, because the value may be too long to print
+    in a terminal.
     """
     return f'"$(aws lambda get-function-configuration --function-name {function} --query {query} --output text)"'

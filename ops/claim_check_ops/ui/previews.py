@@ -64,7 +64,11 @@ class PreviewedPlanner(RedrivePlanner):
         self._preview = preview
 
     def plan(self, messages: Sequence[DeadLetteredMessage]) -> list[Planned]:
-        """Plan from the messages' current state. Leave a message in place unless the preview planned to act on it."""
+        """Decide whether to redrive, delete, or leave each dead-lettered message, based on its current state.
+
+        A message stays in the dead-letter queue unless the preview that the operator confirmed would also have removed
+        it.
+        """
         return [self._as_previewed(step) for step in super().plan(messages)]
 
     def _as_previewed(self, step: Planned) -> Planned:

@@ -32,7 +32,11 @@ class Busy(InvalidSetting):
 
 
 class Receiver:
-    """Keeps DLQ reads and redrives from overlapping, and holds the recent snapshots and the console's redrives."""
+    """Keeps the web console from reading a dead-letter queue while a redrive is running.
+
+    It also holds the redrives that the console has started, and recent snapshots. A snapshot is an in-memory list of
+    the messages that were read from a dead-letter queue.
+    """
 
     def __init__(self) -> None:
         self.redrives: dict[str, RedriveThread] = {}

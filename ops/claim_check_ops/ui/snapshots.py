@@ -39,7 +39,7 @@ class Entry:
 
     @classmethod
     def of(cls, message: DeadLetteredMessage) -> Self:
-        """Build an entry from a dead-lettered message."""
+        """Summarize a dead-lettered message for the web console's message list, leaving out the body."""
         return cls(
             id=message.id,
             event_id=message.event_id,

@@ -54,7 +54,7 @@ class Test(Protocol):
     name: str
 
     def checks(self) -> Iterator[Check]:
-        """Yield the checks to run."""
+        """Yield this group's checks without running them. `run` then runs the checks concurrently."""
 
     def clean_up(self, left: list[str], /) -> None:
         """Delete what the checks created, and append a description of anything that remains to ``left``."""

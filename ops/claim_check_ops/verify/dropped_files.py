@@ -16,7 +16,11 @@ from claim_check_ops.verify.checks import ERRORS, Check, error_text, without_acc
 
 
 def inspect_route(function: Deployment) -> tuple[list[Check], list[str]]:
-    """Return a failing check for each fault in a consumer's file route, and a list of what wasn't tested."""
+    """Check the configuration that delivers notifications of uploaded files from S3 to a consumer's queue.
+
+    Returns a failing check for each definite misconfiguration, and a list of what wasn't tested. Both lists are empty
+    if the consumer doesn't use ``load_from``.
+    """
     if not function.variables.get(ConsumerSettings.variable("load_from")):
         return [], []
     settings = ConsumerSettings.from_environment(function.variables)

@@ -1,4 +1,4 @@
-"""Verifies an ingest by uploading a test object."""
+"""Verifies a deployed `S3Ingest` construct by uploading a test object to its bucket."""
 
 from __future__ import annotations
 

@@ -20,9 +20,10 @@ if TYPE_CHECKING:
 
 
 class OutboxTest:
-    """The check for one outbox destination.
+    """Checks that a deployed outbox can deliver an event to one of its destinations.
 
-    The check stages an event, which the deployed relay must then send using the relay's own IAM role.
+    The check writes a test event to the outbox table. The deployed relay must then send the event, using the relay's
+    own IAM role, and the destination's consumer must complete it.
     """
 
     def __init__(self, settings: RelaySettings, destination: str, routes: Routes) -> None:

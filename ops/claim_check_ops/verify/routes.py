@@ -28,7 +28,11 @@ class Route:
 
 
 class Routes:
-    """Finds routes to the consumers in this account and Region. Methods raise `NotTested` if there's no safe route."""
+    """Chooses the test event for a queue, topic, or event bus, and the consumer that should complete the event.
+
+    A `Route` holds that event and that consumer. The methods raise `NotTested` if no consumer in this account and
+    Region can be tested, or if another subscriber would treat the test event as a real event.
+    """
 
     def __init__(self, *, other_subscribers: bool) -> None:
         """Create a route finder.
@@ -40,7 +44,10 @@ class Routes:
         self._subscriptions: dict[str, list[Subscription]] = {}
 
     def to_destination(self, destination: str) -> Route:
-        """Return a route to a queue's consumer, or to one subscriber of a topic or event bus."""
+        """Choose a test event to send to a queue, topic, or event bus, and the consumer that should complete it.
+
+        If a topic or event bus has several subscribers, the first one that can be tested is chosen.
+        """
         if not destination.startswith("arn:"):
             consumer = self._consumer_of(destination)
             return Route(accepted_event(consumer.settings), consumer)
@@ -55,7 +62,7 @@ class Routes:
         raise reason
 
     def through(self, subscription: Subscription) -> Route:
-        """Return the route through one subscription."""
+        """Return a test event that matches a subscription's filter, together with the subscribed consumer."""
         consumer = self._consumer_of(subscription.endpoint)
         queues = [_queue_id(other.endpoint) for other in self._subscriptions_to(subscription.topic)]
         if not self._other_subscribers and not set(queues) <= self._consumers.keys():

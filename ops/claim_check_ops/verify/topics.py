@@ -25,7 +25,10 @@ class TopicTest:
         self.name = self._route.consumer.name
 
     def checks(self) -> Iterator[Check]:
-        """Yield one check: that the event passes the filter, and the consumer completes it."""
+        """Yield one check, which publishes a test event to the topic or event bus.
+
+        The check passes if the subscription's filter lets the test event through and the consumer completes it.
+        """
         kind = "event bus" if is_event_bus(self._topic) else "topic"
         topic_name = re.split(r"[:/]", self._topic)[-1]
         yield Check(self.name, f"event to {kind} {topic_name}", "completed", self._publish())

@@ -13,7 +13,7 @@ OWN_LOCATION: Final = "localLocation"
 
 
 def log_every_level(own_code: list[str]) -> None:
-    """Log user code at every level.
+    """Configure logging to print all messages that the user's code logs, including DEBUG messages.
 
     ``own_code`` lists the user's top-level files and packages. If the list is empty, everything in the function's
     bundle except the ``claim_check`` library is treated as user code.

@@ -18,7 +18,11 @@ _START_BYTES: Final = 4096
 
 
 def metadata_of(service: str) -> dict[str, Any] | None:
-    """Read the metadata from the start of botocore's latest model for a service, or return None if none is found."""
+    """Return the ``metadata`` object of a service's newest botocore model, or None if it isn't found.
+
+    The object names the service's protocol, among other things. It comes near the top of ``service-2.json.gz``, so only
+    the start of that file is read.
+    """
     botocore = find_spec("botocore")
     if botocore is None or botocore.origin is None:
         return None
