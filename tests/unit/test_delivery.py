@@ -236,7 +236,7 @@ def test_the_redrive_attribute_marks_a_message_as_redriven_at_least_once(value: 
     assert (found.redrive_round, found.redriven, found.sent_back) == (number, True, True)
 
 
-def test_a_message_moved_back_from_the_dlq_unchanged_is_sent_back_but_not_redriven() -> None:
+def test_message_moved_from_the_dlq_by_sqs_is_not_mistaken_for_a_cli_redrive() -> None:
     moved, new = noting(deadLettered='{"errorCode":"Stale"}'), noting(other='{"round":2}')
     assert (moved.redrive_round, moved.redriven, moved.sent_back) == (0, False, True)
     assert (new.redrive_round, new.redriven, new.sent_back) == (0, False, False)
@@ -273,7 +273,7 @@ def test_first_message_id_is_the_sqs_id_from_before_any_dead_lettering(attribute
     assert noting(**attributes).first_message_id == first
 
 
-def test_noted_parses_a_json_attribute_and_is_empty_if_it_is_absent() -> None:
+def test_json_message_attribute_is_parsed_and_defaults_to_an_empty_dict() -> None:
     assert noting().noted("deadLettered") == {}
     assert noting(deadLettered='{"a":1}').noted("deadLettered") == {"a": 1}
 

@@ -114,12 +114,12 @@ def test_every_metric_is_emitted_by_running_code() -> None:
     assert sorted(declared - flushed_metrics()) == []
 
 
-def test_there_is_a_scenario_for_every_code_with_an_alarm() -> None:
+def test_every_error_code_that_has_an_alarm_is_covered_by_a_test_case() -> None:
     assert SCENARIOS.keys() == ALARMED_CODES.keys()
 
 
 @pytest.mark.parametrize("code", SCENARIOS)
-def test_a_code_with_an_alarm_is_emitted_under_the_consumers_name(
+def test_error_code_that_has_an_alarm_is_emitted_as_a_metric_under_the_consumer_name(
     code: str, capsys: pytest.CaptureFixture[str]
 ) -> None:
     world = Fakes()

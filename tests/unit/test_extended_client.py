@@ -680,7 +680,7 @@ def test_foreign_settings_are_read_from_the_environment() -> None:
         '{"tenant_id":"t-1","event_type":"OrderPlaced","bucket":"b"}',
     ],
 )
-def test_a_malformed_foreign_variable_is_rejected(foreign: str) -> None:
+def test_malformed_extended_client_settings_in_the_environment_are_rejected(foreign: str) -> None:
     with pytest.raises(InvalidSetting, match="CLAIM_CHECK_FOREIGN"):
         ConsumerSettings.from_environment({**CONSUMER_VARIABLES, "CLAIM_CHECK_FOREIGN": foreign})
 

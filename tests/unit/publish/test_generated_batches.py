@@ -58,7 +58,7 @@ def sent_ids(world):
 
 
 @pytest.mark.usefixtures("small_windows")
-def test_order_results_and_progress_carry_over_between_windows():
+def test_fifo_order_and_progress_are_kept_when_a_generator_is_published_in_chunks():
     world, places = Simulation(fifo=True), set()
     writer = PayloadWriter(InMemoryObjects(world.clock), bucket="b", before_send_seconds=60)
     producer = Producer(writer, world.queues, queue_url=world.queue_url, max_payload_bytes=1)
@@ -82,7 +82,7 @@ def test_a_generators_exception_notes_how_many_events_were_published(valid, publ
 
 
 @pytest.mark.usefixtures("small_windows")
-def test_a_list_is_not_split_into_windows():
+def test_publish_batch_does_not_split_a_list_into_chunks_as_it_does_a_generator():
     world = Simulation()
     producer_of(world, InMemoryObjects(world.clock)).publish_batch([event(number) for number in range(10)])
     assert [len(batch) for batch in world.queues.batches] == [10]

@@ -26,7 +26,7 @@ def test_size_is_the_total_bytes_of_the_body_and_attributes(message: OutgoingMes
 
 
 # FIELD: Particular/NServiceBus.AmazonSQS#318
-def test_attributes_count_by_name_type_and_value() -> None:
+def test_message_size_includes_the_name_type_and_value_of_each_attribute() -> None:
     attributes = {
         "größe": MessageAttribute(data_type="String", value="ü€😀"),
         "raw": MessageAttribute(data_type="Binary", value=bytes(100)),

@@ -74,7 +74,7 @@ def test_a_set_is_published_with_a_warning(kind, value):
         (instance(set[int], {2, 1}), {"tags": [1, 2]}),
     ],
 )
-def test_a_set_with_stable_json_has_no_warning(model, expected):
+def test_a_set_field_that_always_serializes_the_same_way_causes_no_warning(model, expected):
     assert published(model) == expected
 
 

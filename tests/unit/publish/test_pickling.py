@@ -73,7 +73,7 @@ def test_an_event_stays_equal_and_read_only(mappings):
 
 
 @pytest.mark.parametrize("mappings", [{}, MAPPINGS])
-def test_the_results_of_publishing_stay_equal(mappings):
+def test_publish_results_equal_the_originals_after_pickling_and_unpickling(mappings):
     queues = InMemoryQueues(ManualClock())
     queues.create("https://sqs/1/orders")
     store = PayloadWriter(InMemoryObjects(), bucket="bucket", before_send_seconds=60)

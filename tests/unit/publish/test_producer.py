@@ -162,7 +162,7 @@ def test_a_malformed_trace_header_never_stops_a_publish(setup: Setup, header: st
     assert setup.messages()[0].message.trace_header is None
 
 
-def test_sensitive_and_inline_never_force_a_claim() -> None:
+def test_payload_goes_to_s3_if_the_event_is_sensitive_or_inlining_is_turned_off() -> None:
     sensitive = Setup()
     assert isinstance(sensitive.producer.publish(document(sensitive=True)).payload, Claim)
     never = Setup(inline="never")
@@ -314,7 +314,7 @@ def test_publishing_counts_events_bytes_and_claims(setup: Setup) -> None:
     }
 
 
-def test_with_flushes_set_metrics_are_emitted_once_per_call() -> None:
+def test_producer_with_flushing_enabled_emits_metrics_once_per_publish_call() -> None:
     setup = Setup(flushes=True)
     setup.producer.publish_batch([document() for _ in range(25)])
     assert [metrics[Metric.PUBLISHED] for metrics in setup.telemetry.flushed] == [25]
@@ -473,7 +473,7 @@ def published(results: list[Published | Unpublished]) -> list[str]:
     return [result.message_id for result in results if isinstance(result, Published)]
 
 
-def test_a_batch_of_ten_shares_one_call(setup: Setup) -> None:
+def test_ten_events_are_published_in_a_single_sqs_request(setup: Setup) -> None:
     results = setup.producer.publish_batch(document() for _ in range(10))
     assert setup.calls == ["send_batch"]
     assert published(results) == [f"id-{number}" for number in range(10)]
@@ -521,7 +521,7 @@ def test_a_batch_with_large_attributes_is_split_into_more_requests() -> None:
     assert all(sum(size_of(message) for message in batch) <= 1_048_576 for batch in setup.queue.batches)
 
 
-def test_payloads_stay_inline_in_more_requests_if_moving_them_to_s3_fails() -> None:
+def test_batch_is_sent_inline_in_two_requests_if_moving_payloads_to_s3_fails() -> None:
     setup = Setup(inline_limit=1_048_576)
     setup.faults.fail("put_if_absent", PublishError("S3 refused the payload: AccessDenied"), times=99)
     results = setup.producer.publish_batch([document(200_000) for _ in range(10)])
@@ -681,7 +681,7 @@ def test_a_batch_limits_how_many_prepared_events_are_in_flight(monkeypatch: pyte
     assert most == (WAVES_AHEAD + 1) * WAVE
 
 
-def test_parallel_calls_with_one_thread_run_immediately_and_in_order() -> None:
+def test_thread_pool_of_size_one_runs_calls_in_order_without_starting_a_thread() -> None:
     made: list[int] = []
     with ParallelCalls(1) as threads:
         results = threads.start(made.append, [1, 2, 3])

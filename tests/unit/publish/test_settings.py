@@ -27,7 +27,7 @@ LEAST = {
 }
 
 
-def test_only_required_variables_give_the_default_settings() -> None:
+def test_settings_use_their_defaults_when_optional_variables_are_unset() -> None:
     settings = ProducerSettings.from_environment(LEAST | {"PATH": "/bin"})
     assert settings == ProducerSettings(bucket="b", queue_url="https://sqs/0/q", before_send_seconds=3600)
     assert (settings.inline, settings.inline_limit_bytes, settings.max_message_bytes) == ("auto", 65_536, 1_048_576)
@@ -141,7 +141,9 @@ def test_a_name_selects_one_of_several_pipelines(name: str) -> None:
 
 @pytest.mark.usefixtures("several_pipelines")
 @pytest.mark.parametrize("name, says", [(None, "matches 4"), ("Pipeline", "matches 2"), ("scans", "matches none")])
-def test_the_error_lists_the_names_that_select_one_pipeline(name: str | None, says: str) -> None:
+def test_ambiguous_or_unknown_pipeline_name_raises_an_error_listing_the_valid_names(
+    name: str | None, says: str
+) -> None:
     fix = "Fix: pass one of Earlier, Scans, Shop/Orders-Pipeline, Shop/Pipeline$"
     with pytest.raises(InvalidSetting, match=f"pipeline = {name!r} {says} of its pipelines.* {fix}"):
         aws.stack_settings("Shop", name)

@@ -117,7 +117,7 @@ def test_every_payload_class_has_a_test_case() -> None:
 
 
 @pytest.mark.parametrize("state", ["IN_PROGRESS", "FAILED", "DEAD_LETTERING", "DEAD_LETTERED"])
-def test_an_open_row_whose_payload_is_gone_is_a_dead_pointer(state: InboxState) -> None:
+def test_missing_payload_of_an_unfinished_inbox_row_is_reported_as_an_error(state: InboxState) -> None:
     world = ReconciliationFakes()
     world.received("e", state)
     assert world.run().counts["dead_pointers"] == 1
@@ -147,20 +147,20 @@ NO_DEAD_POINTERS: Final[dict[str, Setup]] = {
 
 
 @pytest.mark.parametrize("name", NO_DEAD_POINTERS)
-def test_finished_intact_or_unrelated_rows_are_not_dead_pointers(name: str) -> None:
+def test_no_missing_payload_is_reported_for_finished_intact_or_unrelated_rows(name: str) -> None:
     world = ReconciliationFakes()
     NO_DEAD_POINTERS[name](world)
     assert world.run().counts["dead_pointers"] == 0
 
 
-def test_a_row_completed_during_the_check_is_not_a_dead_pointer() -> None:
+def test_missing_payload_is_not_reported_if_its_row_completes_during_reconciliation() -> None:
     world = ReconciliationFakes()
     world.received("e", "IN_PROGRESS")
     world.faults.on("head", lambda: world.received("e", "COMPLETED"))
     assert world.run().counts["dead_pointers"] == 0
 
 
-def test_a_version_that_is_gone_is_a_dead_pointer() -> None:
+def test_payload_is_reported_missing_if_the_s3_version_in_its_row_does_not_exist() -> None:
     world = ReconciliationFakes()
     world.objects.versioned = True
     world.put("e")
@@ -238,7 +238,7 @@ def test_by_default_nothing_is_deleted() -> None:
     assert world.deleted == {}
 
 
-def test_the_processed_version_is_deleted_and_a_locked_payload_is_kept() -> None:
+def test_cleanup_deletes_a_completed_payload_by_version_id_and_logs_a_denied_delete() -> None:
     world = ReconciliationFakes()
     world.locked = {world.put("held"): "AccessDenied"}
     key = world.put("e")
@@ -277,7 +277,7 @@ def test_a_thousand_payloads_take_one_list_request_and_ten_batched_reads() -> No
     assert calls == {"page": 1, "get_rows": 10, "rows": 1, "head": 0}
 
 
-def test_young_and_foreign_objects_need_no_table_reads() -> None:
+def test_recent_objects_and_objects_with_unrecognized_keys_cause_no_table_reads() -> None:
     world = ReconciliationFakes()
     for number in range(50):
         world.put(f"e{number}", age=0)
@@ -321,7 +321,7 @@ def test_nothing_runs_before_it_is_due() -> None:
     assert world.tick().status == "finished"
 
 
-def test_a_run_out_of_time_is_resumed_and_counts_everything_once() -> None:
+def test_reconciliation_resumes_after_a_timeout_and_counts_each_payload_once() -> None:
     world = ReconciliationFakes()
     for number in range(450):
         world.put(f"e{number:03}")
@@ -354,7 +354,7 @@ def test_metrics_of_the_last_run_are_repeated_at_every_invocation() -> None:
     assert first[Metric.UNKNOWN_SHARE] == 100
 
 
-def test_unknown_growth_is_the_change_in_the_unknown_share_between_runs() -> None:
+def test_growth_metric_is_the_change_in_the_percentage_of_payloads_without_a_row() -> None:
     world = ReconciliationFakes()
 
     def growth() -> float:

@@ -9,7 +9,7 @@ from tests.support.reconciliation_world import HOUR, ReconciliationFakes, key_of
 
 
 @pytest.mark.parametrize("state", ["SENT", "PENDING", "FAILED", "DISCARDED"])
-def test_an_outbox_event_is_lost_only_if_it_was_sent(state):
+def test_outbox_event_is_reported_as_unreceived_only_if_its_row_is_marked_sent(state):
     world = ReconciliationFakes()
     key = world.put("a")
     world.put("a", key=key_of("a", content="rolled back"))
@@ -17,14 +17,14 @@ def test_an_outbox_event_is_lost_only_if_it_was_sent(state):
     assert [payload.key for payload in world.reconciliation()._unreceived()] == ([key] if state == "SENT" else [])
 
 
-def test_an_event_that_was_just_published_again_is_not_lost_yet():
+def test_recently_republished_event_is_not_reported_as_unreceived():
     world = ReconciliationFakes()
     world.put("a")
     world.put("a", key=key_of("a", generation=1), age=HOUR)
     assert world.reconciliation()._unreceived() == []
 
 
-def test_a_payload_is_listed_even_if_its_metadata_is_denied(monkeypatch):
+def test_payload_is_reported_as_unreceived_even_if_s3_denies_head_object(monkeypatch):
     world = ReconciliationFakes()
     key = world.put("a")
     monkeypatch.setattr(world.objects, "head", Mock(side_effect=AccessDenied("denied")))

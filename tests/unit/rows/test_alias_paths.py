@@ -20,7 +20,7 @@ NESTED = AliasPath("price", "cents")
     ],
     ids=["a path and a name", "two paths", "a path and the field's name"],
 )
-def test_a_default_does_not_replace_a_value_under_another_alias(alias, config, other_row):
+def test_field_with_several_aliases_uses_its_default_only_if_no_alias_has_a_value(alias, config, other_row):
     cents = pydantic.Field(0, validation_alias=alias)
     model = pydantic.create_model("Sale", __config__=config, cents=(int, cents))
     lines = [{"price": {"cents": 1}}, other_row, {"price": None}, {}]
@@ -31,7 +31,7 @@ def test_a_default_does_not_replace_a_value_under_another_alias(alias, config, o
 
 
 @pytest.mark.parametrize("column", ["price", "Price"])
-def test_the_start_of_a_path_does_not_take_a_column_that_fills_a_field(column):
+def test_csv_column_fills_a_field_even_if_an_alias_path_starts_with_the_column_name(column):
     price = pydantic.Field(0, validation_alias=AliasChoices("cents", NESTED))
     model = pydantic.create_model("Sale", id=(int, ...), price=(int, price))
     seen = []

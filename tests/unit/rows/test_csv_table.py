@@ -99,7 +99,7 @@ def test_a_row_that_does_not_fit_the_header_is_rejected(model, row, reason):
     assert (len(rows), rejects) == (2, [(6, reason)])
 
 
-def test_a_pandas_index_column_is_ignored_by_a_model_and_named_in_a_dict():
+def test_unnamed_pandas_index_is_ignored_by_a_model_and_becomes_column_1_in_a_dict():
     content = ",article_name,cents\n0,tea,250\n"
     assert read(content, Sale) == [Sale("tea", "250")]
     assert read(content) == [{"column_1": "0", "article_name": "tea", "cents": "250"}]

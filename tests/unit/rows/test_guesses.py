@@ -113,14 +113,14 @@ def test_an_html_or_xml_error_page_is_rejected(content):
 
 
 @pytest.mark.parametrize("ambiguous, proofs", [(20, 1), (21, 2), (380, 19), (381, 20), (2000, 20)])
-def test_resolving_ambiguous_dates_needs_a_minimum_of_unambiguous_ones(ambiguous, proofs):
+def test_day_month_order_is_inferred_only_if_enough_dates_are_unambiguous(ambiguous, proofs):
     cells = ["03/04/2026"] * ambiguous + ["03/14/2026"] * proofs
     assert read(column(*cells), model_of(date))[0].value == MARCH_4
     assert "is ambiguous" in error_of(column(*cells[:-1]), model_of(date))
 
 
 @pytest.mark.parametrize("clear, stray", [("03/14/2026", "14/03/2026"), ("14.03.2026", "03.14.2026")])
-def test_one_date_in_another_order_is_rejected_without_changing_other_values(clear, stray):
+def test_lone_date_with_day_and_month_swapped_is_rejected_without_affecting_the_rest(clear, stray):
     ambiguous = clear.replace("14", "04")
     rows, rejects = read_with_rejects(column(stray, ambiguous, *[clear] * 10), model_of(date))
     assert (rows[0].value, len(rows), [reject.line for reject in rejects]) == (MARCH_4, 11, [2])
@@ -136,7 +136,7 @@ def test_one_date_in_another_order_is_rejected_without_changing_other_values(cle
         (column("1", "2") + "Total;3\n", int, FileFormat(footer_rows=1)),
     ],
 )
-def test_a_guess_logs_one_warning_with_the_format_that_silences_it(content, kind, stated, caplog):
+def test_guessing_a_file_format_logs_one_warning_that_shows_the_format_to_specify(content, kind, stated, caplog):
     model = model_of(kind)
     guessed, _ = read_with_rejects(content, model)
     assert read(content, model, format=stated) == guessed
@@ -144,7 +144,7 @@ def test_a_guess_logs_one_warning_with_the_format_that_silences_it(content, kind
     assert (warning.levelname, formats_in(warning.getMessage())) == ("WARNING", [stated])
 
 
-def test_the_guess_warning_has_the_message_id_and_keeps_the_explicit_format(caplog):
+def test_guessed_format_warning_includes_the_message_id_and_the_options_already_set(caplog):
     stated = FileFormat(nulls=["-"])
     run(lambda message, _: message.rows(model_of(date), format=stated), column("04.03.2026").encode(), message_id="m-1")
     [warning] = [record for record in caplog.records if record.levelname == "WARNING"]
@@ -204,7 +204,7 @@ def test_an_ambiguous_number_fails_the_file_even_if_pydantic_could_parse_it(mode
         (lambda cell: cell.replace(",", "."), ["1.5", "2,5"], [1.5, 2.5]),
     ],
 )
-def test_a_validator_with_its_own_convention_needs_no_format(parse, cells, expected):
+def test_numbers_parsed_by_a_custom_validator_need_no_decimal_separator_setting(parse, cells, expected):
     model = pydantic_model_of(Annotated[float, pydantic.BeforeValidator(parse)])
     assert [row.value for row in read(column(*cells), model)] == expected
 

@@ -33,7 +33,7 @@ def test_a_number_keeps_the_type_and_spelling_that_digests_depend_on(kind, digit
 
 @pytest.mark.parametrize("kind", [int, float, Decimal])
 @pytest.mark.parametrize("digits", ["true", "1e400", str(-(10**400))], ids=lambda digits: digits[:5])
-def test_a_boolean_or_a_number_beyond_floats_is_rejected(kind, digits):
+def test_number_field_rejects_a_boolean_or_a_number_too_large_for_a_float(kind, digits):
     content = f'{{"value": 1}}\n{{"value": {digits}}}'
     _, rejects = read_with_rejects(content, make_dataclass("Row", [("value", kind)]))
     assert [reject.line for reject in rejects] == [2]

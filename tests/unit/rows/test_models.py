@@ -118,7 +118,7 @@ def separated(separator, *cells):
     "kind, cells",
     [(Decimal, ["1.50", "2.25", "1,00"]), (date, ["13/01/2026", "14/01/2026", "01/15/2026"])],
 )
-def test_a_minority_notation_is_rejected_and_a_tie_fails_the_file(model_of, kind, cells):
+def test_mixed_number_or_date_formats_reject_the_rarer_or_fail_the_file_if_equally_common(model_of, kind, cells):
     rows, [(line, reason)] = read_with_rejects(column(*cells), model_of(kind))
     assert (len(rows), line) == (2, 4)
     assert reason.startswith("column 'value' is written with")
@@ -162,7 +162,7 @@ def test_a_rejected_row_does_not_affect_the_decimal_mark(model_of):
     assert ([row.value for row in rows], [reject.line for reject in rejects]) == ([1000, 2500], [4])
 
 
-def test_a_row_rejected_for_another_column_does_not_resolve_ambiguous_cells():
+def test_rejected_row_is_not_used_to_infer_the_decimal_separator_of_other_rows():
     model = make_dataclass("Row", [("price", Decimal), ("units", int)])
     assert "column 'price' is ambiguous" in error_of("price;units\n1,250;1\n2,5;many\n", model)
     rejected_by_convention = "price;units\n1,250;1,0\n2,5;1,500\n"
@@ -185,7 +185,7 @@ def test_two_columns_that_match_one_field_fail_the_file(model_of):
 
 
 @pytest.mark.parametrize("decorate", [dataclass, pydantic.dataclasses.dataclass])
-def test_a_validators_message_is_the_reject_reason_only_for_invalid_payload(decorate):
+def test_reject_reason_quotes_an_invalid_payload_exception_but_not_a_value_error(decorate):
     @decorate
     class Sale:
         article: str

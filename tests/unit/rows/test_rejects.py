@@ -27,7 +27,7 @@ CONTENT = f'article,cents\ntea,1\n"a, b",{SECRET}\n{SECRET}\njam,2\nTotal,3\n'
 CELLS = [["a, b", SECRET], [SECRET], ["Total", "3"]]
 
 
-def test_each_kind_of_reject_has_its_cells():
+def test_rejected_csv_and_json_rows_include_their_original_cell_values():
     _, rejects = read_with_rejects(CONTENT, Sale)
     assert [reject.cells for reject in rejects] == CELLS
     lines = ['{"article": "tea", "cents": "free"}', "[1]"]

@@ -49,7 +49,7 @@ def resume(handler, number, *, begun_by=None):
 
 
 @pytest.mark.parametrize("release, number", [("0.6", "1E+08"), ("0.5", "1e+08")])
-def test_a_resumed_loop_stops_if_the_earlier_release_rejected_different_rows(release, number):
+def test_resuming_a_load_fails_if_the_release_that_began_it_rejected_different_rows(release, number):
     error, written = resume(loop, number, begun_by=release)
     assert "finish it with the release that began it" in str(error)
     assert len(written) < len(NAMES)

@@ -101,11 +101,11 @@ def test_the_error_does_not_suggest_skipping_a_line_that_looks_like_data(content
     "content, advice",
     [("id,amount\ntext,m2\no-1,14\n", "title_rows=2"), (ORDERS + "As of 2026-01-31", "footer_rows=1")],
 )
-def test_the_error_suggests_skipping_units_and_notes_even_with_digits(content, advice):
+def test_error_suggests_skipping_a_subheader_or_footer_line_that_contains_digits(content, advice):
     assert advice in error_of(content, Order, max_rejects=0)
 
 
-def test_a_load_error_notes_the_item_and_line_in_testing_run():
+def test_run_helper_returns_a_load_error_annotated_with_the_item_and_line_number():
     def save(orders, _):
         if any(order.id == "o-2" for order in orders):
             raise InvalidPayload("unknown order")
@@ -167,7 +167,7 @@ def test_the_error_names_title_rows_even_if_the_header_is_too_far_down_to_find()
     assert "title_rows" in error_of("A note\n" * 5000 + ORDERS, Order)
 
 
-def test_the_error_for_a_long_title_suggests_title_rows_without_a_model():
+def test_reading_dicts_from_a_file_with_a_long_preamble_suggests_setting_title_rows():
     content = "".join(f"Note {number} about this export\n" for number in range(25)) + ORDERS
     assert "FileFormat(title_rows=25)" in error_of(content, None, max_rejects=0)
     assert len(read(content, format=FileFormat(title_rows=25))) == 2

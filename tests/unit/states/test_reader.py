@@ -102,7 +102,7 @@ def test_a_dead_lettered_event_has_its_code_until_it_is_redriven(pipeline):
     assert pipeline.state(published) == ("completed", None, 1)
 
 
-def test_a_republished_event_is_not_seen_although_its_first_message_was_dead_lettered(pipeline):
+def test_republished_event_does_not_inherit_the_dead_lettered_state_of_its_first_message(pipeline):
     first = pipeline.publish()
     pipeline.settle(lambda: pipeline.consumer(refuse))
     second = pipeline.publish()
@@ -141,7 +141,9 @@ def test_an_event_is_retrying_once_the_lease_of_a_crashed_attempt_has_expired(pi
     ],
     ids=["rerun", "erase", "skip", "delete"],
 )
-def test_an_operator_action_is_reported_as_the_code(pipeline, handler, change, expected):
+def test_event_state_shows_that_an_operator_reran_erased_skipped_or_deleted_the_event(
+    pipeline, handler, change, expected
+):
     published = pipeline.publish()
     pipeline.deliver(pipeline.consumer(handler))
     change(pipeline.inbox(), pipeline.only_row())
@@ -194,7 +196,7 @@ def test_other_content_under_a_completed_id_is_never_reported_as_completed(pipel
     assert pipeline.state(first) == pipeline.state("doc-1", tenant_id=TENANT) == ("completed", None, 1)
 
 
-def test_a_duplicate_is_completed(pipeline):
+def test_duplicate_of_a_completed_event_is_immediately_reported_as_completed(pipeline):
     pipeline.publish()
     pipeline.settle()
     assert pipeline.state(pipeline.publish()) == ("completed", None, 1)
@@ -276,7 +278,7 @@ def test_waiting_continues_through_an_outage(pipeline):
     assert pipeline.states.get(published, wait_seconds=60).status == "completed"
 
 
-def test_an_outage_until_the_end_of_a_wait_is_raised_only_if_no_state_is_known(pipeline):
+def test_waiting_during_an_outage_returns_the_last_known_state_or_raises_if_there_is_none(pipeline):
     published = pipeline.publish()
     pipeline.deliver(pipeline.consumer(fail))
     pipeline.faults.fail("state_row", Unavailable("throttled"), skip=1, times=1000)
@@ -326,6 +328,6 @@ def test_wait_seconds_must_be_a_nonnegative_number(pipeline, seconds):
         pipeline.states.get("doc-1", tenant_id=TENANT, wait_seconds=seconds)
 
 
-def test_a_missing_variable_is_named_along_with_state_environment():
+def test_missing_environment_variable_error_names_the_variable_and_how_to_set_it():
     with pytest.raises(InvalidSetting, match=r"CLAIM_CHECK_STATE_CONSUMER is not set.*state_environment\(\)"):
         EventStates.from_environment({})

@@ -45,7 +45,9 @@ def test_a_permanent_error_dead_letters_at_once() -> None:
 
 
 @pytest.mark.parametrize("failures, attempts, code", [(2, 3, None), (9, 4, "HandlerFailed")])
-def test_other_errors_are_retried_up_to_max_attempts(failures: int, attempts: int, code: str | None) -> None:
+def test_transient_handler_errors_are_retried_up_to_max_attempts(
+    failures: int, attempts: int, code: str | None
+) -> None:
     left = [TimeoutError()] * failures
 
     def fail_at_first(message: Message, tx: Transaction) -> None:

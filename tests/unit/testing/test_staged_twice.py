@@ -31,7 +31,7 @@ def test_staging_the_same_id_with_different_content_is_a_conflict():
     assert result.dead_letters == {"b": "Conflict"}
 
 
-def test_a_caught_duplicate_still_commits_when_another_duplicate_is_uncaught():
+def test_handler_succeeds_when_it_stages_two_duplicates_and_catches_only_one_error():
     outbox = InMemoryOutbox()
 
     def handle(message, tx):
@@ -43,7 +43,7 @@ def test_a_caught_duplicate_still_commits_when_another_duplicate_is_uncaught():
         assert (result.rows("bookings"), len(result.staged), result.dead_lettered) == ([{"pk": "a"}], 2, None)
 
 
-def test_run_ingest_detects_an_event_staged_by_an_earlier_change():
+def test_run_ingest_detects_that_two_s3_objects_stage_the_same_outbox_event():
     outbox = InMemoryOutbox()
     result = run_ingest(lambda change, _, tx: book_once(outbox, change.key.text, tx), print, ("a", b""), ("b", b""))
     assert result.rows("bookings") == [{"pk": "a"}]

@@ -40,6 +40,6 @@ def test_the_producer_function_rejects_a_deeply_nested_value():
 
 
 @pytest.mark.parametrize("content_type", ["text/plain; charset=utf-8 ", "text/plain; ", "text/plain "])
-def test_a_content_type_that_http_would_trim_is_not_granted(content_type):
+def test_upload_request_is_rejected_if_its_content_type_has_trailing_whitespace(content_type):
     status, problem = UploadWorld().grant(declaration(contentType=content_type))
     assert (status, problem.get("field")) == (400, "contentType")

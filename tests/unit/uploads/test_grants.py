@@ -135,7 +135,7 @@ def test_confirming_before_uploading_returns_404() -> None:
     refused(setup, declaration(), 404, "sha256")
 
 
-def test_s3_rejects_other_bytes_so_they_cannot_be_confirmed() -> None:
+def test_altered_or_expired_upload_is_rejected_by_s3_and_cannot_be_confirmed() -> None:
     setup = UploadWorld()
     grant = setup.uploads().grant(declaration())
     assert setup.store.upload(grant.put, CONTENT[::-1]) == 400

@@ -84,13 +84,13 @@ def test_a_publisher_cannot_forge_a_delivery_to_one_endpoint(deliveries, key, do
     assert received(deliveries, "domainRef") == {"https://a": domain_ref, "https://b": domain_ref}
 
 
-def test_without_webhooks_a_delivery_like_domain_ref_reaches_the_handler_unchanged():
+def test_ordinary_handler_receives_a_webhook_endpoint_key_in_domain_ref_unchanged():
     seen = []
     testing.run(lambda message, _: seen.append(message), message_id=HASH, domain_ref={ENDPOINT: "erp"})
     assert [(one.message_id, json.dumps(one.domain_ref)) for one in seen] == [(HASH, '{"webhook.endpoint": "erp"}')]
 
 
-def test_an_event_that_is_rerun_is_still_for_all_endpoints(deliveries):
+def test_message_stored_for_a_rerun_keeps_its_flag_to_deliver_to_all_endpoints(deliveries):
     envelope = decode(json.dumps(json.loads(queued_by_0_2({ENDPOINT: "e-0"}, "{}")) | {"forAllEndpoints": True}))
     sent = deliveries.world.send(envelope)
     deliveries.settle()
@@ -139,7 +139,7 @@ def test_a_delivery_has_the_format_that_release_0_2_reads(deliveries):
     ids=lambda fields: ascii(fields)[:50],
 )
 @pytest.mark.parametrize("inline", [True, False])
-def test_an_envelope_with_values_that_event_rejects_is_still_delivered(deliveries, fields, inline):
+def test_envelope_is_delivered_even_if_the_event_constructor_would_reject_its_fields(deliveries, fields, inline):
     envelope = replace(deliveries.world.envelope(b"{}", inline=inline), **fields)
     deliveries.world.send(envelope)
     assert received(deliveries, "domainRef") == {"https://a": envelope.domain_ref, "https://b": envelope.domain_ref}

@@ -89,7 +89,7 @@ def test_an_event_that_failed_once_precedes_fifty_that_failed_more_often(deliver
     assert sent(deliveries).count("good") >= 2
 
 
-def test_repeated_429s_also_pause_first_attempts(deliveries):
+def test_repeated_429_responses_pause_delivery_of_new_events_to_the_endpoint(deliveries):
     deliveries.answers = lambda _: Answer("429", 429)
     for number in range(20):
         publish(deliveries, number)
@@ -98,7 +98,7 @@ def test_repeated_429s_also_pause_first_attempts(deliveries):
 
 
 @pytest.mark.parametrize("method", ["record_success", "mark_slow"])
-def test_an_accepted_event_is_not_sent_again_because_our_table_failed(deliveries, monkeypatch, caplog, method):
+def test_failed_write_to_the_endpoint_table_does_not_resend_a_delivered_event(deliveries, monkeypatch, caplog, method):
     deliveries.slow = True
     fail_once(monkeypatch, deliveries.endpoints, method, Unavailable("DynamoDB: ThrottlingException"))
     publish(deliveries, "event")
@@ -114,7 +114,7 @@ def test_an_unreadable_endpoint_table_does_not_use_up_an_attempt(deliveries, mon
     assert (sent(deliveries), delivery_row(deliveries).attempts) == (["event"], 1)
 
 
-def test_an_unreadable_secret_uses_up_neither_an_attempt_nor_the_breakers_turn(deliveries):
+def test_unreadable_secret_does_not_count_as_an_attempt_or_change_the_circuit_breaker(deliveries):
     def secrets():
         raise Unavailable("Secrets Manager does not return the secret")
 

@@ -447,7 +447,7 @@ def test_deletes_of_a_finished_fifo_group_are_sent_without_lingering(fifo: Fakes
     assert order(fifo) == [one.envelope.idempotency_key for one in sent]
 
 
-def test_single_fifo_group_is_received_in_full_batches_after_its_deletes(fifo: Fakes) -> None:
+def test_worker_deletes_a_fifo_batch_before_polling_so_the_next_batch_is_full(fifo: Fakes) -> None:
     sent = [fifo.send(group="a") for _ in range(25)]
 
     def handle(message: Message, tx: Transaction) -> None:
@@ -500,7 +500,7 @@ def test_failed_fifo_receive_is_retried_with_the_same_attempt_id(fifo: Fakes) ->
     assert started.pauses.seconds == [0.75]  # a new attempt id would have waited until it is visible again
 
 
-def test_lost_fifo_response_blocks_the_group_without_an_attempt_id(fifo: Fakes) -> None:
+def test_fifo_group_is_blocked_if_a_receive_call_with_no_attempt_id_loses_its_response(fifo: Fakes) -> None:
     """The counter-example."""
     fifo.send()
     fifo.faults.fail("receive_batch", OUTAGE, when="after")
@@ -798,7 +798,7 @@ def test_messages_received_after_a_stop_are_released(world: Fakes) -> None:
     assert world.faults.count("take") == 0
 
 
-def test_released_message_that_the_stopping_worker_receives_is_released_again(world: Fakes) -> None:
+def test_stopping_worker_releases_a_message_again_if_its_long_poll_takes_it_back(world: Fakes) -> None:
     """Found with real processes: the dying worker's long poll took its own message back, and kept it hidden."""
     sent = world.send()
     running, polling, waiting = Gate(), threading.Event(), threading.Event()
@@ -911,7 +911,7 @@ def test_system_exit_in_a_handler_ends_the_worker_without_updating_the_queue(wor
 # --- Signs of life ----------------------------------------------------------------------------------------------------
 
 
-def test_busy_worker_reports_alive_and_polls_again_after_the_time_limit(world: Fakes) -> None:
+def test_busy_worker_reports_alive_and_polls_again_once_a_handler_times_out(world: Fakes) -> None:
     world.send()
     gate = Gate()
 

@@ -50,7 +50,7 @@ def behind_a_long_handler(world):
         started.join()
 
 
-def test_prefetched_messages_do_not_wait_behind_a_long_handler_and_are_returned_once(world):
+def test_prefetched_messages_behind_a_slow_handler_are_released_to_the_queue_once(world):
     with behind_a_long_handler(world) as (_, gate, sent):
         prefetched = len(received(world)) - 1
         assert 10 < prefetched <= 20

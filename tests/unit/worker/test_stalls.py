@@ -117,7 +117,7 @@ def test_messages_suspected_of_a_crash_wait_in_the_queue_and_run_one_at_a_time(f
     assert [world.row(sent).attempts for sent in crashing] == [2, 2, 2]
 
 
-def test_messages_behind_one_suspected_of_a_crash_need_not_run_alone():
+def test_message_queued_behind_a_crashed_one_does_not_block_other_fifo_groups():
     world = Fakes(fifo=True)
     interrupted(world, group="a")
     handler = _Handler(world.send(group="a"))
