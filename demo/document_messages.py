@@ -80,7 +80,10 @@ class Sent:
 
 @dataclass(frozen=True, slots=True)
 class Case:
-    """One message, its expected outcome, the call that sends it, and the file that must be recorded."""
+    """One test message, with its expected outcome and the function that sends it.
+
+    If ``file`` is set, the handler must record that file's size, hash, and other facts in the documents table.
+    """
 
     name: str
     outcome: str
@@ -94,7 +97,10 @@ class Messages:
     def __init__(
         self, deployment: Deployment, folder: Path, *, run_id: str, sabotage: str | None, log: LocalLog
     ) -> None:
-        """Write the sample files; see `demo.documents.Documents` for ``sabotage``."""
+        """Write the files that are sent as payloads, such as a PDF, an image, and a CSV file, into ``folder``.
+
+        ``sabotage`` names a test case whose payload is deleted before the consumer reads it, to make the run fail.
+        """
         self._deployment = deployment
         self._producer = producer(deployment.producer, clients=deployment.clients, runtime=Runtime(telemetry=log))
         self._run_id = run_id

@@ -142,7 +142,11 @@ class Documents(Scenario):
         return problems if facts == file.facts else [*problems, f"document row: {facts}"]
 
     def _inbox_row(self, sent: Sent) -> InboxRow | None:
-        """Return the event's inbox row, or the message's own row if it was rejected without claiming the event."""
+        """Return the inbox row that records the outcome of a sent message, or None if there is no row yet.
+
+        This is normally the event's row. If the consumer rejected the message before taking a lease on the event, the
+        outcome is in a separate row, which is found by the SQS message ID.
+        """
         consumer = self._deployment.consumer
         return record_of(
             DynamoDbInbox(self._deployment.aws.dynamodb, consumer.inbox_table),

@@ -46,13 +46,19 @@ class ConsumerSwitch:
     """Breaks a consumer function by changing its environment variables, and repairs it again."""
 
     def __init__(self, deployment: Deployment, *, s3_endpoint: str) -> None:
-        """Save the function's variables. Until `restore`, each change also routes S3 calls to ``s3_endpoint``."""
+        """Save the consumer function's environment variables, so that `restore` can put them back.
+
+        `fail` and `repair` both point the function's S3 calls at ``s3_endpoint``. `restore` undoes that.
+        """
         self._deployment = deployment
         self._before = variables_of(deployment.aws, deployment.consumer_function)
         self._counted = self._before | {"AWS_ENDPOINT_URL_S3": s3_endpoint}
 
     def fail(self) -> None:
-        """Remove the name of the handler's table, and dead-letter messages after one attempt."""
+        """Break the handler by removing the environment variable that names its table.
+
+        The consumer is also limited to one attempt, so that each message is dead-lettered as soon as it fails.
+        """
         broken = {name: value for name, value in self._counted.items() if name != DOCUMENTS_TABLE}
         self._set(broken | {"CLAIM_CHECK_MAX_ATTEMPTS": "1"})
 
@@ -140,7 +146,11 @@ class DrillRun:
         wait_until(lambda: self._documents(ids) == len(ids), what="the republished events", timeout=SETTLE_SECONDS)
 
     def _redrive(self, put: Sequence[Put], show: Show) -> None:
-        """Redrive everything that can be, and then the messages that need an explicit destination queue."""
+        """Redrive the drill's messages in two runs, and wait until the source queue is empty.
+
+        The first run sends messages back to the queue that they came from. The second run names a destination queue,
+        because the messages that were put directly in the DLQ have no source queue.
+        """
         done, total = 0, sum(not EXPECTED[sent.kind].stays for sent in put)
 
         def moved(step: str, messages: int, _payload_bytes: int) -> None:

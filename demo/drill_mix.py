@@ -41,7 +41,8 @@ class Mix:
         smallest: The size of the smallest such payload, in bytes.
         largest: The size of the largest, in bytes.
         inline: The number of events with an inline payload.
-        each: The number of messages of each remaining kind, all of which need more than a plain redrive.
+        each: The number of messages of every other `Kind`. These are the special cases, such as a malformed message or
+            a message whose payload is gone.
     """
 
     claims: int = 200

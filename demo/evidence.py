@@ -1,4 +1,4 @@
-"""The fan-out scenario, in which each of a case's files reaches four pipelines and an HTTPS endpoint."""
+"""The fan-out scenario, which sends each of several sample files to four pipelines and an HTTPS endpoint."""
 
 import json
 import tempfile
@@ -42,7 +42,7 @@ class File:
 
 
 class Evidence(Scenario):
-    """Sends the evidence files, and checks what each subscriber made of them."""
+    """Sends three sample files to the ``Evidence`` example stack, and checks each subscriber's results."""
 
     title: ClassVar[str] = "Evidence"
     about: ClassVar[str] = "A file is stored once, and reaches four pipelines and an HTTPS endpoint through a topic."

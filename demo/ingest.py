@@ -119,7 +119,11 @@ class Ingest(Scenario):
         self.dropped: list[Dropped] = []
 
     def phases(self) -> Iterator[Sequence[Step]]:
-        """Make each kind of change. Then lose one notification, which the reconciler must make up for."""
+        """Yield steps that create, overwrite, copy, and delete S3 objects.
+
+        If those steps succeed, a last step writes an object while the bucket's notifications are off. The reconciler
+        must then find that object.
+        """
         direct, ordered = self._ingests["S3"], self._ingests["EventBridge"]
         yield [
             self._written(direct, "put once", [_TEXT]),

@@ -149,7 +149,7 @@ class Orders(Scenario):
         return Row(case.name, values, tuple(problems), settled=case.is_refused or (cents is not None and is_sent))
 
     def _sweep(self) -> None:
-        """Invoke the sweep as its schedule would, and check that no message is pending or failed."""
+        """Invoke the scheduled job that sends overdue outbox messages, and check that none is pending or failed."""
         answer = self._deployment.aws.lambda_.invoke(FunctionName=self._deployment.sweep_function, Payload=b"{}")
         swept = json.loads(answer["Payload"].read())
         if answer.get("FunctionError") or swept["pending"] or swept["failed"]:

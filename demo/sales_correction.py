@@ -46,7 +46,10 @@ class Correction:
         wait_until(lambda: self._state() != "DEAD_LETTERED", what="the corrected history to be received")
 
     def look(self, *, settled: bool) -> list[Row]:
-        """Return the load's outcome, or an empty list if the first upload hasn't failed yet."""
+        """Check that the corrected file was loaded with each line stored once, and return the result as one row.
+
+        `upload_twice` first uploads a deliberately broken file. The list is empty until that file is dead-lettered.
+        """
         if self._lines_at_failure is None:
             return []
         status = str(self._state()).lower()

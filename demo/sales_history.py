@@ -25,7 +25,11 @@ _STORED: Final = b"SELECT count(*), count(DISTINCT line) FROM past_sale WHERE sh
 
 
 def _sale(line: int) -> tuple[str, int]:
-    """Return a line's article and price in cents. The interrupted line has a unique article, which can be locked."""
+    """Return the product name and the price in cents for a line of the sales file.
+
+    The demo interrupts the load at `_INTERRUPTED_LINE`. That line has a product of its own, so that locking the
+    product's row in the totals table blocks the handler at exactly that line.
+    """
     number = line if line == _INTERRUPTED_LINE else line % 7
     return f"article-{number}", 100 + line
 

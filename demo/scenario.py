@@ -68,7 +68,7 @@ class Scenario(ABC):
 
     @abstractmethod
     def look(self) -> list[Row]:
-        """Return the current outcome of every case that has been sent."""
+        """Return one row for each test case that the scenario has started, with the outcome observed so far."""
 
     def paths(self) -> Mapping[str, Sequence[Segment]]:
         """Return the timed steps of each case's message. By default, a scenario records none."""

@@ -32,7 +32,11 @@ _PUT: Final = ("storing the payload", "payload stored")
 
 @dataclass(frozen=True, slots=True)
 class Line:
-    """A log line about a message. The ``returned`` event ends an invocation, after which Lambda deletes the message."""
+    """One log line about a message.
+
+    ``event`` names the step that was logged, such as ``received``. The value ``returned`` means that the Lambda
+    invocation ended, after which Lambda deletes the message.
+    """
 
     at: float
     event: str
@@ -77,7 +81,11 @@ def _functions(deployment: Deployment) -> list[str]:
 
 
 def parse(output: Iterable[str]) -> Iterator[Line]:
-    """Parse a function's output into lines about messages. Its metrics mark the end of each invocation."""
+    """Parse a Lambda function's log output, and yield a `Line` for each log entry that has a message ID.
+
+    The function prints its CloudWatch metrics at the end of each invocation. So a metrics entry yields a ``returned``
+    line for each message that the invocation received.
+    """
     seen: set[str] = set()
     for text in output:
         if text.startswith("START "):

@@ -43,7 +43,10 @@ class Wallet(Scenario):
         self._codes: dict[str, str] = {}
 
     def phases(self) -> Iterator[Sequence[Step]]:
-        """Interleave the accounts' movements. One is sent twice, as if the producer had received no response."""
+        """Yield steps that send the accounts' transactions, alternating between accounts.
+
+        One transaction is sent twice, as if the producer had received no response and retried.
+        """
         steps = []
         for place in range(max(map(len, _MOVEMENTS.values()))):
             for account, amounts in _MOVEMENTS.items():

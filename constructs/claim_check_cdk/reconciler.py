@@ -40,7 +40,7 @@ RECONCILER_HANDLER: Final = "claim_check.handlers.reconciler"
 
 
 class Inbox(Protocol):
-    """An inbox, such as `InboxTable`."""
+    """The interface through which the reconciler finds a consumer's inbox rows. `InboxTable` implements it."""
 
     @property
     def table(self) -> dynamodb.ITable | PostgresStore:
@@ -56,16 +56,17 @@ class Consumer(Protocol):
 
     @property
     def inbox(self) -> Inbox:
-        """The consumer's inbox."""
+        """The inbox whose rows tell the reconciler which payloads this consumer has received and completed."""
 
 
 @checks_arguments(tokens=("unknown_growth",))
 class Reconciler(Construct):
     """Regularly reports payloads that no inbox or outbox row refers to, and rows whose payload is missing.
 
-    Each payload older than the grace period is classified as open, completed, unknown, or foreign. An unfinished (open)
-    row whose payload is gone is reported as a dead pointer. By default, the reconciler deletes nothing, and the
-    bucket's lifecycle rule expires payloads.
+    Each payload older than the grace period is put in one of four classes. It's *open* if an unfinished row refers to
+    it, and *completed* if every consumer that received it has finished. It's *unknown* if no row refers to it, and
+    *foreign* if its S3 key doesn't have this library's format. An unfinished row whose payload is gone is reported as a
+    dead pointer. By default, the reconciler deletes nothing, and the bucket's lifecycle rule expires payloads.
 
     The function is invoked every 30 minutes to continue an unfinished run or start one that is due, so a run can span
     several invocations.
@@ -107,8 +108,8 @@ class Reconciler(Construct):
             scope: The parent construct, usually your stack.
             construct_id: An ID that is unique within ``scope``.
             bucket: The payload bucket to check, such as ``pipeline.bucket``.
-            consumers: Every pipeline or other consumer that reads from the bucket. If you omit one, its payloads are
-                reported as unknown.
+            consumers: Every pipeline or other consumer that reads from the bucket. If you omit a consumer, its payloads
+                are reported as unknown, which means that no inbox or outbox row was found for them.
             outboxes: Every outbox that stages payloads in the bucket. Add all of their destinations first.
             name: The name that identifies this reconciler in metrics. Defaults to the construct ID.
             prefix: Check only keys with this prefix, which must begin with ``payloads/``.
@@ -117,13 +118,14 @@ class Reconciler(Construct):
             keep_completed: Delete a payload this long after every consumer has completed its event, unless it's under
                 Object Lock. After that, ``claim-check inbox rerun`` can't process the event again. By default, nothing
                 is deleted.
-            unknown_growth: The ``UnknownPayloads`` alarm triggers when the share of unknown payloads grows by this many
-                percentage points between two runs.
+            unknown_growth: The ``UnknownPayloads`` alarm triggers when the share of payloads that no row refers to
+                grows by this many percentage points between two runs.
             alarm_topic: An SNS topic to notify when an alarm goes into ALARM and when it returns to OK. By default,
                 alarms notify no one.
-            handler_package: Pass your pipelines' ``handler_package`` to have all functions share one asset. By default,
-                the asset contains only the library.
-            requirements_lock: Pass your pipelines' ``requirements_lock`` too, if they have one, to share the asset.
+            handler_package: Pass your pipelines' ``handler_package`` so that all the functions share one Lambda code
+                asset. By default, the reconciler's code asset contains only the library.
+            requirements_lock: If your pipelines have a ``requirements_lock``, pass it too. Otherwise, the functions
+                can't share one Lambda code asset.
             encryption_key: A customer managed KMS key for the state table and the ``undelivered`` queue. By default,
                 each service uses its own keys.
             tracing: Whether to turn on X-Ray active tracing.

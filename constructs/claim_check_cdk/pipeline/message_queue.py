@@ -395,9 +395,9 @@ class MessageQueue(Construct):
         )
 
     def count_archive(self, keep: Duration) -> None:
-        """Include an archive of dead-lettered messages in this queue's retention plans.
+        """Extend how long payloads and inbox rows are kept, to cover an archive of this queue's dead-lettered messages.
 
-        Buckets and inboxes read the plan at synthesis, so the order of calls doesn't matter.
+        Buckets and inboxes calculate their retention at synthesis, so you can call this before or after `retain_for`.
 
         Args:
             keep: How long a message can stay in the archive. With several archives, the longest time applies.

@@ -48,8 +48,8 @@ def warn_of_filters(
 ) -> None:
     """Warn if a subscription's filters don't match what the pipeline accepts.
 
-    The filters may let through events that the pipeline rejects, or drop foreign messages that the pipeline would
-    accept.
+    The filters may let through events that the pipeline rejects. They may also drop foreign messages (messages that
+    weren't sent with this library) that the pipeline would accept.
     """
     own_filters = {ATTRIBUTE_EVENT_TYPE: ("event_types", event_types), ATTRIBUTE_TENANT_ID: ("tenants", tenants)}
     for attribute, (argument, accepted) in own_filters.items():

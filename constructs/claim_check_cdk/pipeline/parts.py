@@ -58,7 +58,7 @@ class PipelineBucket(Protocol):
 
 @runtime_checkable
 class PipelineQueue(Protocol):
-    """A queue with its DLQ that a pipeline can use, such as `MessageQueue`."""
+    """The interface that a pipeline needs from its queue and that queue's DLQ. `MessageQueue` implements it."""
 
     @property
     def queue(self) -> sqs.IQueue:
@@ -84,7 +84,7 @@ class PipelineQueue(Protocol):
         """Return how long a payload must be kept if its message goes through this queue."""
 
     def count_archive(self, keep: Duration) -> None:
-        """Include an archive of dead-lettered messages in each retention plan."""
+        """Extend payload retention, because a dead-lettered message can spend up to ``keep`` in an archive."""
 
     def grant_publish(self, grantee: iam.IGrantable) -> iam.Grant:
         """Grant permission to send messages to the queue."""
@@ -99,7 +99,7 @@ class PipelineInbox(Protocol):
 
     @property
     def table(self) -> dynamodb.ITable | PostgresStore:
-        """The DynamoDB table or PostgreSQL database that holds the rows."""
+        """The DynamoDB table or PostgreSQL database where the inbox records the processing state of each event."""
 
     @property
     def ttl_text(self) -> str:

@@ -86,8 +86,9 @@ class PayloadBucket(RetainedForQueues):
                 its other rules are checked. If it's imported, a warning tells you how long it must keep payloads.
                 Import a bucket that has a customer managed key with
                 ``Bucket.from_bucket_attributes(encryption_key=…)``. By default, a new bucket is created.
-            expiration: How long to keep payloads, in whole days. If it's shorter than any queue's retention plan,
-                synthesis fails and prints the plan. Defaults to the longest plan.
+            expiration: How long to keep payloads, in whole days. Each queue has a retention plan, which calculates how
+                long its messages can still need their payloads. Defaults to the longest of those times. If you pass a
+                shorter time, synthesis fails and prints the calculation.
             unconfirmed_expiration: How long to keep a direct upload that is never confirmed, in whole days. Defaults to
                 7 days.
             encryption_key: A customer managed KMS key for a new bucket. By default, the bucket uses S3 managed keys.

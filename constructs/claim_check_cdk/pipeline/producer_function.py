@@ -44,7 +44,7 @@ class PublishesTo(Protocol):
         """Return the environment variables that a producer needs."""
 
     def grant_publish(self, grantee: iam.IGrantable) -> iam.Grant:
-        """Grant permission to publish."""
+        """Give ``grantee`` the IAM permissions to store payloads and send events to this destination."""
 
 
 @checks_arguments()

@@ -61,7 +61,7 @@ class FunctionSize:
         return {"memory_size_mib": self.memory_mib, "ephemeral_storage": Size.mebibytes(self.temp_mib)}
 
     def settings(self) -> dict[str, object]:
-        """Return the consumer settings for this size."""
+        """Return the consumer settings, such as concurrency, that fit the function's memory and temporary storage."""
         return {
             "payload_access": self.sizing.access,
             "memory_budget_bytes": memory_for_payloads(self.memory_mib),

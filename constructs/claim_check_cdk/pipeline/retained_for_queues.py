@@ -51,7 +51,7 @@ class RetentionTerms:
     audit: Duration = field(default_factory=lambda: Duration.days(0))
 
     def check(self, mistakes: Mistakes) -> None:
-        """Add any invalid terms to ``mistakes``."""
+        """Add a validation error to ``mistakes`` if ``before_send`` is zero or ``redrive_rounds`` is negative."""
         mistakes.require(
             known_seconds(self.before_send) != 0,
             "before_send",
@@ -121,12 +121,15 @@ class _PlainQueue:
 
 @checks_arguments()
 class RetainedForQueues(Construct):
-    """The base class for a bucket or table that keeps data for the longest retention plan among its queues.
+    """The base class for a bucket or table that must keep its data for as long as a queued message can refer to it.
 
-    The retention is computed at synthesis, from everything that the app knows about the resources. An explicit
-    retention that is too short for a queue passed to `retain_for` is an error. Another construct can lengthen the plan,
-    for example by adding an archive to a second `MessageQueue` for the same queue. If the retention is too short only
-    for that reason, synthesis just warns, because earlier releases accepted such apps.
+    Each queue has a retention plan, which calculates that time. By default, the data is kept for the longest time that
+    any queue needs. That time is computed at synthesis, from everything that the app knows about the resources.
+
+    An explicit retention that is too short for a queue passed to `retain_for` is an error. Other constructs can
+    increase the time that is needed. For example, two `MessageQueue` constructs can wrap the same SQS queue, and the
+    other construct can have a dead-letter archive. If the retention is too short only because of such an increase,
+    synthesis just warns, because earlier releases accepted such apps.
     """
 
     def __init__(self, scope: Construct, construct_id: str, *, argument: str, given: Duration | None) -> None:
@@ -192,10 +195,10 @@ class RetainedForQueues(Construct):
         return getattr(self, "bucket", None) if hasattr(self, "grant_upload") else None
 
     def _plans(self) -> Iterator[tuple[PlannedQueue, RetentionPlan]]:
-        """Yield each queue with its retention plan.
+        """Yield each queue with its retention plan, which calculates how long the queue's messages need their data.
 
-        The plan accounts for an archive even if the archive was added to another construct that wraps the same SQS
-        queue.
+        Several constructs can wrap the same SQS queue. If any of those constructs has a dead-letter archive, the plan
+        includes the time that a message can spend in the archive.
         """
         for queue, terms in (*self._queues, *self._indirect_queues):
             plan = queue.retention_plan(terms)
@@ -204,9 +207,11 @@ class RetainedForQueues(Construct):
             yield queue, replace(plan, archive=max([plan.archive, *archives]))
 
     def _direct_plan(self) -> RetentionPlan | None:
-        """Return the longest plan among the queues passed to `retain_for`, without time that other constructs add.
+        """Return the calculation of how long data must be kept, counting only the queues passed to `retain_for`.
 
-        An explicit retention that is shorter than this plan is an error rather than a warning.
+        With several queues, the longest result is returned. Time that other constructs add, such as a subscription's
+        delivery retries, is left out. An explicit retention that is shorter than this result is an error rather than a
+        warning.
         """
         return longest(queue.retention_plan(terms) for queue, terms in self._queues)
 
@@ -214,12 +219,16 @@ class RetainedForQueues(Construct):
         return max(peer._given or 0 for peer in self._peers())  # noqa: SLF001 - same class
 
     def _fixed_expirations(self, bucket: s3.IBucket) -> dict[int, str]:
-        """Map each explicit ``expiration`` on the bucket, in days, to the path of the construct that was passed it."""
+        """Return ``{days: construct path}`` for each construct that sets an explicit ``expiration`` on the bucket."""
         wrappers = [one for one in (*self._peers(), bucket.node.scope) if isinstance(one, RetainedForQueues)]
         return {one._given // DAY: one.node.path for one in wrappers if one._given}  # noqa: SLF001 - same class
 
     def _kept_seconds(self) -> int:
-        """Return the retention in seconds: the explicit value, or else the longest that any of the `_peers` needs."""
+        """Return how long this bucket or table keeps its data, in seconds.
+
+        An explicit retention is returned as is. Otherwise, the result is the longest time needed by this construct or
+        by any other construct that wraps the same S3 bucket.
+        """
         if self._given is not None:
             return self._given
         plan = self.retention_plan()
@@ -282,10 +291,11 @@ def retain_indirectly(keeper: object, queue: PlannedQueue, terms: RetentionTerms
 
 
 def queues_retained_by(keeper: object, *, all_wrappers: bool = True) -> list[PlannedQueue]:
-    """Return the queues that ``keeper`` keeps data for.
+    """Return the queues that were passed to `retain_for` on ``keeper``, which is a bucket or table construct.
 
-    The result includes the queues of other constructs that wrap the same bucket. With ``all_wrappers=False``, another
-    construct is included only if it and ``keeper`` were passed the same plain ``s3.Bucket``.
+    If ``keeper`` wraps an S3 bucket, the result also includes the queues of other constructs that wrap that bucket.
+    With ``all_wrappers=False``, another construct is included only if it and ``keeper`` were passed the same plain
+    ``s3.Bucket``.
     """
     if not isinstance(keeper, RetainedForQueues):
         return list(getattr(keeper, "queues", ()))

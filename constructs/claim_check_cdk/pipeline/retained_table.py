@@ -27,7 +27,11 @@ class RetainedTable(RetainedForQueues):
     table: dynamodb.ITable | PostgresStore
 
     def __init__(self, scope: Construct, construct_id: str, *, argument: str, given: Duration | None) -> None:
-        """Create the construct with no queues. See `RetainedForQueues` for the arguments."""
+        """Set up the table's row retention, and register the template checks for the code that uses the library.
+
+        ``argument`` is the name of the subclass's retention argument, for error messages. ``given`` is that argument's
+        value, or None to compute the retention from the queues that are later passed to `retain_for`.
+        """
         super().__init__(scope, construct_id, argument=argument, given=given)
         check_final_template(self, check_deployments)  # Functions add this check, but a worker's pipeline has none.
 

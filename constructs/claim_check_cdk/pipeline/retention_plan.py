@@ -59,10 +59,10 @@ class RetentionPlan:
     name: str = "a queue"
 
     def __post_init__(self) -> None:
-        """Reject negative terms.
+        """Check that none of the durations, nor ``redrive_rounds``, is negative.
 
         Raises:
-            ValueError: A term is negative.
+            ValueError: A duration or ``redrive_rounds`` is negative.
         """
         negative = [
             f"{field.name} = {getattr(self, field.name)}"
@@ -81,7 +81,7 @@ class RetentionPlan:
 
     @property
     def pass_seconds(self) -> int:
-        """The longest that one pass can take, in seconds."""
+        """The most seconds that a message can spend on one trip through delivery, queue, processing, and DLQ."""
         return self.delivery + self.source + self.dlq + self.processing
 
     @property
@@ -96,7 +96,7 @@ class RetentionPlan:
         return -(-self.seconds // DAY)
 
     def terms(self) -> tuple[Term, ...]:
-        """Return the terms that make up the total, in the order of the formula."""
+        """Return the durations that add up to the payload retention, in the order of the module docstring's formula."""
         archive = Term(
             "archive",
             self.archive,
@@ -130,7 +130,9 @@ class RetentionPlan:
         return "\n".join(lines)
 
     def refusal(self, *, argument: str, given: int) -> str | None:
-        """Return an error message that shows the plan if ``given`` is too short, or None if it's long enough.
+        """Return an error message if ``given`` is shorter than the required retention, or None if it's long enough.
+
+        The message includes a table that shows how the required retention was calculated.
 
         Args:
             argument: The name of the setting, to use in the message.

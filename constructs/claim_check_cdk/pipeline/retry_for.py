@@ -35,7 +35,7 @@ class RetryNeeds:
 
     @property
     def receives(self) -> int:
-        """The minimum maxReceiveCount, capped at the SQS limit."""
+        """The lowest maxReceiveCount that lets retries continue for all of ``retry_for``, capped at the SQS limit."""
         return min(self._receives(self.crash_seconds), SQS_MAX_RECEIVE_COUNT)
 
     def _receives(self, crash_seconds: int | None) -> int:

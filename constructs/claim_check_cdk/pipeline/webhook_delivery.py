@@ -136,9 +136,10 @@ class WebhookDelivery(Construct):
         Args:
             scope: The parent construct, usually your stack.
             construct_id: An ID that is unique within ``scope``.
-            retry_delays: The delay before each retry, up to 60 hours in total. Retries stop once the sum of the delays
-                has elapsed, even if the circuit breaker prevented some attempts. By default, an event gets 51 attempts
-                over at least 38 minutes, and can wait for up to a day while the circuit breaker is open.
+            retry_delays: The delay before each retry, up to 60 hours in total. The default delays give an event 51
+                attempts and add up to 38 minutes. An open circuit breaker postpones attempts, so retries also have a
+                time limit. The limit is one day with the default delays. With your own delays, the limit is their sum,
+                even if some attempts haven't been made by then.
             allow_private: Whether to allow endpoints with private IP addresses.
             pipeline: Additional arguments for `ClaimCheckPipeline`, such as ``bucket`` or ``alarm_topic``. You can't
                 pass ``handler``, ``timeout``, ``max_attempts``, ``retry_for``, ``payload_access``, ``isolate_tenants``,

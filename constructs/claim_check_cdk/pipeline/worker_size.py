@@ -47,7 +47,11 @@ class WantedSize:
         return min(max(needed, DEFAULT_STORAGE_GIB), MAX_STORAGE_GIB)
 
     def in_task(self, mistakes: Mistakes, *, memory_mib: int, storage_gib: int) -> FunctionSize:
-        """Return the worker's size in a task with this memory and storage, and report a task that is too small."""
+        """Return the memory, temporary storage, and concurrency that the worker can use in a Fargate task.
+
+        ``memory_mib`` and ``storage_gib`` describe the task. If either is too small for the worker, a validation error
+        is added to ``mistakes``.
+        """
         least = self._least
         least_memory = self.memory_mib or least.memory_mib
         mistakes.require(

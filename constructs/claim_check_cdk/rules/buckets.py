@@ -70,10 +70,11 @@ def check_lifecycle(
 def check_declared_lifecycle(
     bucket: Resource, plan: RetentionPlan | None, *, prefix: str, noncurrent: bool = True, own_rule: str | None = None
 ) -> Iterator[Finding]:
-    """Run `check_lifecycle` on the lifecycle rules that the bucket's construct declares, without overrides.
+    """Run `check_lifecycle` on the bucket's lifecycle rules, ignoring CDK escape hatches such as property overrides.
 
-    Only the rules' basic properties are checked, and the rule whose ID is ``own_rule`` is skipped. A problem that this
-    check finds is an error by default.
+    Only the properties in `_BASIC_RULE_PROPERTIES` are checked, and the rule whose ID is ``own_rule`` is skipped.
+    Callers use the findings to decide severity: a problem that exists even without escape hatches fails synthesis by
+    default, instead of causing a warning.
     """
     if plan is None:
         return
@@ -88,7 +89,11 @@ def check_declared_lifecycle(
 
 
 def _untagged_rules(bucket: Resource) -> Iterator[dict[str, Any]]:
-    """Yield the enabled lifecycle rules that have no tag filter. Only these rules apply to confirmed payloads."""
+    """Yield the enabled lifecycle rules that have no tag filter.
+
+    Rules with a tag filter are left out, because they're meant for direct uploads that the client hasn't confirmed yet.
+    A payload that a message refers to doesn't have the tag that marks such uploads.
+    """
     for lifecycle_rule in bucket.objects(_RULES):
         if lifecycle_rule.get("Status") != "Disabled" and not lifecycle_rule.get("TagFilters"):
             yield lifecycle_rule

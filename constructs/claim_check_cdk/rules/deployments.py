@@ -52,7 +52,7 @@ class Deployment:
 
     @property
     def is_relay(self) -> bool:
-        """Whether the deployment is an outbox relay."""
+        """Whether this function or container is an outbox relay, judging by a variable that only relays have."""
         return self.setting(RelaySettings, "ttl_seconds") is not None
 
     @property

@@ -1,4 +1,4 @@
-"""Recomputes a queue's retention plan from its properties in the final template."""
+"""Recalculates how long payloads must be kept, from their queue's properties in the final CloudFormation template."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Template checks that AWS services are allowed to send to a queue or topic, and to use its KMS key."""
+"""Checks that the template allows AWS services to send to a queue or topic, and to use its KMS key."""
 
 from __future__ import annotations
 

@@ -23,7 +23,10 @@ _REQUIRED: Final = ConsumerSettings.to_environment(
 
 
 def check_session_policies(deployment: Deployment) -> Iterator[Finding]:
-    """Check that the longest session policy fits. This is only a warning, because the template still deploys."""
+    """Warn if the longest per-tenant session policy exceeds the STS size limit.
+
+    This isn't an error, because the template still deploys.
+    """
     role = deployment.resource(ConsumerSettings, "payload_role", "AWS::IAM::Role")
     if role is None:
         return

@@ -51,7 +51,8 @@ def check_deployments(templates: Templates) -> Iterator[Finding]:
 def _warn_of_endpoints(deployment: Deployment) -> None:
     """Warn if a function in a VPC lacks the VPC endpoints that it needs.
 
-    This also covers a function that the app created itself and merely gave the library's environment variables.
+    The check applies to any function that has the library's environment variables, even if none of the library's
+    constructs created the function.
     """
     host = deployment.host
     if host is not None and host.type == FUNCTION and host.raw("VpcConfig") is not None:

@@ -33,7 +33,10 @@ def acknowledge_arn(policy: IConstruct, arn: str, *, reason: str) -> None:
 
 
 def default_policy(grantee: iam.IGrantable) -> IConstruct | None:
-    """Return the policy that grants add their statements to, or None if this app doesn't create the principal."""
+    """Return the grantee's default IAM policy, or None if this app doesn't create the principal.
+
+    The CDK's ``grant*()`` methods add their statements to this policy.
+    """
     principal = grantee.grant_principal
     return principal.node.try_find_child("DefaultPolicy") if isinstance(principal, Construct) else None
 

@@ -34,7 +34,8 @@ def check_policies_at_synth(grantee: iam.IGrantable) -> None:
 def _oversized_policies(role: Construct) -> list[str]:
     """Return an error if any of a role's policies is too large.
 
-    The CDK moves statements that don't fit into managed policies, but it never splits a single statement.
+    When a role's inline policy grows too large, the CDK moves some statements to managed policies. The CDK never splits
+    a single statement, so one large statement can still exceed a limit.
     """
     inline = 0
     sizes = []

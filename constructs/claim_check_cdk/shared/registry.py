@@ -102,7 +102,9 @@ class Registry(Construct):
         database_inboxes: For each `PostgresStore`, the constructs that keep inbox rows in it.
         archives: For each queue, how long each archive keeps its dead letters, in seconds.
         receivers: For each queue and topic, the pipelines that receive its messages.
-        used: For each purpose, the constructs that have reserved resources for it, as (path, resources, part).
+        used: The resources that constructs have reserved for their exclusive use, keyed by a purpose such as consuming
+            a queue. Each entry holds the construct's path, the resources, and the part of them that is reserved, such
+            as a key prefix. The part is None if the resources are reserved entirely.
         staged: For each topic, the longest time that events can wait in an outbox, in seconds.
         connections: For each database, the path of each construct that uses it, and its number of connections.
         services: For each stack path and kind of construct, the service names that are taken.

@@ -134,7 +134,10 @@ def grant_actions(
 def grant_table(
     where: str, grantee: iam.IGrantable, table: dynamodb.ITable, actions: Collection[TableAction]
 ) -> iam.Grant:
-    """Grant a handler actions on a table, including in transactions. ``where`` names the caller in errors."""
+    """Allow ``grantee`` to perform ``actions`` on a table, both directly and in transactions.
+
+    ``where`` is the caller's name, for use in error messages.
+    """
     mistakes = Mistakes(where)
     mistakes.require(
         len(actions) > 0 and set(actions) <= set(_ACTIONS),

@@ -27,7 +27,10 @@ _LAST_NAME: Final = re.compile(r'\.([\w-]+?)(?:\.cn)?"[\]}]*$')
 
 
 def check_endpoints(function: IConstruct, vpc: ec2.IVpc | None = None) -> None:
-    """Add a warning about missing endpoints at synthesis, when the function has all its permissions."""
+    """Register a check that warns if the function lacks a VPC endpoint that it needs.
+
+    The check runs at synthesis, because only then have all of the function's permissions been granted.
+    """
 
     def warn() -> list[str]:
         warn_of_missing_endpoints(function, vpc)

@@ -1,4 +1,4 @@
-"""Switches an object to an earlier release's class, where the current release uses that name for a different class."""
+"""Changes an object's class to that of an earlier release, for class names whose meaning has changed since then."""
 
 from __future__ import annotations
 

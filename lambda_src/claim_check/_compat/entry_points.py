@@ -25,7 +25,9 @@ _FORMER_KEYS: Final[Mapping[str, Callable[[_Answer], _Answer]]] = {
 class EntryPoint(ModuleType):
     """A stand-in for a 0.1 module in `claim_check.handlers`.
 
-    Importing the module replaces any current function of the same name, so the module itself is callable.
+    Some of these modules have the same name as a current function, such as ``claim_check.handlers.consumer``. When such
+    a module is imported, Python binds that name to the module instead of the function. The module is therefore
+    callable, so that code that calls the function keeps working.
 
     Only release 0.1 deployed Lambda functions with a handler path that ends in ``handler``. The alarms and clients of
     those functions expect 0.1 behavior, so calling ``handler`` turns on 0.1 behavior. As in 0.1, the environment
@@ -64,7 +66,7 @@ class EntryPoint(ModuleType):
 def invoke(name: str, event: object, context: object) -> object:
     """Call the ``handler`` function of the 0.1 module ``name``.
 
-    A program that imports ``name`` from `claim_check.handlers` gets the current function rather than the 0.1 module.
-    That function's ``handler`` attribute leads here.
+    ``from claim_check.handlers import consumer`` imports the current function, not the 0.1 module of that name. To keep
+    ``consumer.handler(...)`` working, ``consumer`` has a ``handler`` attribute that calls `invoke`.
     """
     return import_module(f"{handlers.__name__}.{name}").handler(event, context)

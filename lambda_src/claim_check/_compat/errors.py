@@ -42,10 +42,11 @@ class InvalidDomainRef(InvalidEvent):
 
 
 class InvalidPayload(InvalidEvent, errors.InvalidPayload):
-    """The payload cannot be published.
+    """Release 0.1's error for a payload that can't be published.
 
-    This also inherits from the current ``InvalidPayload``, so that ``except InvalidPayload`` catches it. A handler that
-    raises it is retried, as with any other `InvalidEvent`.
+    The current release has a different class of the same name, `claim_check.errors.InvalidPayload`. This class inherits
+    from that class, so that an ``except`` clause for the current class catches both. This class is also an
+    `InvalidEvent`, so if a handler raises it, the message is retried, as for every `InvalidEvent`.
     """
 
     code = ErrorCode.HANDLER_FAILED
@@ -67,7 +68,7 @@ class ForeignTenant(UploadRefused):
 
 
 class NotUploaded(UploadRefused):
-    """Nothing was uploaded."""
+    """A client tried to confirm a direct upload, but no matching object is in S3."""
 
     status = HTTPStatus.NOT_FOUND
 

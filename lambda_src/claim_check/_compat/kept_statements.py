@@ -1,4 +1,4 @@
-"""Supports ``tx.resumable`` on PostgreSQL, where finished steps wait in the open transaction until a commit."""
+"""Supports ``tx.resumable`` loops on PostgreSQL, by running several items' writes in one transaction per commit."""
 
 from __future__ import annotations
 
@@ -41,9 +41,10 @@ _LOOP_IN_BLOCK: Final = (
 
 
 class KeptStatements:
-    """The PostgreSQL implementation of `claim_check._compat.resumable.Steps`.
+    """Tracks which writes of a ``tx.resumable`` loop are in the open PostgreSQL transaction and ready to commit.
 
-    `PostgresInbox.complete` commits the finished steps.
+    This class implements `claim_check._compat.resumable.Steps`. A step is the writes that the handler makes for one
+    item of the loop. `PostgresInbox.complete` commits the finished steps.
     """
 
     def __init__(self, transaction: Transaction) -> None:
@@ -60,8 +61,8 @@ class KeptStatements:
     def begin_loop(self, *, repeated: bool) -> None:  # noqa: ARG002 - writes before a loop are never allowed
         """Reject any writes that the handler made before a loop.
 
-        A later attempt would repeat those writes, which could fail or generate new keys even if they were then rolled
-        back.
+        A later attempt would run those writes again. Rolling back the repeated writes wouldn't be enough, because
+        running them could already raise an error or generate new keys.
         """
         state = self._transaction.state
         if self._sessions.have_changes():
@@ -110,7 +111,11 @@ class KeptStatements:
         return not (self._sessions.are_open() or (state is not None and state.is_occupied()))
 
     def drop_step(self) -> bool:
-        """Return whether the current step can be dropped. A step can't be dropped once it has run a possible write."""
+        """Return whether earlier items' writes can still be committed after the handler failed on the current item.
+
+        They can't if the transaction has failed, or if the handler has already run a SQL statement for the current item
+        that may have written data.
+        """
         state = self._transaction.state
         if state is None or state.status is not TransactionStatus.INTRANS or state.failure is not None:
             return False

@@ -36,9 +36,11 @@ class _ReaderAfterCommit(NamedTuple):
 
 
 class KeptWrites:
-    """The DynamoDB implementation of `claim_check._compat.resumable.Steps`.
+    """Buffers the DynamoDB writes of a ``tx.resumable`` loop, so that several items can be committed together.
 
-    Finished steps are buffered here, and the `Transaction` itself holds only the current step.
+    This class implements `claim_check._compat.resumable.Steps`. A step is the writes that the handler makes for one
+    item of the loop, or before the loop. Finished steps are buffered here, and the `Transaction` itself holds only the
+    current step.
     """
 
     def __init__(self, transaction: Transaction) -> None:
@@ -58,7 +60,7 @@ class KeptWrites:
         return bool(self._pending.writes)
 
     def _reject_reads(self) -> None:
-        """Raise if the handler has used ``tx.get``, because steps are committed without checking what was read."""
+        """Raise if the handler has used ``tx.get``, because ``tx.resumable`` commits without rechecking those reads."""
         if self._pending.reads:
             raise InvalidSetting("a handler cannot use both tx.get() and tx.resumable(). Fix: use tx.load()")
 

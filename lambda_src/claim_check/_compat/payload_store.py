@@ -34,6 +34,9 @@ class FormerPayloadStore(PayloadWriter, PayloadStore):
 
 
 def construct(store: PayloadStore, *args: Any, **kwargs: Any) -> None:
-    """Initialize a new `PayloadStore` as a `FormerPayloadStore`."""
+    """Handle a ``PayloadStore(...)`` call with 0.1 arguments, by giving the new object the behavior of release 0.1.
+
+    The object's class is changed to `FormerPayloadStore`, and the object is then initialized as a `PayloadWriter`.
+    """
     become(store, FormerPayloadStore, PayloadStore)
     PayloadWriter.__init__(store, *args, **kwargs)  # type: ignore[arg-type]  # it has just become one

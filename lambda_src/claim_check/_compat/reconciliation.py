@@ -20,7 +20,7 @@ _KEYS_OF_A_READ: Final = 100
 
 @dataclass
 class _Observed:
-    """The extra data that one call collects for a 0.1 report."""
+    """The sample findings and statistics that only 0.1 reports include, collected during one reconciliation call."""
 
     samples: list[Finding] = field(default_factory=list)
     kinds: Counter[str] = field(default_factory=Counter)
@@ -29,7 +29,11 @@ class _Observed:
 
 
 class FormerReconciliation(PayloadReconciliation):
-    """The reconciliation that the constructor and the factory return when they're called with 0.1 arguments."""
+    """A `PayloadReconciliation` that returns reports in the format of release 0.1.
+
+    An application gets this class if it calls ``PayloadReconciliation(...)`` with 0.1 arguments, or if it calls the 0.1
+    factory function ``claim_check.aws_reconciliation.reconciliation``.
+    """
 
     COUNTS = (*PayloadReconciliation.COUNTS, "lists", "reads")
 
@@ -77,6 +81,6 @@ class FormerReconciliation(PayloadReconciliation):
 
 
 def make_former(reconciliation: Any) -> None:
-    """Turn a new `PayloadReconciliation` into a `FormerReconciliation`."""
+    """Make a newly created `PayloadReconciliation` collect sample findings and return reports in the 0.1 format."""
     become(reconciliation, FormerReconciliation, PayloadReconciliation)
     reconciliation._keep_samples()  # noqa: SLF001 - same module

@@ -56,7 +56,7 @@ class Tally:
 
     @classmethod
     def of(cls, document: Mapping[str, Any]) -> Self:
-        """Build a tally from the output of `document`."""
+        """Rebuild a reconciliation's counts from the dict that `Tally.document` returned."""
         return cls(**{member.name: document[member.name] for member in fields(cls) if member.name in document})
 
     @property
@@ -66,7 +66,11 @@ class Tally:
 
     @property
     def unknown_percent(self) -> float:
-        """The percentage of compared payloads that no row refers to."""
+        """The percentage of payloads that no inbox or outbox row refers to.
+
+        Objects are left out of the calculation if they're younger than the grace period, or if their key doesn't have
+        this library's format.
+        """
         compared = self.objects - self.classes["young"] - self.classes["foreign"]
         return 100 * self.classes["unknown"] / compared if compared else 0.0
 
