@@ -89,7 +89,9 @@ def deny(_row):
     raise CommitFailed("access to the inbox was denied")
 
 
-def test_redrive_skips_a_partial_load_whose_row_vanishes_just_before_renewal(account, shop, monkeypatch):
+def test_redrive_skips_a_partial_load_if_its_inbox_row_is_deleted_before_its_ttl_is_extended(
+    account, shop, monkeypatch
+):
     inbox = load_whose_row_expires(account, shop, day=38)
     before_renewal(monkeypatch, inbox, lambda row: inbox.delete(row.key))
 
@@ -98,7 +100,7 @@ def test_redrive_skips_a_partial_load_whose_row_vanishes_just_before_renewal(acc
     assert "has just expired" in " ".join(result.output.split())
 
 
-def test_a_denied_renewal_stops_a_redrive_only_if_the_consumer_would_delete_the_row(
+def test_a_denied_inbox_ttl_extension_stops_a_redrive_only_if_the_row_has_already_expired(
     account, shop, monkeypatch, store_url
 ):
     day, rows, exit_code = (41, 60, 1) if store_url else (38, 100, 0)
@@ -136,7 +138,7 @@ def test_a_catch_up_does_not_load_files_whose_rows_have_expired(account, shop, d
     assert (shop.applied().total(), result.exit_code) == (11, 1)
 
 
-def test_a_held_back_file_is_loaded_if_its_whole_key_is_the_prefix(account, shop):
+def test_catch_up_loads_an_old_file_only_if_the_prefix_option_is_the_files_full_key(account, shop):
     shop.deploy(with_drops, archive=True)
     drop_unnoticed(account, shop, "north/old.txt")
     account.wait_until(day=45)
@@ -146,7 +148,7 @@ def test_a_held_back_file_is_loaded_if_its_whole_key_is_the_prefix(account, shop
     assert shop.applied().total() == 1
 
 
-def test_an_older_row_with_the_current_retention_proves_that_a_file_was_missed(account, shop):
+def test_catch_up_loads_an_old_missed_file_if_an_earlier_file_still_has_its_inbox_row(account, shop):
     shop.deploy(with_drops, archive=True)
     drop(account, "north/loaded.txt")
     drop_unnoticed(account, shop, "north/missed.txt")
@@ -189,7 +191,7 @@ def test_reconcile_does_not_mistake_an_expired_row_for_a_lost_event(account, sho
     assert "dlq delete" in " ".join(account.cli("reconcile --reveal").output.split())
 
 
-def test_the_monitor_uses_the_rows_expiry_and_redrive_holds_back_its_fifo_group(account, shop):
+def test_an_expired_inbox_row_blocks_the_redrive_of_later_messages_in_the_same_fifo_group(account, shop):
     fifo = FifoOptions(on_poison="dead-letter")
     shop.deploy(monitored, fifo=fifo)
     shop.dead_letter("first", group_id="g")

@@ -50,7 +50,7 @@ def test_one_retry_sends_an_overdue_group_in_order(account, shop, store_url):
     assert [decode(message.body).message_id for message in shop.queue.messages] == ["first", "second", "third"]
 
 
-def test_the_payload_of_the_latest_possible_retry_outlives_the_queue_and_the_dlq(account, shop):
+def test_an_event_retried_on_the_last_allowed_day_keeps_its_payload_until_it_leaves_the_dlq(account, shop):
     shop.deploy(with_outbox)
     stage_during_outage(account, event("order"), days=20)
     account.function("consumer").enabled = False
@@ -72,7 +72,7 @@ def test_a_retried_event_is_still_sent_after_an_sqs_outage(account, shop):
     assert shop.applied() == {"order": 1}
 
 
-def test_an_event_too_old_to_retry_is_sent_once_before_send_is_raised(account, shop):
+def test_increasing_the_before_send_setting_allows_retrying_an_event_that_was_too_old(account, shop):
     shop.deploy(with_outbox)
     stage_during_outage(account, event("order"), days=21)
     result = retry(account)

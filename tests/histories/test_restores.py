@@ -109,7 +109,9 @@ def test_erased_skipped_and_deleted_events_are_not_resent_after_a_restore(accoun
     assert shop.applied() == {"wanted": 1}
 
 
-def test_a_resent_erased_or_skipped_event_is_still_a_duplicate_after_a_restore(account, shop, backup, store_url):
+def test_events_that_were_erased_or_skipped_are_not_processed_if_resent_after_a_restore(
+    account, shop, backup, store_url
+):
     shop.deploy(database_url=store_url)
     backup.take()
     process(shop, "erased", payload=inline())
@@ -132,7 +134,7 @@ def test_a_resent_erased_or_skipped_event_is_still_a_duplicate_after_a_restore(a
     assert reasons(named) == {"erased": "it was erased", "skipped": "an operator skipped it"}
 
 
-def test_a_skipped_load_that_the_restore_undid_starts_over_if_it_is_rerun(account, shop, backup):
+def test_rerunning_a_skipped_load_starts_from_the_first_row_if_a_restore_lost_its_progress(account, shop, backup):
     shop.deploy(fifo_pipeline)
     backup.take()
     shop.good_rows = 60
@@ -162,7 +164,7 @@ def test_a_copied_record_does_not_overwrite_a_live_row_that_has_just_appeared(ac
     assert rows_in(shop.settings.inbox_table) == {arrived.key: arrived}
 
 
-def test_a_skip_or_delete_that_the_restore_undid_is_listed_with_its_command(account, shop, backup):
+def test_inbox_rerun_prints_commands_to_repeat_the_skips_and_deletes_lost_in_a_restore(account, shop, backup):
     shop.deploy()
     shop.dead_letter("deleted")
     shop.error = ConnectionError()
@@ -193,7 +195,7 @@ def test_a_tenant_that_is_erased_after_the_restore_does_not_come_back(account, s
     assert {row.tenant_id for row in rows_in(shop.settings.inbox_table).values()} == {None, "globex"}
 
 
-def test_a_dead_letter_in_the_former_inbox_is_sent_only_if_named_by_id(account, shop, backup):
+def test_rerun_from_the_pre_restore_inbox_sends_a_dead_lettered_event_only_if_given_its_id(account, shop, backup):
     shop.deploy()
     backup.take()
     shop.dead_letter("a")
@@ -206,7 +208,9 @@ def test_a_dead_letter_in_the_former_inbox_is_sent_only_if_named_by_id(account, 
     assert shop.applied() == {"a": 1}
 
 
-def test_a_fifo_group_keeps_its_order_around_an_event_that_was_not_kept(account, shop, backup, monkeypatch):
+def test_fifo_order_survives_a_restore_when_an_event_too_large_for_the_inbox_is_resent(
+    account, shop, backup, monkeypatch
+):
     shop.deploy(fifo_pipeline)
     backup.take()
     process(shop, *"dbe", group_id="g")
@@ -253,7 +257,9 @@ def test_rerun_lists_each_event_whose_payload_expires_too_soon(account, shop, ba
 
 
 @pytest.mark.parametrize("store_url", ["postgres"], indirect=True)
-def test_an_event_whose_live_row_has_expired_is_not_applied_again(account, shop, backup, store_url):
+def test_rerun_after_a_restore_does_not_repeat_an_event_whose_restored_inbox_row_has_expired(
+    account, shop, backup, store_url
+):
     shop.deploy(database_url=store_url)
     process(shop, "renewed", "expired", payload=inline())
     backup.take()
@@ -314,7 +320,7 @@ def with_dropped_files(stack, **options):
 
 
 @pytest.mark.parametrize("rows", [100, 110], ids=["rerun after it expired", "uploaded again"])
-def test_a_dropped_file_is_loaded_once_after_a_restore(account, shop, backup, rows):
+def test_an_uploaded_file_is_loaded_exactly_once_after_a_database_restore(account, shop, backup, rows):
     shop.deploy(with_dropped_files)
     bucket = shop.settings.load_from[0].bucket
     upload = partial(account.aws.s3.put_object, Bucket=bucket, Key="acme/a.csv", ContentType="text/csv")
@@ -335,7 +341,7 @@ def test_a_dropped_file_is_loaded_once_after_a_restore(account, shop, backup, ro
     assert shop.applied().total() == rows
 
 
-def test_a_dead_letter_whose_row_the_restore_removed_is_redriven(account, shop, backup):
+def test_redrive_works_after_a_database_restore_removed_the_messages_inbox_row(account, shop, backup):
     shop.deploy()
     backup.take()
     shop.dead_letter("a")

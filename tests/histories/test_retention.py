@@ -33,7 +33,7 @@ def test_a_payload_outlives_the_longest_path_through_queue_dlq_and_archive(accou
     assert shop.applied() == {"order": 1}
 
 
-def test_a_copy_of_a_message_is_a_duplicate_until_it_is_stale(account, shop):
+def test_a_duplicate_is_ignored_within_the_inbox_retention_and_dead_lettered_as_stale_after(account, shop):
     shop.deploy()
     shop.publish("order", inline(100))
     copy = {"MessageBody": shop.queue.messages[0].body}

@@ -42,7 +42,7 @@ def from_runbook(part):
     return f"{command.replace(' ID ', ' head ')} --consumer payments"
 
 
-def test_suggested_commands_reproduce_skip_and_later_process_a_blocking_message(large_shop):
+def test_the_suggested_cli_commands_resolve_a_message_that_blocks_its_fifo_group(large_shop):
     shop = large_shop
 
     def run(command, *more):

@@ -106,7 +106,7 @@ def test_find_lists_each_upload_that_was_never_received(shop):
     assert states(shop, "lost.csv") == [("NOT_RECEIVED", None), ("OVERWRITTEN", "this version was never received")]
 
 
-def test_a_file_that_is_older_than_the_inbox_is_listed_only_by_name(shop):
+def test_find_lists_a_file_older_than_the_inbox_retention_only_when_asked_for_that_file(shop):
     def listed(*options):
         forgetful = shop.variables("orders") | {"CLAIM_CHECK_INBOX_TTL_SECONDS": "60"}
         done = run_command(shop.aws, "find", *options, "--json", **forgetful)
@@ -132,7 +132,7 @@ def test_find_tracks_a_corrected_file_from_dead_lettered_to_completed(shop):
 
 
 @pytest.mark.parametrize("upload,state", [(drop, "DEAD_LETTERED"), (drop_unnoticed, "CHANGED")])
-def test_find_lists_different_content_under_a_loaded_name_separately(shop, upload, state):
+def test_find_lists_two_entries_when_a_loaded_file_is_overwritten_with_different_content(shop, upload, state):
     drop(shop, f"acme/{state}.csv")
     upload(shop, f"acme/{state}.csv", OTHER)
     assert {event["state"]: event["size"] for event in find(shop, f"{state}.csv")} == {

@@ -56,7 +56,7 @@ def events(shop: Shop) -> dict[str, Any]:
     return by_name
 
 
-def test_find_accounts_for_every_file_and_its_commands_load_the_missing_ones(shop: Shop) -> None:
+def test_find_shows_the_state_of_every_file_and_suggests_commands_that_load_missing_files(shop: Shop) -> None:
     def drop(name: str, content: str = "fine") -> None:
         shop.aws.s3.put_object(Bucket=DROPS, Key=f"acme/{name}", Body=json.dumps(content).encode())
 

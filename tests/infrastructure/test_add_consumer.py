@@ -53,7 +53,7 @@ def test_an_added_function_gets_the_same_settings_grants_and_alarms_as_a_created
     assert outcome(own=True) == outcome(own=False)
 
 
-def test_a_pipeline_for_a_worker_has_alarms_and_a_dashboard_without_a_function() -> None:
+def test_a_pipeline_with_no_lambda_function_has_alarms_and_a_dashboard_but_no_lambda_metrics() -> None:
     stack = make_stack()
     pipeline = ClaimCheckPipeline(stack, "Scans")
     with pytest.raises(InvalidSettingsError, match=r"function = None: must exist. Fix: call add_consumer\(\) first"):
@@ -106,7 +106,7 @@ def test_a_function_in_another_stack_needs_a_pipeline_in_that_stack() -> None:
     assert "Stack:Export" in str(resources(Template.from_stack(other), "AWS::Lambda::Function"))
 
 
-def test_a_token_timeout_is_not_compared_with_the_functions_timeout() -> None:
+def test_add_consumer_skips_the_timeout_check_if_the_timeout_is_an_unresolved_cdk_token() -> None:
     stack = make_stack()
     timeout = cdk.Duration.seconds(cdk.CfnParameter(stack, "Timeout", type="Number").value_as_number)
     without_alarms(stack, "Scans", timeout=timeout).add_consumer(function(stack, **FITTING))

@@ -132,7 +132,7 @@ def test_a_publisher_that_bypasses_a_shared_topic_gets_a_warning_even_with_the_s
     assert all(f"'Stack/{name}'" in warning for name in ("Publisher", "Topic", "Second"))
 
 
-def test_bypassing_a_bus_from_another_account_warns_about_a_subscriber_in_another_stack(stack):
+def test_granting_direct_publish_warns_that_a_bus_subscriber_in_another_stack_is_bypassed(stack):
     first = make_pipeline(stack)
     subscribe_two(make_stack("Other", app=stack.node.root), first, events.EventBus.from_event_bus_name(stack, "B", "b"))
     first.grant_publish(iam.AccountPrincipal("444455556666"))
@@ -140,7 +140,7 @@ def test_bypassing_a_bus_from_another_account_warns_about_a_subscriber_in_anothe
     assert "'Other/Second'" in warning
 
 
-def test_publishers_that_bypass_no_subscriber_get_no_warning(stack):
+def test_there_is_no_bypassed_topic_warning_if_publishers_reach_every_subscriber(stack):
     topic = sns.Topic(stack, "Topic")
     first = make_pipeline(stack, handler=HANDLER)
     subscribe_two(stack, first, topic)

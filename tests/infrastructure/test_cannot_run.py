@@ -53,7 +53,7 @@ def test_missing_vpc_endpoints_are_reported_for_an_imported_vpc():
 
 
 @pytest.mark.parametrize("way", ["endpoints", "NAT gateway"])
-def test_a_function_that_reaches_its_services_is_not_reported(way):
+def test_a_function_with_vpc_endpoints_or_a_nat_gateway_gets_no_missing_endpoint_warning(way):
     stack = new_stack()
     vpc = isolated_vpc(stack, "Isolated")
     stack.isolated_subnets = vpc.isolated_subnets  # A network stack isn't a VPC.

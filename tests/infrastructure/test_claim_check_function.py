@@ -187,7 +187,7 @@ def _statements(role: Resource) -> list[Any]:
 
 
 @pytest.mark.parametrize("new_policies", [None, True, False])
-def test_added_statements_are_attached_before_function_and_mapping(new_policies: bool | None) -> None:  # noqa: FBT001
+def test_added_iam_statements_deploy_before_the_function_and_its_event_source(new_policies: bool | None) -> None:  # noqa: FBT001
     """The flag would have ``function.add_to_role_policy`` write a policy that nothing waits for."""
     sample = Sample(**({} if new_policies is None else {NEW_POLICIES: new_policies}))
     role_id, _ = sample.resource("AWS::IAM::Role", "Consumer")
@@ -227,7 +227,7 @@ def test_grant_invoke_to_a_service_principal_adds_a_lambda_permission() -> None:
     )
 
 
-def test_the_dead_letter_queue_is_set_and_granted(sample: Sample) -> None:
+def test_the_function_is_configured_with_its_dead_letter_queue_and_is_allowed_to_send_to_it(sample: Sample) -> None:
     queue_id, _ = sample.resource("AWS::SQS::Queue", "Failures")
     _, function = sample.resource("AWS::Lambda::Function", "Scheduled")
     _, policy = sample.resource("AWS::IAM::Policy", "ScheduledRoleDefaultPolicy")

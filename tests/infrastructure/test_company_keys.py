@@ -55,14 +55,14 @@ def test_an_alarm_topic_without_a_policy_keeps_its_default_policy():
     assert rules_of(stack) == set()
 
 
-def test_a_later_policy_that_locks_alarms_out_is_reported():
+def test_a_topic_grant_that_leaves_cloudwatch_alarms_unable_to_publish_is_reported():
     topic = sns.Topic(new_stack(), "Topic")
     stack = notify(topic)
     topic.grant_publish(iam.ServicePrincipal("budgets.amazonaws.com"))
     assert rules_of(stack) == {"permissions"}
 
 
-def test_a_topic_key_that_cannot_be_granted_is_reported():
+def test_an_alarm_topic_is_reported_if_cloudwatch_cannot_be_given_access_to_its_kms_key():
     stack = new_stack()
     notify(sns.Topic(stack, "Topic", master_key=kms.Alias.from_alias_name(stack, "Key", "alias/aws/sns")))
     assert rules_of(stack) == {"permissions"}
@@ -135,7 +135,7 @@ def test_a_queue_key_that_sns_or_eventbridge_cannot_use_is_reported(source):
     assert (name, "kms:Decrypt and kms:GenerateDataKey" in text) == ("permissions", True)
 
 
-def test_a_dlq_key_without_generate_data_key_for_the_consumer_is_reported():
+def test_synthesis_warns_if_the_consumer_can_decrypt_but_not_encrypt_with_the_dlqs_kms_key():
     stack = new_stack()
     key = kms.Key(stack, "Key")
     key.grant_decrypt(pipeline(stack).function)

@@ -164,7 +164,7 @@ def test_a_filtered_lifecycle_rule_that_aborts_multipart_uploads_is_rejected(sel
         PayloadBucket(make_stack(), "Bucket", lifecycle_rules=[rule])
 
 
-def test_retain_for_a_plain_queue_uses_its_known_retention_or_the_sqs_maximum():
+def test_a_bucket_uses_a_plain_sqs_queues_retention_if_known_and_otherwise_the_sqs_maximum():
     stack = make_stack()
     dead_letters = sqs.Queue(stack, "DeadLetters", retention_period=cdk.Duration.days(10))
     queues = {

@@ -260,7 +260,7 @@ def test_the_retention_plan_counts_the_archive_once_per_redrive_round() -> None:
     assert two.seconds - one.seconds == one.pass_seconds + 31 * DAY
 
 
-def test_a_plan_with_custom_terms_also_includes_an_archive_added_later() -> None:
+def test_adding_an_archive_extends_payload_retention_that_an_upload_api_already_extended() -> None:
     stack = make_stack()
     pipeline = ClaimCheckPipeline(stack, "Pipeline", handler="claim_check.handlers:none")
     UploadApi(stack, "Uploads", pipeline=pipeline)
@@ -282,7 +282,9 @@ def test_a_plan_with_custom_terms_also_includes_an_archive_added_later() -> None
 
 
 @pytest.mark.parametrize("kind, argument", [(PayloadBucket, "expiration"), (InboxTable, "time_to_live")])
-def test_a_retention_too_short_for_the_archive_fails_synthesis_and_shows_the_plan(kind: Any, argument: str) -> None:
+def test_a_retention_too_short_for_the_archive_fails_synthesis_and_shows_the_calculation(
+    kind: Any, argument: str
+) -> None:
     stack = make_stack()
     queue = MessageQueue(stack, "Queue")
     keeper = kind(stack, "Keeper", **{argument: cdk.Duration.days(40)})
@@ -297,7 +299,7 @@ def test_a_retention_too_short_for_the_archive_fails_synthesis_and_shows_the_pla
 # --- Alarms ---------------------------------------------------------------------------------------------------------
 
 
-def test_the_archive_behind_alarm_fires_half_a_margin_before_sqs_deletes_a_message(sample: Sample) -> None:
+def test_the_alarm_for_unarchived_dead_letters_fires_a_day_before_sqs_would_delete_them(sample: Sample) -> None:
     alarms = {one["MetricName"]: one for one in resources(sample.template, "AWS::CloudWatch::Alarm").values()}
     behind = alarms["OldestDeadLetterSeconds"]
     assert (behind["Threshold"], behind["TreatMissingData"]) == (13 * DAY, "notBreaching")
@@ -319,7 +321,7 @@ def test_the_retention_alarm_fires_three_days_before_a_redrive_becomes_impossibl
     assert alarms["DeadLetterRetentionLeftDays"]["Threshold"] == 4 + 14 + 3
 
 
-def test_the_not_running_alarm_fires_after_three_hours_without_an_empty_receive(sample: Sample) -> None:
+def test_an_alarm_fires_if_the_archiver_has_not_finished_polling_the_dlq_for_three_hours(sample: Sample) -> None:
     """Each run ends with an empty receive. A queue that was just made has no data for the periods before."""
     alarms = resources(sample.template, "AWS::CloudWatch::Alarm").values()
     (silent,) = [one for one in alarms if one["MetricName"] == "NumberOfEmptyReceives"]
@@ -345,7 +347,7 @@ def test_a_monitor_without_an_archive_cannot_delete_messages_or_write_to_s3() ->
     assert "CLAIM_CHECK_ARCHIVE_BUCKET" not in variables_of(template)
 
 
-def test_a_monitor_without_an_archive_can_use_the_undelivered_queues_key() -> None:
+def test_a_monitor_with_no_archive_can_use_the_kms_key_of_its_queue_for_failed_invocations() -> None:
     """Lambda sends a run that failed to the end under the function's own role: without the key it would be dropped."""
     stack = make_stack()
     queue, key = MessageQueue(stack, "Queue"), kms.Key(stack, "Key")

@@ -167,7 +167,7 @@ def test_every_cdk_nag_acknowledgement_matches_a_real_finding(sample: Sample, mo
     }
 
 
-def test_every_acknowledgement_has_a_reason(sample: Sample) -> None:
+def test_every_acknowledged_cdk_nag_finding_has_a_reason(sample: Sample) -> None:
     for rules in sample.acknowledged.values():
         assert all(len(reason) > 40 and reason.endswith(".") for reason in rules.values())
 

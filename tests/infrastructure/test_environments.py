@@ -105,7 +105,7 @@ def test_an_ignored_value_causes_a_warning(given, context, expected):
 
 
 @pytest.mark.parametrize("context", [{"env": "dev"}, {"stage": "blue"}, {"team": "production"}])
-def test_context_that_names_no_other_environment_causes_no_warning(context):
+def test_cdk_context_causes_no_warning_unless_it_seems_to_select_a_different_environment(context):
     app = cdk.App(context=context_of({}) | context)
     Settings.from_context(app.node)
     assert [entry.data for entry in app.node.metadata if entry.type == "aws:cdk:warning"] == []

@@ -215,7 +215,7 @@ def test_an_ingest_cannot_write_to_the_bucket_that_it_watches(references):
         made.grant_handler_objects(written, prefix="thumbnails/")
 
 
-def test_an_ingest_cannot_write_to_its_own_bucket_by_name():
+def test_s3_ingest_rejects_a_write_grant_on_its_source_bucket_even_if_imported_by_name():
     stack = make_stack(env=ENV)
     made = ingest(stack)
     with pytest.raises(InvalidSettingsError, match="would be ingested too"):

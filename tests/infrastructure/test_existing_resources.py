@@ -53,7 +53,9 @@ def warnings(stack: cdk.Stack) -> list[str]:
 
 
 @pytest.mark.parametrize("kind, options", [(dynamodb.Table, {"write_capacity": 50}), (dynamodb.TableV2, {})])
-def test_resources_created_in_the_app_are_inspected_and_given_what_they_lack(kind: Any, options: Any) -> None:
+def test_a_pipeline_adds_lifecycle_rules_a_ttl_and_an_index_to_the_apps_own_bucket_and_table(
+    kind: Any, options: Any
+) -> None:
     stack = make_stack()
     orders, files, table = queue(stack), s3.Bucket(stack, "Files"), kind(stack, "State", partition_key=PK, **options)
     made = pipeline(stack, queue=orders, bucket=files, inbox=table)
@@ -89,7 +91,7 @@ def test_warnings_list_the_exact_requirements_for_imported_resources() -> None:
     assert " ".join(warnings(stack)) == " ".join(MUST_HOLD.split())
 
 
-def test_an_undescribed_imported_queue_gets_a_dlq_and_the_maximum_retention() -> None:
+def test_an_imported_queue_with_unknown_settings_gets_a_dlq_and_is_assumed_to_retain_14_days() -> None:
     stack = make_stack()
     made = pipeline(stack, queue=imported_queue(stack, fifo=True))
     assert made.queue.retention_plan().source == 14 * DAY

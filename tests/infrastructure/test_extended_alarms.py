@@ -28,7 +28,9 @@ def alarms_of(stack: cdk.Stack, metric: str) -> list[Any]:
 @pytest.mark.parametrize(
     "context, alarms, infos", [({}, 19, 1), ({FLAG: False}, 19, 0), ({FLAG: "false"}, 19, 0), ({FLAG: "true"}, 22, 0)]
 )
-def test_an_app_without_the_flag_gets_one_info_message_and_no_new_alarms(context: Any, alarms: int, infos: int) -> None:
+def test_an_unset_extended_alarms_flag_gives_one_info_message_and_no_extra_alarms(
+    context: Any, alarms: int, infos: int
+) -> None:
     app = cdk.App(context=context)
     stacks = [make_stack(name, app=app) for name in ("First", "Second")]
     assert {len(ClaimCheckPipeline(stack, "Pipeline").alarms.alarms) for stack in stacks} == {alarms}
@@ -51,7 +53,7 @@ def test_each_load_from_rule_has_an_alarm_for_lost_events() -> None:
     ]
 
 
-def test_route_alarms_omit_the_default_bus_dimension_and_topics_in_other_accounts() -> None:
+def test_delivery_alarms_have_no_default_bus_dimension_and_skip_topics_in_other_accounts() -> None:
     stack = make_stack(env=cdk.Environment(account="111122223333", region="eu-west-1"))
     pipeline = ClaimCheckPipeline(stack, "Pipeline")
     pipeline.subscribe(events.EventBus.from_event_bus_name(stack, "Bus", "default"))

@@ -156,7 +156,7 @@ def test_an_existing_bucket_is_reused_and_its_key_is_granted() -> None:
     )
 
 
-def test_an_expiration_shorter_than_the_plan_fails_synthesis() -> None:
+def test_synthesis_fails_if_the_bucket_expires_payloads_that_messages_may_still_need() -> None:
     stack = make_stack()
     theirs = ExtendedClientBucket(stack, "Theirs", expiration=cdk.Duration.days(3))
     theirs.retain_for(MessageQueue(stack, "Queue"))
@@ -205,7 +205,7 @@ def test_invalid_foreign_message_settings_are_rejected(wrong: dict[str, object])
     "accepted, told",
     [({"event_types": {"OrderPlaced": [2]}}, "OrderPlaced:1"), ({"tenants": ["t-2"]}, "tenant_id = t-1")],
 )
-def test_a_foreign_tenant_or_event_type_that_the_pipeline_excludes_is_rejected(
+def test_the_tenant_and_event_type_for_extended_client_messages_must_be_allowed_by_the_pipeline(
     accepted: dict[str, Any], told: str
 ) -> None:
     with pytest.raises(InvalidSettingsError, match=told):

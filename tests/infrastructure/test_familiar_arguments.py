@@ -52,7 +52,7 @@ def test_an_unknown_argument_raises_pythons_usual_type_error():
         PayloadBucket(new_stack(), "Tested", zebra=1)
 
 
-def test_following_the_advice_sets_the_queue_and_bucket_names():
+def test_queue_and_bucket_names_can_be_set_by_passing_your_own_queue_and_bucket():
     stack = new_stack()
     queue = MessageQueue(stack, "Queue", queue_name="orders", function_timeout=cdk.Duration.minutes(3))
     bucket = PayloadBucket(stack, "Payloads", bucket=s3.Bucket(stack, "Bucket", bucket_name="payloads"))
@@ -63,7 +63,7 @@ def test_following_the_advice_sets_the_queue_and_bucket_names():
 
 
 @pytest.mark.parametrize("argument, caveat", [("queue_name", "encryption_key"), ("bucket_name", "protections")])
-def test_advice_to_supply_a_resource_mentions_what_that_resource_would_lack(argument, caveat):
+def test_the_error_for_queue_name_or_bucket_name_warns_of_defaults_lost_with_your_own_resource(argument, caveat):
     with pytest.raises(TypeError, match=caveat):
         ClaimCheckPipeline(new_stack(), "Tested", **{argument: "value"})
 

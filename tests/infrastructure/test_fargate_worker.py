@@ -98,7 +98,7 @@ def test_timeout_sets_the_workers_time_limit_and_raises_the_age_alarm_threshold(
         ),
     ],
 )
-def test_budgets_and_concurrency_fit_the_task(pipeline, task, storage_gib, temp_gib, memory_mib, records):  # noqa: PLR0917 - a table
+def test_worker_memory_disk_and_concurrency_fit_the_task(pipeline, task, storage_gib, temp_gib, memory_mib, records):  # noqa: PLR0917 - a table
     sized = Template.from_stack(stack_with(pipeline, task))
     assert only(sized, "AWS::ECS::TaskDefinition").get("EphemeralStorage", {}).get("SizeInGiB") == storage_gib
     found = [setting(sized, name) for name in ("TEMP_BUDGET_BYTES", "MEMORY_BUDGET_BYTES", "CONCURRENCY")]

@@ -381,7 +381,7 @@ def test_a_change_is_reported_if_and_only_if_it_is_harmful(mutation: Mutation, w
     assert rules_of(stack) == set(mutation.rules.split())
 
 
-def test_the_reference_lists_exactly_the_rules_that_the_mutations_cause() -> None:
+def test_the_docs_list_exactly_the_template_rules_that_the_harmful_test_changes_violate() -> None:
     page = (ROOT / "docs" / "reference" / "template-rules.md").read_text(encoding="utf-8")
     caused = {name for mutation in MUTATIONS for name in mutation.rules.split()}
     assert set(re.findall(r"^\| `claim-check:([\w-]+)`", page, re.MULTILINE)) == caused
@@ -589,7 +589,7 @@ def test_a_mapping_that_names_its_function_with_fn_sub_is_checked(name: str) -> 
     assert rules_of(stack) == {"visibility-too-short"}, "the mapping is found, and checked"
 
 
-def test_two_queue_policies_with_different_conditions_are_only_unverified() -> None:
+def test_two_queue_policies_with_different_conditions_are_reported_as_unverified_not_wrong() -> None:
     stack = new_stack(**STRICT)
     queue = MessageQueue(stack, "Tested").queue
     is_east = cdk.CfnCondition(stack, "IsEast", expression=cdk.Fn.condition_equals(cdk.Aws.REGION, "us-east-1"))

@@ -10,7 +10,7 @@ VARIABLE = "CLAIM_CHECK_KEEP_MESSAGES"
 
 
 @pytest.mark.parametrize("arguments, written", [({}, None), ({"keep_messages": False}, "false")])
-def test_the_variable_is_set_only_if_keep_messages_is_false(arguments, written):
+def test_the_keep_messages_environment_variable_is_set_only_if_the_argument_is_false(arguments, written):
     variables = ClaimCheckPipeline(make_stack(), "Pipeline", **arguments).consumer_environment()
     assert variables.get(VARIABLE) == written
     resolved = variables | {"CLAIM_CHECK_INBOX_TTL_SECONDS": "1"}

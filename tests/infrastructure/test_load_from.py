@@ -132,7 +132,7 @@ def test_load_from_works_before_or_after_the_consumer_is_added(consumer, loads_f
     assert ("WORKER_ROLE_ARN" in str(written["Outputs"])) == (consumer == "add_worker")
 
 
-def test_load_from_after_consumer_environment_is_rejected():
+def test_load_from_raises_once_consumer_environment_has_been_called():
     stack = make_stack()
     pipeline = make_pipeline(stack)
     pipeline.load_from(imported(stack), **ACME)
@@ -240,7 +240,7 @@ def test_invalid_arguments_are_rejected_by_name(of_pipeline, changed, argument):
     assert [mistake.argument for mistake in raised.value.mistakes] == [argument]
 
 
-def test_overlapping_prefixes_the_payload_bucket_and_other_regions_are_rejected():
+def test_load_from_rejects_an_overlapping_prefix_or_the_payload_bucket_or_a_cross_region_bucket():
     stack = make_stack(env=HERE)
     pipeline = make_pipeline(stack)
     pipeline.load_from(imported(stack), **ACME)

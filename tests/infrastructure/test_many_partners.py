@@ -111,7 +111,7 @@ def in_two_stacks(name="drops"):
 
 
 @pytest.mark.parametrize("name", ["drops", f"drops-{cdk.Aws.ACCOUNT_ID}"], ids=["literal", "with the account"])
-def test_a_named_buckets_stack_can_depend_on_the_pipelines_stack(name):
+def test_a_bucket_with_an_explicit_name_can_be_in_a_stack_that_depends_on_the_pipeline_stack(name):
     tested, code, data = in_two_stacks(name)
     cdk.CfnOutput(data, "Queue", value=tested.queue.queue.queue_url)
     pattern = only(Template.from_stack(code), "AWS::Events::Rule")["EventPattern"]

@@ -270,7 +270,7 @@ def test_cdk_nag_finds_nothing_that_is_not_acknowledged(sample: Sample) -> None:
     assert own == []
 
 
-def test_the_plan_counts_both_queues_and_the_visibility_timeout(sample: Sample) -> None:
+def test_payload_retention_includes_queue_retention_dlq_retention_and_visibility_timeout(sample: Sample) -> None:
     plan = sample.tuned.retention_plan(RetentionTerms(audit=cdk.Duration.days(2), redrive_rounds=2))
     assert (plan.source, plan.dlq, plan.processing) == (10 * DAY, 11 * DAY, 1820)
     assert (plan.before_send, plan.triage, plan.audit, plan.redrive_rounds) == (DAY, DAY, 2 * DAY, 2)
@@ -386,7 +386,7 @@ def test_retention_plan_rejects_invalid_terms() -> None:
     assert {mistake.argument for mistake in raised.value.mistakes} == {"redrive_rounds", "before_send"}
 
 
-def test_tokens_reach_the_template_and_count_as_the_maximum_in_the_plan() -> None:
+def test_a_queue_retention_given_as_a_cdk_token_counts_as_14_days_for_payload_retention() -> None:
     stack = make_stack()
     parameter = cdk.CfnParameter(stack, "Seconds", type="Number")
     token = cdk.Duration.seconds(parameter.value_as_number)

@@ -88,7 +88,7 @@ def test_production_buckets_are_retained_and_never_emptied(production: Path) -> 
     assert policies == {"RetainExceptOnCreate"}
 
 
-def test_idle_cost_counts_alarms_per_metric_and_keys_and_secrets_per_month() -> None:
+def test_idle_cost_includes_a_monthly_fee_for_each_alarm_metric_kms_key_and_secret() -> None:
     stack = make_stack()
     metrics = {name: cloudwatch.Metric(namespace="Shop", metric_name=name) for name in ("paid", "sent")}
     for name, metric in {

@@ -77,7 +77,7 @@ def test_adding_partners_adds_rules_and_leaves_the_first_rule_unchanged(build):
 
 
 @every_route
-def test_permissions_and_later_rules_are_deployed_before_earlier_rules(build):
+def test_split_eventbridge_rules_deploy_in_reverse_order_after_their_permissions(build):
     template = Template.from_stack(build(20))
     first, second, third = keys_by_rule(template)
     permissions = sources_by_permission(template)

@@ -423,7 +423,7 @@ def _alone() -> cdk.Stack:
     return stack
 
 
-def test_the_late_retry_limit_comes_from_the_subscriber_with_the_smallest_margin():
+def test_the_subscriber_with_the_least_spare_retention_limits_how_late_a_retry_can_be():
     stack = make_stack()
     topic = sns.Topic(stack, "Topic")
     orders = ClaimCheckPipeline(stack, "Orders")

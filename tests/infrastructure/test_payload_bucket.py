@@ -271,7 +271,7 @@ def _synth_error(stack: cdk.Stack) -> str:
     return str(raised.value)
 
 
-def test_an_expiration_below_the_plan_fails_the_synthesis_and_prints_the_terms() -> None:
+def test_too_short_an_expiration_fails_synthesis_and_prints_how_the_minimum_is_calculated() -> None:
     stack = make_stack()
     queue = MessageQueue(stack, "Queue")
     PayloadBucket(stack, "Payloads", expiration=cdk.Duration.days(3)).retain_for(queue)
@@ -281,7 +281,7 @@ def test_an_expiration_below_the_plan_fails_the_synthesis_and_prints_the_terms()
         assert line in error
 
 
-def test_an_expiration_equal_to_the_plan_is_accepted_and_one_day_less_fails() -> None:
+def test_the_minimum_expiration_of_39_days_is_accepted_and_38_days_fails_synthesis() -> None:
     for days, refused in ((39, False), (38, True)):
         stack = make_stack()
         PayloadBucket(stack, "Payloads", expiration=cdk.Duration.days(days)).retain_for(MessageQueue(stack, "Queue"))
@@ -297,7 +297,7 @@ def test_synthesis_fails_for_a_bucket_with_neither_a_queue_nor_an_expiration() -
     assert "expiration = None: there is no queue to compute it from" in _synth_error(stack)
 
 
-def test_synthesis_fails_if_a_custom_lifecycle_rule_is_shorter_than_the_plan() -> None:
+def test_synthesis_fails_if_a_custom_lifecycle_rule_expires_or_archives_payloads_too_early() -> None:
     stack = make_stack()
     archived = s3.Transition(storage_class=s3.StorageClass.GLACIER, transition_after=cdk.Duration.days(38))
     rules = [
@@ -409,7 +409,7 @@ def test_grant_read_works_for_an_imported_role() -> None:
 # --- Imported, across stacks ----------------------------------------------------------------------------------------
 
 
-def test_the_expiration_of_an_imported_bucket_is_checked_against_the_plan() -> None:
+def test_too_short_an_expiration_fails_synthesis_for_an_imported_bucket_too() -> None:
     for days, refused in ((39, False), (30, True)):
         stack = make_stack()
         bucket = PayloadBucket(

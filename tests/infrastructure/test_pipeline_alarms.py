@@ -246,7 +246,7 @@ def test_blocking_queue_alarms_explain_the_risk_of_expiry_and_the_fix(sample: Sa
     assert "event source mapping" in texts["QueueAge"]
 
 
-def test_the_queue_age_alarm_watches_the_blocking_queue(sample: Sample) -> None:
+def test_the_queue_age_alarm_of_a_fifo_pipeline_watches_the_source_queue(sample: Sample) -> None:
     name = sample.stack.resolve(sample.blocking_queue.queue.queue_name)
     assert sample.alarm("QueueAge", sample.blocking)["Dimensions"] == [{"Name": "QueueName", "Value": name}]
 

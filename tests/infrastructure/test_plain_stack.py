@@ -18,7 +18,7 @@ from tests.support.pages import ROOT
 from tests.support.templates import findings, flags, resources
 
 
-def test_the_plain_stack_needs_no_extras_and_accepts_no_foreign_messages(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_plain_stack_synthesizes_without_the_documents_extras_module(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setitem(sys.modules, "stacks.documents_extras", None)
     app = cdk.App(context=flags())
     stack = plain_stack.PlainStack(app, "Documents", settings=Settings.from_context(app.node))
@@ -61,7 +61,7 @@ def test_editing_the_plain_stack_also_changes_the_documents_stack(monkeypatch: p
     assert "EDITED_TABLE" in json.dumps(resources(Template.from_stack(stack), "AWS::Lambda::Function"))
 
 
-def test_a_subclass_can_override_the_released_hooks() -> None:
+def test_a_subclass_can_override_the_stack_methods_that_earlier_releases_provided() -> None:
     class Extended(documents_stack.PlainDocumentsStack):
         def _foreign_messages(self) -> ForeignMessages:
             bucket = ExtendedClientBucket(self, "OldClients", access_logs_bucket=self.access_logs)
@@ -91,7 +91,7 @@ def test_an_unknown_name_in_documents_stack_raises_attribute_error() -> None:
         _ = documents_stack.UploadApi
 
 
-def test_a_copied_stack_retains_its_buckets_until_the_app_applies_the_removal_policy() -> None:
+def test_the_plain_stack_retains_its_buckets_unless_the_app_applies_a_destroy_policy() -> None:
     def policies(*, applies: bool) -> set[str]:
         app = cdk.App(context={"aws:cdk:bundling-stacks": []})
         settings = Settings(environment="development", removal_policy=cdk.RemovalPolicy.DESTROY)
