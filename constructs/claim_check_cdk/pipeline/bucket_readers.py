@@ -84,10 +84,11 @@ class BucketReaders:
     def _must_be_listed(self, queue: PlannedQueue) -> bool:
         """Return whether not passing this queue's consumer to the reconciler is an error, rather than a warning.
 
-        It's only a warning if both of these are true:
+        It's only a warning if all of these are true:
 
         - The consumer's pipeline was given an imported bucket, or another construct's ``bucket`` attribute.
         - The pipeline shares no topic with a consumer that was passed to the reconciler.
+        - The queue doesn't deliver webhooks for such a consumer.
 
         Earlier releases accepted that setup. It's safe unless the pipeline receives the same event as one of the
         reconciler's consumers.

@@ -136,10 +136,10 @@ class WebhookDelivery(Construct):
         Args:
             scope: The parent construct, usually your stack.
             construct_id: An ID that is unique within ``scope``.
-            retry_delays: The delay before each retry, up to 60 hours in total. The default delays give an event 51
-                attempts and add up to 38 minutes. An open circuit breaker postpones attempts, so retries also have a
-                time limit. The limit is one day with the default delays. With your own delays, the limit is their sum,
-                even if some attempts haven't been made by then.
+            retry_delays: The delay before each retry. The delays can total up to 60 hours, with each one counted as at
+                least 30 minutes. The default delays give an event 51 attempts and add up to 38 minutes. An open circuit
+                breaker postpones attempts, so retries also have a time limit. The limit is one day with the default
+                delays. With your own delays, the limit is their sum, even if some attempts haven't been made by then.
             allow_private: Whether to allow endpoints with private IP addresses.
             pipeline: Additional arguments for `ClaimCheckPipeline`, such as ``bucket`` or ``alarm_topic``. You can't
                 pass ``handler``, ``timeout``, ``max_attempts``, ``retry_for``, ``payload_access``, ``isolate_tenants``,
