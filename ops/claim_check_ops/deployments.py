@@ -118,7 +118,10 @@ class _Kind:
         return tuple(function.variables[variable] for variable in self.variables)
 
     def is_named(self, name: str | None, variables: Mapping[str, str]) -> bool:
-        """Return whether the variables belong to a deployment of this kind and, if ``name`` is given, that name."""
+        """Return whether the environment variables belong to a deployment of this kind that is called ``name``.
+
+        If ``name`` is None, any deployment of this kind matches.
+        """
         return self.describes(variables) and (name is None or name in map(variables.get, self._names))
 
     def choices(self, candidates: Iterable[Deployment]) -> list[str]:
@@ -204,9 +207,10 @@ def producer_settings(
 
 
 def _with_before_send(inventory: Inventory, variables: dict[str, str]) -> dict[str, str]:
-    """Return the variables, with ``before_send`` added from the stack's outputs if that setting is missing.
+    """Return a publisher's environment variables, adding the ``before_send`` setting if it's missing.
 
-    A consumer's variables don't include ``before_send``.
+    The setting is missing if ``variables`` were read from a consumer, because consumers don't have that setting. The
+    value is then taken from the stack's outputs, if they have one for the same queue.
     """
     before_send = ProducerSettings.variable("before_send_seconds")
     queue_url = ProducerSettings.variable("queue_url")
@@ -247,7 +251,8 @@ def dead_letter_source(
 ) -> Deployment:
     """Return the function whose dead-letter queue a command should use.
 
-    The function is a consumer by default. It's an ingest if ``ingest`` is given, or if no consumer matches.
+    By default, this is a consumer's function. It's the function of an `S3Ingest` construct if ``ingest`` is given, or
+    if no consumer matches.
     """
     name = _one_name(consumer=consumer, ingest=ingest)
     if ingest is not None:
@@ -289,13 +294,14 @@ def deployed(
     function: str | None = None,
     consumer: str | None = None,
 ) -> list[tuple[type[ComponentSettings], list[Deployment]]]:
-    """Return the matching deployments, each as its settings class and its functions.
+    """Return a ``(settings class, functions)`` pair for each deployed component that matches the arguments.
 
-    If ``function`` or ``consumer`` is given, the result is the matching consumers. If no consumer matches, the result
-    is the other components with the given name.
+    A component is, for example, a consumer or an outbox. The arguments select components as follows:
 
-    If neither argument is given, the result is everything that's deployed. The exception is when ``environment`` holds
-    a consumer's settings: the result is then only that consumer.
+    - With ``function`` or ``consumer``: the matching consumers. If no consumer matches, other components with that
+      name.
+    - With neither, if ``environment`` holds a consumer's settings: only that consumer.
+    - Otherwise: every deployed component.
     """
     if function is None and consumer is None and not _CONSUMER.describes(environment):
         if deployments := _deployments(inventory.functions_and_workers()):
@@ -330,7 +336,10 @@ def _by_identity(kind: _Kind, candidates: Iterable[Deployment]) -> list[list[Dep
 
 
 def deployed_in(inventory: Inventory, stack: str) -> list[tuple[type[ComponentSettings], Deployment]]:
-    """Return the deployments in a CloudFormation stack, each as its settings class and one of its functions."""
+    """Return a ``(settings class, function)`` pair for each component in a CloudFormation stack.
+
+    A component is, for example, a consumer or an outbox. If a component has several functions, the first is returned.
+    """
     return [(kind, members[0]) for kind, members in _deployments(every_function(inventory, {}, stack=stack))]
 
 

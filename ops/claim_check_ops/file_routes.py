@@ -25,9 +25,10 @@ _NAMED_TENANTS: Final = 3
 
 @dataclass(frozen=True, slots=True)
 class RouteFault:
-    """A reason why files don't reach the queue.
+    """A problem with the EventBridge route that takes notifications of uploaded files from S3 to a consumer's queue.
 
-    If ``is_certain`` is false, the reason instead explains why the route couldn't be checked.
+    Normally, ``text`` explains why notifications don't reach the queue. If ``is_certain`` is false, the route couldn't
+    be checked, and ``text`` explains why not.
     """
 
     text: str

@@ -32,9 +32,10 @@ def former_retention(queued_seconds: float) -> float:
 
 
 def former_retention_of(settings: ConsumerSettings) -> float:
-    """Estimate the retention of a consumer's inbox before any archive or topic was added, in seconds.
+    """Estimate how long a consumer's inbox used to keep its rows, in seconds, in case the retention has been raised.
 
-    `former_retention` computes the estimate from the retention of the consumer's queues. The result is capped at the
+    Adding an archive or a topic to a pipeline raises the inbox's retention, but existing rows keep their shorter TTL.
+    `former_retention` estimates that TTL from the retention of the consumer's queues. The result is capped at the
     inbox's current retention.
     """
     urls = filter(None, (settings.queue_url, settings.dlq_url))

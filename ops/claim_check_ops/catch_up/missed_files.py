@@ -72,8 +72,9 @@ class File:
         replaced_at: When the next version or a delete marker was written, or None for the current version.
         is_counted: Whether the version counts in the report. False for a noncurrent version that is listed only because
             ``is_expiring`` is true.
-        is_expiring: Whether the version was loaded before ``once_per`` was set on its location. Its inbox row then has
-            an expiry, which must be removed.
+        is_expiring: Whether the version's inbox row has an expiry that must be removed. With ``once_per``, rows must be
+            kept forever, so that a file isn't loaded twice. A row that was written before ``once_per`` was set still
+            has an expiry.
     """
 
     location: DropLocation
@@ -93,7 +94,7 @@ class File:
 
     @property
     def event(self) -> Envelope:
-        """The event for this file, with the message ID that the inbox uses for that event."""
+        """The file's event as the inbox records it. The message ID may come from an earlier upload of the file."""
         return self.known.event
 
 
@@ -211,10 +212,10 @@ class CatchUp:
         return self._rows[location]
 
     def is_held_back(self, file: File) -> bool:
-        """Return whether a file is withheld from the queue only because the inbox's retention may have been extended.
+        """Return whether a file isn't enqueued because its inbox row may have expired under a shorter retention.
 
-        Such a file has no inbox row, and is recent enough for the current retention. But the file may have been loaded,
-        and its row may have expired under the earlier, shorter retention.
+        The file has no inbox row, and is recent enough that a row would still exist under the current retention.
+        Normally, that proves that the file was never loaded. It proves nothing if the retention used to be shorter.
         """
         return file.state == "tooOld" and self._would_have_row(self._earliest_load(file))
 
@@ -316,7 +317,10 @@ class CatchUp:
         return locations
 
     def _listed(self, location: DropLocation, *, prefix: str, after: float | None = None) -> Iterator[list[File]]:
-        """Yield each page of object versions with their inbox rows, but without computing their states."""
+        """List the object versions under a prefix, and yield a list of `File` objects for each page.
+
+        Each `File` includes its inbox row, if there is one. ``File.state`` isn't computed here, and keeps its default.
+        """
         replacements = _Replacements()
         for page in self.s3.get_paginator("list_object_versions").paginate(Bucket=location.bucket, Prefix=prefix):
             versions = [version for version in page.get("Versions", []) if _is_selected(version, location, after)]
@@ -416,9 +420,10 @@ def _event(version: Mapping[str, Any], location: DropLocation, published_at: dat
 
 
 def _with_other_options(file: File) -> list[Envelope]:
-    """Return the events that a file would produce if its location had a different ``once_per`` value.
+    """Return the events that an uploaded file would have produced under other ``once_per`` settings.
 
-    Only the values "name" and "content" are tried.
+    ``once_per`` is an option of the watched S3 prefix (``file.location``), and may have changed since the file was
+    loaded. Only the values "name" and "content" are tried.
     """
     options: list[OncePer] = ["name", "content"]
     locations = [file.location._replace(once_per=option) for option in options if option != file.location.once_per]

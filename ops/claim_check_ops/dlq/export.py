@@ -54,7 +54,10 @@ class NotExported(ClaimCheckError):
 
 
 class _NotOneChange(PermanentError):
-    """An S3 notification can't be exported, because the ingest would call a handler for it more than once, or never."""
+    """An S3 notification can't be exported, because an export must hold exactly one change to one object.
+
+    Either the notification isn't about exactly one object, or the object has since been replaced or removed.
+    """
 
     code = "NotOneChange"
 
@@ -202,7 +205,10 @@ def _save_object(
 
 
 def _permit(dlq: DeadLetterQueue, settings: ConsumerSettings | IngestSettings) -> Permit:
-    """Return a permit with no memory reservation and no deadline, since streaming a payload to disk needs no limits."""
+    """Return the `Permit` (a memory reservation and a deadline) that is required to read a payload.
+
+    This permit reserves nothing and has no deadline, because an export only streams the payload to disk.
+    """
     return Permit(Permits(settings), Deadline(dlq.runtime, math.inf), Amount())
 
 

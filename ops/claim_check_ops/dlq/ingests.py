@@ -80,7 +80,10 @@ class NotificationInspector:
 
 
 class NoRows:
-    """An empty stand-in for the inbox, which an ingest doesn't have. The commands only call `rows` on it."""
+    """An empty stand-in for the inbox, used for the `S3Ingest` construct, which has no inbox table.
+
+    The ``dlq`` commands only call `rows` on this stand-in.
+    """
 
     def rows(self, _keys: Sequence[str]) -> Mapping[str, InboxRow]:
         return {}

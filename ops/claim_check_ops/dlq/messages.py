@@ -184,7 +184,7 @@ class DeadLetteredMessage:
 
     @property
     def attempts(self) -> int | None:
-        """The number of attempts, if known."""
+        """How many times the consumer tried to process the message, or None if that is unknown."""
         if self.dead_lettered is not None:
             return self.dead_lettered.attempts
         if self.row is None:
@@ -295,10 +295,10 @@ class MessageInspector:
         return [replace(message, replaced=True) if message.id in replaced else message for message in messages]
 
     def _with_ids_of_files(self, messages: Sequence[DeadLetteredMessage]) -> list[DeadLetteredMessage]:
-        """Return the messages, updating each one about an uploaded file to use the event ID from the file's inbox row.
+        """Return the messages, with the event ID of each uploaded file taken from the file's inbox row.
 
-        The ID that is derived from the message can differ from the row's ID if the row was written before ``once_per``
-        was set.
+        A file's event ID is normally derived from its message. But the inbox row can have a different ID if the row was
+        written before ``once_per`` was set. Messages that aren't about uploaded files are returned unchanged.
         """
         events = {
             message.id: message.envelope

@@ -195,9 +195,11 @@ class RedrivePlanner:
         return (message.expires_at(retention) or math.inf) < self._dlq.runtime.now()
 
     def _as_consumer(self, message: DeadLetteredMessage, payload: PayloadCheck) -> PayloadCheck:
-        """Adjust a payload check, which ran with the operator's permissions, to what the consumer's role may read.
+        """Return the result of a payload check, corrected for the permissions of the consumer's IAM role.
 
-        The check is returned unchanged if the role's permissions are unknown.
+        ``payload`` is the result of trying to read the payload with the operator's credentials. The consumer's role may
+        have more or less access than the operator. If the role's permissions are unknown, ``payload`` is returned
+        unchanged.
         """
         if message.claim is None or payload.state not in {"readable", "denied"}:
             return payload

@@ -55,7 +55,7 @@ class Source(Protocol):
 
     @property
     def name(self) -> str:
-        """The name of the source, such as ``queue`` or ``archive``."""
+        """The name of the place that holds the dead-lettered messages, such as ``queue`` or ``archive``."""
 
     @property
     def ordered(self) -> bool:
@@ -96,7 +96,7 @@ class ArchiveSource:
         return replace(message, archived_at=self._taken[message.id].archived_at or None)
 
     def keep(self) -> None:
-        """Do nothing, because archived messages are never hidden."""
+        """Do nothing, because archived messages have no SQS visibility timeout to extend."""
 
     def remove(self, taken: Sequence[Delivery]) -> set[str]:
         messages = [self._taken[delivery.sqs_message_id] for delivery in taken]
@@ -211,7 +211,10 @@ class DeadLetterQueue:
 
     @cached_property
     def inspector(self) -> MessageInspector | NotificationInspector:
-        """The inspector that decodes messages in the same way as the consumer or ingest."""
+        """The object that decodes dead-lettered messages, just as the Lambda function that failed on them does.
+
+        That function belongs to either a consumer or an `S3Ingest` construct.
+        """
         own = queue_name(self.settings.queue_url)
         origins = Origins(own=own, named=self.source_queue, all_named=self.url != self.settings.dlq_url)
         if self.ingest is not None:
@@ -356,10 +359,10 @@ def find_dlq(
     ingest: str | None = None,
     required: bool = True,
 ) -> DeadLetterQueue:
-    """Find the dead-letter queue that a command's options name.
+    """Find the dead-letter queue that is selected by a command's CLI options.
 
-    If ``required`` is false and the consumer has no dead-letter queue, the result is a placeholder whose `is_missing`
-    is true.
+    A consumer may have no dead-letter queue. In that case, passing ``required=False`` returns a placeholder whose
+    `is_missing` is true.
     """
     inventory = current_inventory()
     deployed = deployments.dead_letter_source(

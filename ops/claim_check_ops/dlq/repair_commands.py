@@ -100,15 +100,15 @@ def replace_(
     can change anything after them. Otherwise, the consumer writes nothing and dead-letters the event as
     `InvalidPayload`, and you can replace the file again. In detail:
 
-    - With `message.rows()`, the column names and the cells of the accepted rows are compared. A row that was rejected
-      before the load's position has to stay rejected, so send its correction separately.
+    - With `message.rows()`, the column names and the cells of the accepted rows are compared. If the load has already
+      rejected a row and moved past it, that row has to stay rejected, so send its correction separately.
     - Committed dates and numbers must keep their values. If a correction turns `01/02/2026` in an earlier row from
       February into January, the file is rejected.
     - If the handler runs several loads, the finished ones can't change at all.
-    - Items can be compared only if they are whole records. If they are offsets or keys that `apply` uses to look up
-      the data, the load continues only with the exact file that it started with.
-    - Data that `apply` takes from outside its items, such as a document's header, isn't compared. If you change it,
-      only the remaining items get the new value.
+    - Items can be compared only if they contain the data itself. If the items are only offsets or lookup keys, the
+      load continues only with the exact file that it started with.
+    - Only the items are compared. The `apply` callback of `tx.load` may also use other data, such as a document's
+      header. If you change that data, only the remaining items get the new value.
 
     If a partner uploaded the file to a load_from location, the partner's bucket isn't changed. The handler reads the
     new content, but `message.payload` still names the partner's object, so a handler that fetches that object itself
@@ -182,14 +182,14 @@ def delete(
     """Delete dead-lettered messages, including archived ones. Without --go, print what would be deleted.
 
     Each message is first backed up to a new JSON Lines file in the current folder. Payloads stay in S3 until they
-    expire. If you have write access to the inbox, each message's row records your note and expires after a day.
-    The row of a partial load or of a dropped file keeps its original expiry time.
+    expire. If you have write access to the inbox, each message's row records the text of --note and expires after a
+    day. The row of a partial load, or of a file uploaded to a load_from location, keeps its original expiry time.
 
     If a message has expired or was purged, name it with --id to delete the copy in its inbox row.
 
     Deleting a message doesn't undo the items that tx.load has committed, so sending the file again as a new event would
-    load those items twice. Use `replace` to correct the file instead. To load a dropped file again from the start, undo
-    its committed items, and upload the file under another name.
+    load those items twice. Use `replace` to correct the file instead. To load an uploaded file again from the start,
+    undo its committed items, and upload the file under another name.
 
     Exits with 0 on success; 1 if some messages could not be received or deleted, an --id matches nothing, or an AWS
     request fails; 2 on a usage error, before anything is deleted; and 130 if interrupted.

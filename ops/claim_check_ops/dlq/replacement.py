@@ -2,13 +2,14 @@
 
 1. The inbox records that the old payload is being replaced. This has no effect until step 3.
 2. The file is uploaded as a new object. The old object is left alone, because other consumers may need it.
-3. One conditional write points the inbox row at the new payload, and keeps the position of its load. This is the
-   commit. Afterward, only a message with the new payload passes the gate, and a competing operator's write fails.
+3. One conditional write points the inbox row at the new payload. This is the commit. If the event was partly loaded,
+   the row keeps that progress. Afterward, only a message with the new payload passes the gate, and a competing
+   operator's write fails.
 4. The new message is sent.
 5. The old messages are deleted.
 
-Whenever the process dies, either an old message is still dead-lettered or the new one has been sent, so it's safe to
-run the command again.
+If the command crashes at any step, either an old message is still dead-lettered or the new one has been sent. So it's
+always safe to run the command again.
 """
 
 from __future__ import annotations

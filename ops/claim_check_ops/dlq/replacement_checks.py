@@ -57,7 +57,10 @@ def messages_of_one_event(named: Sequence[DeadLetteredMessage]) -> list[DeadLett
 
 
 def checked_event(dlq: DeadLetterQueue, message: DeadLetteredMessage) -> Envelope:
-    """Return a message's event, after checking that the consumer would accept it with another payload."""
+    """Return a dead-lettered message's event, or raise `InvalidSetting` if replacing the event's file can't help.
+
+    For example, a new file can't help if the consumer rejects the message for a reason other than its payload.
+    """
     if dlq.ingest is not None:
         raise cannot("an ingest has notifications, not payloads", "upload the corrected object to its bucket")
     refusal = message.refusal

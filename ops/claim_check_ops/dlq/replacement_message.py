@@ -61,7 +61,11 @@ def note_for(delivery: Delivery, old: Envelope, *, bucket: str) -> dict[str, Any
 
 
 def with_envelope(delivery: Delivery, old: Envelope, new: Envelope, *, bucket: str) -> Delivery:
-    """Rewrite a message of any format as a native envelope for ``new``, keeping the attributes that a handler sees."""
+    """Return a copy of the SQS message ``delivery`` whose body is the envelope ``new``, serialized as JSON.
+
+    ``old`` is the event that ``delivery`` carries now. The new body is in this library's own format, even if the old
+    body was in another producer's format. A handler still sees the same message attributes.
+    """
     document = to_document(new) | {REPLACEMENT: note_for(delivery, old, bucket=bucket)}
     handlers_attributes = attributes_of(delivery, old)
     if handlers_attributes is not None:

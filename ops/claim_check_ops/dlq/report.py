@@ -30,7 +30,8 @@ class Moved:
     Attributes:
         copy_sqs_message_id: The SQS message ID of the copy.
         final: Whether the outcome can no longer change.
-        paused: Whether the event is a load that is waiting for its next delivery. Its outcome is then ``open``.
+        paused: Whether the handler has paused a resumable load, which continues when the message is next delivered.
+            ``outcome`` is then ``open``.
     """
 
     sqs_message_id: str

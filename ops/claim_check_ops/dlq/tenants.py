@@ -70,7 +70,8 @@ def check_other_tenants(
 def _tenants_in_doubt(dlq: DeadLetterQueue, identity: str, named: Sequence[DeadLetteredMessage]) -> set[str]:
     """Return the tenants of the messages that an ID matches, if another tenant could be using the same ID.
 
-    The set is empty if the ID is unique across tenants. SQS message IDs and the IDs of dropped files always are.
+    Returns an empty set if the ID is unique across tenants. An SQS message ID is always unique, and so is the event ID
+    of a file that was uploaded to a ``load_from`` location.
     """
     if len(dlq.settings.tenants) == 1 or dlq.ingest is not None:
         return set()

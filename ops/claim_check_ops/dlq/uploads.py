@@ -1,4 +1,4 @@
-"""Decides how other uploads of a dropped file affect the redrive of its dead-lettered message."""
+"""Decides how to redrive the message for an uploaded file when the same S3 key has been uploaded more than once."""
 
 from __future__ import annotations
 
@@ -74,10 +74,10 @@ def is_by_name(settings: ConsumerSettings, message: DeadLetteredMessage) -> bool
 
 
 def may_take_over(settings: ConsumerSettings, message: DeadLetteredMessage) -> bool:
-    """Return whether a message's file may replace another upload to the same S3 key as the payload of their event.
+    """Return whether a message's uploaded file may become the payload of an existing event.
 
-    This requires ``once_per="name"``, under which both uploads share one inbox row. The row must also allow the change.
-    For example, the row must not be completed.
+    With ``once_per="name"``, all uploads to the same S3 key share one event and one inbox row, so one upload can take
+    the place of another. The row must also allow the change. For example, the row must not be completed.
     """
     if message.row is None or not isinstance(message.claim, PinnedClaim):
         return False

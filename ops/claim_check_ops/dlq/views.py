@@ -140,7 +140,10 @@ class Groups:
         return _earliest(*(deadline for deadline in deadlines if deadline and deadline > now))
 
     def documents(self, command: Callable[..., str], filters: Sequence[str] = ()) -> Iterator[Document]:
-        """Yield a JSON document for each group, largest first. Its suggested redrive command includes ``filters``."""
+        """Yield a JSON document for each group of dead-lettered messages with the same cause, largest group first.
+
+        A document can suggest a command that redrives the group. ``filters`` are extra CLI arguments for that command.
+        """
         for group in sorted(self._groups.values(), key=_Group.rank):
             planned = self.planner.plan(group.examples)
             deadline = self._next_deadline(group.deadline, *(step.deadline for step in planned))

@@ -206,7 +206,12 @@ class Erasure:
         return by_tenant(self._report.tenant_id)
 
     def _own_rows(self, rows: Iterable[_Row], selection: Selection, kind: Kind, table: str) -> Iterator[_Row]:
-        """Yield the selected rows. Report the rows of other consumers and outboxes, and protect their payloads."""
+        """Yield the rows that belong to the consumers and outboxes selected for this erasure.
+
+        The table can also hold rows of consumers and outboxes that weren't selected. Those rows are counted in the
+        report. Their payload buckets are recorded too, so that the erasure doesn't delete payloads that those rows
+        still need.
+        """
         left = Counter[Owner]()
         for row in rows:
             key = _key_with_owner(row)

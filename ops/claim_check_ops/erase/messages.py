@@ -30,15 +30,18 @@ def erase_messages(
     left_to_others: list[str],
     on_found: Callable[[str], None] = lambda _: None,
 ) -> Iterator[int]:
-    """Delete the selected messages, and report any that can't be identified but might be selected.
+    """Delete the dead-lettered messages that match ``selection``.
+
+    A message that can't be decoded may still hold data that is being erased. Such a message is reported, not deleted.
 
     Args:
         dlqs: One view of the same dead-letter queue for each consumer that shares it.
         selection: The tenant and events to erase.
         report: The report to which undeleted messages are added.
-        left_to_others: A list to append report lines to. A line is added for each queue that has selected messages but
-            belongs to another consumer.
-        on_found: Called with the inbox key of each selected message that has one.
+        left_to_others: A list to append report lines to. The dead-letter queue can also hold matching messages from the
+            source queue of a consumer that isn't in ``dlqs``. Those messages aren't deleted, and a line is added for
+            each such source queue.
+        on_found: Called with the inbox key of each matching message that has one.
     """
     dlq = dlqs[0]
     consumer = dlq.settings.consumer
@@ -124,7 +127,7 @@ def _note_payloads(
 
 
 def _may_have_tenant(message: DeadLetteredMessage, selection: Selection, foreign: ForeignMessages | None) -> bool:
-    """Return whether an unparsed message might belong to a tenant that is being erased, without naming that tenant.
+    """Return whether an unparsed message might belong to a tenant being erased, although its body doesn't say so.
 
     The body mentions no selected tenant or event ID, but the consumer can still assign a tenant in three ways. A custom
     decoder can choose the tenant. An uploaded file gets the tenant of its ``load_from`` prefix. A message in another

@@ -21,10 +21,13 @@ if TYPE_CHECKING:
 def rejected_rows(
     inbox: InboxReader, settings: ConsumerSettings, selection: Selection, report: ErasureReport
 ) -> Iterator[InboxRow]:
-    """Yield the selected inbox rows that hold copies of rejected messages. A search by tenant would miss these rows.
+    """Yield the inbox rows that hold copies of rejected messages and that match ``selection``.
 
-    A copy whose tenant or event ID is unknown is added to the report instead. The keys of these rows can't be computed
-    from an event ID, so this function reads the whole table.
+    An ordinary search by tenant would miss these rows, and their keys can't be computed from an event ID. So this
+    function reads the whole table.
+
+    If the tenant or event ID of a rejected message is unknown, its row isn't yielded. The message is listed in
+    ``report.not_reached``, so that the operator can check it.
     """
     blocking = inbox.open_rows(settings.consumer, state="FAILED")
     skipped = inbox.completed_rows(settings.consumer, after=0, before=END_OF_TIME)

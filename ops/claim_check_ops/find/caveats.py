@@ -37,10 +37,11 @@ def _has_id(event: FoundEvent, identity: str) -> bool:
 
 
 def _matters_to_id(gap: Gap, matches: Sequence[FoundEvent]) -> bool:
-    """Return whether to warn about something that wasn't searched (``gap``), although the ID already has matches.
+    """Return whether ``find --id`` should print a warning about a place that wasn't fully searched (``gap``).
 
-    The warning can still matter, because the same event may also be in another consumer or outbox. An uploaded file is
-    different: ``find`` lists it straight from S3, so it shows up even for a consumer that has no record of it.
+    ``matches`` are the events that were found for one requested ID. The warning can matter even though there are
+    matches, because the same event may also be in another consumer or outbox. An uploaded file is different: ``find``
+    lists the file straight from S3, so the file shows up even for a consumer that has no record of it.
     """
     here = [event for event in matches if event.place == gap.place]
     could_be_missing = not here and not all(event.file for event in matches)
@@ -54,9 +55,11 @@ def _matters_to_id(gap: Gap, matches: Sequence[FoundEvent]) -> bool:
 def _matters_to_list(gap: Gap, selection: Selection) -> bool:
     """Return whether to warn about something that wasn't searched (``gap``), in a search without ``--id``.
 
-    The reminder that a tenant's files are loaded only from a certain S3 prefix is shown only with ``--tenant``, because
-    that tenant's missing file may be in the wrong folder. The reminder that S3 ingests aren't searched is left out. All
-    other warnings are shown.
+    Every warning is shown, with two exceptions:
+
+    - A ``location`` hint says which S3 prefix a tenant's files are loaded from. This hint is shown only with
+      ``--tenant``, because the operator may then be looking for a file that the tenant uploaded to the wrong prefix.
+    - An ``ingest`` hint says that an `S3Ingest` construct wasn't searched. This hint is never shown.
     """
     if gap.hint == "location":
         return bool(selection.tenants)

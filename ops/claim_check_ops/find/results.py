@@ -104,9 +104,10 @@ class Gap:
         text: An explanation in full sentences, without the component's name.
         count: The number of affected messages or events, if known.
         command: A command that shows more.
-        hint: Set if this is only a reminder of where else to look. ``location`` says which S3 prefix a tenant's files
-            are loaded from. ``ingest`` says that an S3 ingest wasn't searched. ``default tenant`` says which tenant is
-            assigned to messages that have none.
+        hint: The kind of reminder, if the gap only reminds the operator of where else to look. Otherwise None. With the
+            value ``"location"``, ``text`` says which S3 prefix a tenant's files are loaded from. With ``"ingest"``, it
+            says that an S3 ingest wasn't searched. With ``"default tenant"``, it says which tenant is assigned to
+            messages that have none.
         expired_before: For an ``expired`` gap, the time before which finished events may be missing.
     """
 
@@ -125,7 +126,8 @@ class SearchResult:
 
     Attributes:
         events: The matching events, newest first.
-        caveats: The gaps that could change the result.
+        gaps: Everything that the search didn't cover, such as a table that couldn't be read.
+        caveats: The entries of ``gaps`` that could change this search's result, and so are shown as warnings.
         searched: The names of the consumers and outboxes that were searched.
         other_tenants: Known tenants to suggest if a requested one wasn't seen anywhere, most similar first.
     """

@@ -38,7 +38,7 @@ class Deadlines:
 
 
 def deadlines_of(row: InboxRow, settings: ConsumerSettings, *, now: float) -> Deadlines | None:
-    """Work out until when an event could still be exported and rerun, if an operator skipped the event now.
+    """Return the deadlines for exporting and rerunning an event, assuming that an operator skips the event now.
 
     Returns None if the event's inbox row doesn't store a copy of the SQS message, because exports and reruns need that
     copy.

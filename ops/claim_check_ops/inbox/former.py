@@ -49,9 +49,9 @@ _FORGOTTEN: Final = "its row in the live inbox may have expired. If your tables 
 class MissingEvents:
     """The events whose results were lost when a database was restored from a backup.
 
-    The former inbox is the inbox that was in use before the restore, and the live inbox is the one in use now. These
-    events match the operator's filters, and the live inbox hasn't completed them. Each event is represented by its row
-    in the former inbox.
+    The former inbox is the inbox that was in use before the restore, and the live inbox is the one in use now. An event
+    counts as missing if it matches the operator's filters and the live inbox hasn't completed it. Each event is
+    represented by its row in the former inbox.
 
     Attributes:
         rows: The events to send, in the order in which they were completed.
@@ -70,7 +70,10 @@ class MissingEvents:
 
 
 class InboxComparison:
-    """Compares a former inbox with the live one in a single pass, holding only the differing rows in memory."""
+    """Compares the inbox from before a database restore (the former inbox) with the inbox in use now (the live one).
+
+    The comparison makes a single pass, and holds only the differing rows in memory.
+    """
 
     def __init__(self, settings: ConsumerSettings, wanted: CompletedEvents, *, now: float) -> None:
         self._settings = settings
@@ -140,10 +143,11 @@ class InboxComparison:
             raise InvalidSetting(f"--from: this inbox has no rows of consumer {consumer}. {_NAME_IT}")
 
     def _note_erasure(self, row: InboxRow, present: InboxRow | None) -> None:
-        """Collect evidence of whether the row's tenant was erased after the restore.
+        """Record whether an event is erased in the live inbox, as evidence of whether its whole tenant was erased.
 
-        An erasure leaves no trace for an event that has no row in the live inbox, so only the tenant's other rows can
-        show that the erasure happened.
+        ``row`` is the event's row from before the database was restored from a backup, and ``present`` is its live row.
+        Some events have no live row, so an erasure couldn't mark them. For those events, only the tenant's other rows
+        can show that the tenant was erased after the restore.
         """
         if present is None or is_erased(row):
             return
@@ -162,7 +166,7 @@ class InboxComparison:
         return can_be_rerun(row) or was_given_up or is_named
 
     def _seems_erased(self, row: InboxRow) -> bool:
-        """Return whether the row's tenant seems to have been erased since the restore.
+        """Return whether the row's tenant seems to have been erased after the database was restored from a backup.
 
         The result is always False if the operator named events with ``--id``.
         """
@@ -172,7 +176,7 @@ class InboxComparison:
         )
 
     def _how_to_repeat(self, row: InboxRow, present: InboxRow | None) -> str:
-        """Return advice on how to skip or delete an event again, after restoring a database backup brought it back.
+        """Return advice on how to skip or delete an event again, because a database restore has undone that action.
 
         ``row`` is the event's inbox row from before the restore, and ``present`` is its current row. Returns an empty
         string if the event wasn't skipped or deleted, or if that action can't be repeated now.
