@@ -47,7 +47,7 @@ def reads(command, monkeypatch):
     return counts
 
 
-def test_reconcile_without_a_reconciler_lists_functions_and_stacks_once(command, reads, monkeypatch):
+def test_reconcile_calls_each_aws_list_api_only_once_when_no_reconciler_is_deployed(command, reads, monkeypatch):
     select, selected = reconcile.reconciler_settings, []
 
     def select_and_stop(*arguments, **options):

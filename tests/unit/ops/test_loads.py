@@ -26,7 +26,7 @@ def command(monkeypatch):
     return status_world.Command(monkeypatch)
 
 
-def test_a_paused_load_is_shown_with_its_items_and_not_as_failed(command):
+def test_inbox_commands_show_the_paused_state_and_committed_item_count_of_a_paused_load(command):
     command.rows(PAUSED_ROW)
     _, shown, _ = command.run("inbox", "show", "a")
     _, listed, _ = command.run("inbox", "list")
@@ -65,7 +65,7 @@ def test_status_mentions_a_paused_load_but_exits_with_0(command):
     assert "1 load is paused until the next delivery" in " ".join(out.split())
 
 
-def test_send_wait_shows_a_loads_committed_items():
+def test_the_send_command_reports_the_committed_item_count_of_an_unfinished_load():
     state = state_of(PAUSED_ROW, START)
     assert state_text(state) == "processing, 4,200 items committed"
     assert state_document(state) == {"status": "processing", "code": None, "attempts": 1, "committedItems": 4200}

@@ -132,7 +132,9 @@ def test_pipeline_option_is_an_alias_of_consumer() -> None:
     "arguments, says",
     [(["--pipeline", "a", "--consumer", "b"], "more than once"), (["--pipeline", ""], "must not be empty")],
 )
-def test_pipeline_option_is_validated_like_consumer(arguments: list[str], says: str) -> None:
+def test_the_pipeline_option_is_rejected_when_empty_or_combined_with_the_consumer_option(
+    arguments: list[str], says: str
+) -> None:
     result = CliRunner().invoke(app, ["inbox", "list", *arguments], env={"COLUMNS": "200"})
     assert (result.exit_code, says in result.stderr) == (2, True)
 

@@ -70,7 +70,7 @@ def test_sqs_bills_a_batch_of_large_messages_by_its_size() -> None:
     assert (small["SQS and SNS"], large["SQS and SNS"]) == (0.52, 0.84)
 
 
-def test_traces_are_sampled_and_alarms_cost_the_same_at_any_rate() -> None:
+def test_higher_traffic_lowers_the_tracing_cost_per_message_and_leaves_alarm_costs_unchanged() -> None:
     rare, busy = (planned(f"--rate {rate}") for rate in (1, 1000))
     assert (rare["usdPerMillionMessages"]["X-Ray"], busy["usdPerMillionMessages"]["X-Ray"]) == (5, 0.03)
     assert rare["usdPerMonth"]["alarms and metrics"] == busy["usdPerMonth"]["alarms and metrics"] > 2
@@ -85,7 +85,9 @@ def test_traces_are_sampled_and_alarms_cost_the_same_at_any_rate() -> None:
         ("--rate 1000 --payload 1400B", "set keep_messages=False", "--no-keep-messages"),
     ],
 )
-def test_largest_saving_equals_the_cost_difference_after_applying_it(options: str, change: str, option: str) -> None:
+def test_applying_the_top_cost_saving_suggestion_lowers_the_estimate_by_the_promised_amount(
+    options: str, change: str, option: str
+) -> None:
     before, after = planned(options), planned(f"{options} {option}")
     largest = before["savings"][0]
     assert largest["change"] == change
@@ -109,7 +111,7 @@ def test_assumed_defaults_match_the_constructs() -> None:
     assert sizing.COMFORTABLE_MEMORY_MIB == assumptions.MEMORY_MIB
 
 
-def test_negligible_compression_ratio_does_not_change_the_estimate():
+def test_a_compression_ratio_close_to_one_does_not_change_the_cost_estimate():
     assert planned("--rate 20 --payload 3MB --compression-ratio 1.05") == planned("--rate 20 --payload 3MB")
 
 

@@ -91,7 +91,7 @@ def test_a_rejected_message_is_reported_and_can_be_exported_and_skipped(pipeline
 
 
 @pytest.mark.parametrize("tenant", [[], ["--tenant", TENANT]])
-def test_skipping_a_conflict_by_id_skips_the_rejected_message_not_the_original(pipeline, tenant):
+def test_the_skip_command_skips_only_the_rejected_message_when_two_messages_share_an_event_id(pipeline, tenant):
     key, _ = block(pipeline, "Conflict")
     rows = pipeline.world.table.rows
     (original,) = (row for row in rows.values() if row.key != key)
@@ -143,7 +143,7 @@ def test_a_skipped_message_stays_skipped_after_a_consumer_fix_until_it_is_rerun(
 
 
 @pytest.mark.parametrize("skipped", [False, True])
-def test_adding_a_dlq_dead_letters_a_rejected_message_unless_it_was_skipped(pipeline, skipped):
+def test_a_rejected_message_moves_to_a_newly_added_dlq_unless_an_operator_skipped_the_message(pipeline, skipped):
     key, _ = block(pipeline, "InvalidEnvelope")
     if skipped:
         pipeline.run("inbox", "skip", key, "--go")
@@ -200,5 +200,5 @@ def test_erase_matches_an_invalid_message_by_its_tenant_attribute(pipeline, monk
 @pytest.mark.parametrize("when", ["before", "after"])
 @pytest.mark.parametrize("error", [Crash(), Unavailable("no response")], ids=["crash", "outage"])
 @pytest.mark.parametrize("story", rejections.STORIES)
-def test_the_group_continues_wherever_the_consumer_is_interrupted(story, error, when):
+def test_a_blocked_fifo_group_recovers_after_a_crash_or_outage_at_any_step_of_the_consumer(story, error, when):
     rejections.interrupt_everywhere(story, error, when)

@@ -35,7 +35,7 @@ def flat(tmp_path):
     )
 
 
-def test_sources_at_the_bundle_root_replace_user_files_but_keep_dependencies(flat):
+def test_edited_source_files_replace_the_deployed_files_without_removing_bundled_dependencies(flat):
     write(flat.source, {"handler.py": "2", "new/a.py": "2", "venv/pyvenv.cfg": "", "venv/a.py": "", ".env": ""})
     (flat.source / "old" / "__init__.py").unlink()
     code = _current_code(flat.deployed, flat.sources)
@@ -45,7 +45,7 @@ def test_sources_at_the_bundle_root_replace_user_files_but_keep_dependencies(fla
     assert [(folder / "handler.py").read_text() for folder in (code, flat.deployed)] == ["2", "1"]
 
 
-def test_writing_to_the_running_code_does_not_modify_the_source_files(flat):
+def test_writing_to_the_local_copy_of_the_function_code_does_not_modify_the_source_files(flat):
     write(flat.source, {"handler.py": "2"})
     write(_current_code(flat.deployed, flat.sources), {"handler.py": "x", "company/orders.py": "x"})
     assert [(flat.source / name).read_text() for name in ("handler.py", "company/orders.py")] == ["2", "1"]

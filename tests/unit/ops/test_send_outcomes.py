@@ -139,7 +139,7 @@ def test_the_ids_are_printed_if_the_wait_fails(command, error, exit_code):
     assert (row["messageId"], row["state"]) == ("doc-1", None)
 
 
-def test_nothing_is_sent_if_states_cannot_be_read(command):
+def test_nothing_is_sent_when_the_wait_option_is_used_without_read_access_to_the_inbox(command):
     command.world.faults.fail("state_row", ReadRefused("AccessDeniedException"))
     result = command.run("good.csv", "--wait")
     assert result.exit_code == 2

@@ -111,7 +111,7 @@ def test_a_redriven_copy_counts_as_completed_only_if_its_handler_succeeded(code,
 
 
 @pytest.mark.parametrize("code, exit_code", [(None, 0), (SKIPPED, 1), (ERASED, 1)])
-def test_send_wait_succeeds_only_if_the_handler_does(code, exit_code):
+def test_the_send_command_exits_with_1_when_the_awaited_event_was_skipped_or_erased(code, exit_code):
     sent = SimpleNamespace(result=None, state=state_of(row("COMPLETED", "e", last_code=code), 0))
     assert send._exit_code([sent], waited=True) == exit_code
 
@@ -133,7 +133,7 @@ def test_a_skipped_event_can_be_rerun_only_until_the_deadline_printed_by_inbox_s
 
 
 @pytest.mark.parametrize("lost", [False, True])
-def test_skip_warns_if_no_rerun_will_work(pipeline, lost):
+def test_the_skip_command_warns_when_the_event_cannot_be_rerun_later(pipeline, lost):
     sent, _ = block(pipeline, inline=False, age=0 if lost else TTL_SECONDS - DAY)
     if lost:
         pipeline.world.lose_payload(sent)

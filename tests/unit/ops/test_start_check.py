@@ -110,12 +110,12 @@ def test_start_failure_is_found_in_the_logs_if_invoking_is_denied(reason, record
     assert reason([DENIED], [[], records]) == expected
 
 
-def test_check_names_the_missing_permissions_if_invoking_and_logs_are_denied(reason, capsys):
+def test_the_startup_check_names_both_permissions_when_lambda_and_cloudwatch_logs_deny_access(reason, capsys):
     assert reason([DENIED], [DENIED]) is None
     assert "lambda:InvokeFunction or logs:FilterLogEvents" in capsys.readouterr().err
 
 
-def test_check_ends_if_the_function_cannot_be_looked_up(monkeypatch, capsys):
+def test_the_startup_check_gives_up_with_a_warning_when_the_lambda_function_lookup_is_denied(monkeypatch, capsys):
     def find():
         raise DeploymentNotFound("denied")
 

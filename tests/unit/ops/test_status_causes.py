@@ -94,7 +94,7 @@ def test_rows_of_deleted_or_purged_messages_are_not_counted_as_causes(command):
     assert findings(command, *purged, *present, dead=0) == []
 
 
-def test_cause_count_is_an_estimate_above_the_row_limit(command):
+def test_status_shows_an_approximate_error_count_when_there_are_too_many_inbox_rows_to_read(command):
     assert findings(command, *dead_rows(MAX_ROWS + 5, **KEY_ERROR), dead=MAX_ROWS + 5)[1:-1] == [
         f"about 1,005 {TIMES} KeyError at orders.py:7"
     ]

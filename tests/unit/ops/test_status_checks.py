@@ -158,7 +158,7 @@ def test_failed_invocations_are_a_problem() -> None:
     assert "--function-name function " in str(finding.command)
 
 
-def test_recursive_loop_stopped_by_lambda_is_a_problem() -> None:
+def test_status_reports_a_problem_when_lambda_stops_a_recursive_loop() -> None:
     found = seen(metrics={("function", "RecursiveInvocationsDropped"): [2.0]})
     assert problems(found) == ["the handler triggers itself: Lambda stopped 2 invocations"]
 
@@ -190,7 +190,7 @@ def test_missing_queue_does_not_hide_other_findings() -> None:
     ]
 
 
-def test_ingest_reports_its_dead_letters_without_an_inbox() -> None:
+def test_status_reports_the_dead_lettered_messages_of_an_s3_ingest() -> None:
     variables = IngestSettings.to_environment(
         name="inventory",
         bucket="b",
@@ -264,7 +264,7 @@ def test_firing_construct_alarm_is_reported_with_its_runbook_link() -> None:
     assert list(active_alarms([alarm])) == [expected]
 
 
-def test_failing_webhook_endpoint_is_a_problem(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_status_reports_a_problem_when_a_webhook_endpoint_keeps_failing(monkeypatch: pytest.MonkeyPatch) -> None:
     known = [
         Endpoint(key="t-1", endpoint_id=name, url="https://e.org", failures=failures, last_answer="503")
         for name, failures in (("up", 0), ("down", FAILURES))
@@ -280,7 +280,7 @@ def test_failing_webhook_endpoint_is_a_problem(monkeypatch: pytest.MonkeyPatch) 
 
 
 @pytest.mark.parametrize("depth", [VISIBLE, IN_FLIGHT, DELAYED], ids=["visible", "in flight", "delayed"])
-def test_dead_lettered_message_is_a_problem(depth: dict[str, object]) -> None:
+def test_status_reports_a_problem_when_the_dead_letter_queue_holds_a_message(depth: dict[str, object]) -> None:
     expected = Finding("dead-lettered messages: 1", "claim-check dlq list --function function", messages=1)
     assert seen(queues={DLQ: depth}).findings == [expected]
 
@@ -435,7 +435,7 @@ def test_suggested_aws_commands_target_the_emulator_in_local_mode() -> None:
     [([10, 200], [0, 200], [10, 0]), ([0, 5, 7], [5, 0, 0], [0, 0, 7]), ([0, 0, 3], [9, 0, 0], [0, 0, 3])],
     ids=["same minute", "deleted a minute later", "dead letters of another queue"],
 )
-def test_out_rate_excludes_dead_lettered_messages(deleted, dead_lettered, done) -> None:
+def test_the_rate_of_processed_messages_excludes_dead_lettered_messages(deleted, dead_lettered, done) -> None:
     found = seen(
         metrics={
             ("documents", "NumberOfMessagesDeleted"): deleted,
@@ -456,7 +456,7 @@ def test_status_reports_no_problem_while_a_fifo_group_waits_to_resume_after_inbo
     assert found.findings == [Finding(what, severity="note")]
 
 
-def test_stall_is_still_a_problem_if_no_recent_skip_explains_it() -> None:
+def test_status_reports_a_stalled_queue_when_no_event_of_the_consumer_was_recently_skipped() -> None:
     skipped = row("COMPLETED", "a", last_code="Skipped")
     assert problems(after_a_skip(skipped, depth=VISIBLE))
     assert problems(after_a_skip(row("COMPLETED", "a")))

@@ -41,7 +41,7 @@ def test_unfinished_event_without_a_queued_message_is_a_problem(rows):
     [{"visible": []}, {"visible": [0] * 5}, {"visible": [1] * 9}, {"in_flight": [1] * 9}],
     ids=["no metrics", "metrics from before the failure", "visible", "in flight"],
 )
-def test_a_missing_message_has_severity_note_until_queue_metrics_confirm_the_loss(metrics):
+def test_status_shows_only_a_note_when_queue_metrics_do_not_confirm_that_a_message_is_lost(metrics):
     assert lost(failed(), **metrics) == [("note", 1)]
 
 
@@ -70,7 +70,7 @@ def test_a_missing_message_has_severity_note_until_queue_metrics_confirm_the_los
         "reported as stuck",
     ],
 )
-def test_no_loss_is_reported_without_evidence(rows, world):
+def test_status_reports_no_lost_message_when_the_message_could_still_be_in_a_queue(rows, world):
     assert lost(rows, **world) == []
 
 

@@ -50,7 +50,9 @@ def test_interrupted_verify_still_cleans_up(number: signal.Signals, monkeypatch:
     assert "Not deleted: asked to clean up" in done.stdout
 
 
-def test_cleanup_retries_while_another_command_hides_the_dead_letters(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_verify_retries_deleting_its_test_message_when_another_reader_has_the_message_in_flight(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     """Two people can verify one stack at the same time."""
     ours = Delivery(sqs_message_id="1", receipt_handle="1", body="")
     answers = iter([[], [ours], []])  # the other command has held it, and given it back

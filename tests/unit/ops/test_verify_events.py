@@ -16,7 +16,7 @@ def consumer(**settings):
     return ConsumerSettings(consumer="c", bucket="b", queue_url="q", inbox_table="t", inbox_ttl_seconds=1, **settings)
 
 
-def test_event_is_acceptable_to_every_subscriber_that_receives_it():
+def test_verify_picks_an_event_version_and_content_type_supported_by_all_receiving_subscribers():
     receives = consumer(event_types={"Scanned": (2, 3)}, content_types=("application/pdf",))
     other_type = consumer(event_types={"Paid": (1,)}, content_types=("text/csv",))
     other_tenant = consumer(tenants=("acme",), content_types=("text/csv",))
@@ -41,6 +41,6 @@ def test_route_is_not_tested_if_a_subscriber_would_reject_the_event(other, reaso
         (BUS, {"correlationId": ["1"]}),
     ],
 )
-def test_route_is_not_tested_if_its_filter_has_no_literal_value(topic, conditions):
+def test_verify_skips_a_subscription_when_its_filter_has_no_literal_value_to_match(topic, conditions):
     with pytest.raises(NotTested, match="cannot match the filter on"):
         fields_matching(conditions, topic)

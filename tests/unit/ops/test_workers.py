@@ -65,7 +65,7 @@ def test_lookup_without_a_name_picks_the_function_and_mentions_the_worker(capsys
     assert "pass --consumer: Shop/scans" in capsys.readouterr().err
 
 
-def test_denied_describe_stacks_still_finds_functions_and_warns_about_workers(stacks, capsys):
+def test_discovery_finds_functions_and_prints_a_warning_when_cloudformation_denies_access(stacks, capsys):
     stacks.denied = True
     assert consumer_settings(Inventory(), {}).consumer == "orders"
     assert capsys.readouterr().err == ""

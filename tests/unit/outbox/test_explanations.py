@@ -36,5 +36,5 @@ def test_a_long_explanation_is_truncated():
 
 
 @pytest.mark.parametrize("explanation", [None, ""])
-def test_without_an_explanation_only_the_error_code_is_stored(explanation):
+def test_only_the_error_code_is_stored_when_the_destination_returns_no_error_text(explanation):
     assert described(explanation) == "Code"

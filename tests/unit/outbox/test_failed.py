@@ -189,7 +189,7 @@ def test_the_cli_list_warns_about_pending_rows_that_were_rejected(world: OutboxW
     assert json.loads(run("list", "--json").stdout) == {"rows": []}
 
 
-def test_the_cli_shows_a_row_in_backoff_and_retrying_all_rows_makes_the_row_due_at_once(
+def test_the_retry_command_makes_a_row_due_at_once_when_the_row_is_in_backoff(
     world: OutboxWorld, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("time.time", world.clock.now)

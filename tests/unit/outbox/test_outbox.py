@@ -157,7 +157,9 @@ def test_a_race_to_stage_one_id_raises_already_staged_or_conflict(
     assert world.ordered() == ["o-1"]
 
 
-def test_a_race_to_stage_one_id_is_retryable_in_a_handler(world: OutboxWorld) -> None:
+def test_a_handler_gets_a_retryable_error_when_another_writer_stages_the_same_event_id_first(
+    world: OutboxWorld,
+) -> None:
     tx = Transaction(Deadline(world.clock.runtime(), 60))
     world.outbox().stage(event_of("o-1"), tx)
     assert isinstance(tx.refusal(0), CommitFailed)  # and the next attempt meets the row
@@ -489,7 +491,7 @@ def test_a_rejected_row_holds_back_later_rows_of_its_group_only(fifo: OutboxWorl
     "on_poison, sent, states",
     [("block", ["o-0"], ["SENT", "FAILED", "PENDING"]), ("continue", ["o-0", "o-2"], ["SENT", "FAILED", "SENT"])],
 )
-def test_on_poison_decides_whether_a_failed_row_blocks_its_group(
+def test_the_poison_setting_decides_whether_a_failed_row_blocks_its_fifo_group(
     on_poison: OnPoison, sent: list[str], states: list[str]
 ) -> None:
     fifo = OutboxWorld(fifo=True, on_poison=on_poison)
@@ -600,7 +602,7 @@ def test_a_duplicate_stream_record_sends_the_row_once(world: OutboxWorld) -> Non
     assert world.sent() == ["o-1"]
 
 
-def test_the_stream_relay_ignores_group_items(fifo: OutboxWorld) -> None:
+def test_the_relay_ignores_dynamodb_stream_records_for_fifo_group_metadata(fifo: OutboxWorld) -> None:
     fifo.stage("o-1", group=GROUP)
     assert fifo.table.stream[0].startswith("@")
     assert fifo.deliver(count=1) == fifo.table.stream[:1]
@@ -662,7 +664,7 @@ def test_a_sweep_sends_what_the_stream_missed(world: OutboxWorld) -> None:
     }
 
 
-def test_a_sweep_leaves_young_rows_to_the_stream(world: OutboxWorld) -> None:
+def test_a_sweep_does_not_send_a_row_that_is_only_a_few_seconds_old(world: OutboxWorld) -> None:
     world.stage("o-1")
     world.clock.advance(5)
     swept = world.sweep()
@@ -691,7 +693,7 @@ def test_a_sweep_emits_its_metrics_in_time_even_if_it_cannot_read_every_row(
     assert Metric.OUTBOX_LAG in world.telemetry.counts
 
 
-def test_a_sweep_of_an_empty_outbox_emits_zero_metrics(world: OutboxWorld) -> None:
+def test_a_sweep_of_an_empty_outbox_emits_each_metric_with_the_value_zero(world: OutboxWorld) -> None:
     world.sweep()
     assert world.telemetry.flushed[-1] == {Metric.OUTBOX_LAG: 0, Metric.OUTBOX_FAILED: 0, Metric.OUTBOX_SWEPT: 0}
 
@@ -733,7 +735,7 @@ def test_a_stale_index_entry_does_not_send_a_row_twice(world: OutboxWorld) -> No
     assert world.sent() == ["o-1"]
 
 
-def test_follow_polls_the_table_through_an_outage_until_it_is_stopped(
+def test_a_continuous_sweep_keeps_sending_rows_after_a_table_outage(
     world: OutboxWorld, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """It sends young rows, too, and an outage does not end it."""

@@ -108,7 +108,7 @@ def test_an_incompressible_payload_is_stored_uncompressed(size):
     assert worlds[0].queued()[0].message == worlds[1].queued()[0].message
 
 
-def test_a_large_incompressible_payload_is_only_sampled(monkeypatch):
+def test_the_producer_does_not_try_to_compress_all_of_a_large_incompressible_payload(monkeypatch):
     monkeypatch.delattr(compression, "_compress")
     assert producer_of(Fakes()).publish(event(os.urandom(2 * MIB))).payload.compression is None
 
@@ -173,7 +173,9 @@ def test_an_unknown_compression_is_rejected():
 
 @pytest.mark.parametrize("options", [{}, IN_PARTS], ids=["whole", "in parts"])
 @pytest.mark.parametrize("first, second", [("gzip", None), (None, "gzip"), ("gzip", "gzip")])
-def test_a_retry_with_another_setting_or_compressor_is_a_duplicate(first, second, options, monkeypatch):
+def test_republishing_an_event_with_different_compression_reuses_the_stored_payload(
+    first, second, options, monkeypatch
+):
     world = Fakes()
     claim = producer_of(world, first, **options).publish(event()).payload
     monkeypatch.setattr(compression, "_LEVEL", 1)
@@ -201,7 +203,7 @@ def test_republishing_raises_payload_conflict_if_the_object_is_truncated_and_has
         producer_of(world).publish(event())
 
 
-def test_a_replaced_object_is_a_conflict():
+def test_republishing_an_event_raises_a_conflict_when_its_s3_object_was_tampered_with():
     world = Fakes()
     claim = producer_of(world).publish(event()).payload
     world.objects.tamper(BUCKET, claim.key, gzip.compress(CONTENT.upper()))
@@ -287,7 +289,7 @@ def test_derive_uses_the_consumers_compression_setting(setting):
         assert stream.read() == CONTENT
 
 
-def test_a_claim_that_was_rebuilt_without_its_compression_still_opens():
+def test_a_compressed_payload_is_readable_when_its_claim_omits_the_compression_field():
     store = PayloadStore(BUCKET, objects=InMemoryObjects(), compression="gzip")
     with store.open(replace(store.put(CONTENT), compression=None)) as stream:
         assert stream.read() == CONTENT

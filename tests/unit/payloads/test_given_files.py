@@ -124,7 +124,7 @@ def test_anything_but_a_binary_file_is_rejected_with_a_fix(take, tmp_path):
                 take(payload)
 
 
-def test_derive_accepts_the_messages_own_stream():
+def test_a_handler_can_store_its_own_payload_stream_as_a_derived_object():
     claims = []
     result = run(lambda message, _: claims.append(message.derive(message.open())), CONTENT)
     assert result.error is None
@@ -132,7 +132,7 @@ def test_derive_accepts_the_messages_own_stream():
 
 
 @everywhere
-def test_a_download_that_the_caller_has_read_is_rejected_unless_it_was_empty(take, tmp_path):
+def test_an_already_consumed_download_stream_is_rejected_as_a_payload_unless_it_was_empty(take, tmp_path):
     with Sources(tmp_path) as sources:
         full, empty = sources.download(CONTENT), sources.download(b"")
         assert (full.read(), empty.read()) == (CONTENT, b"")

@@ -166,7 +166,7 @@ def test_an_event_keeps_its_original_content_or_fails_if_its_file_is_overwritten
 
 @pytest.mark.parametrize("way", WAYS)
 @pytest.mark.parametrize("kind", STREAMS)
-def test_a_stream_is_rejected_the_second_time(way, kind, sources, contents):
+def test_publishing_the_same_stream_a_second_time_is_rejected(way, kind, sources, contents):
     stream = getattr(sources, kind)(contents[0])
     assert WAYS[way]([stream]) == [contents[0]]
     (error,) = WAYS[way]([stream])
@@ -200,7 +200,9 @@ class FullDisk(io.BytesIO):
 
 @pytest.mark.parametrize("way", WAYS)
 @pytest.mark.parametrize("kind", STREAMS)
-def test_the_rest_of_a_stream_is_rejected_after_the_disk_was_full(way, kind, sources, contents, monkeypatch):
+def test_a_partly_read_stream_cannot_be_published_again_after_a_disk_full_error(
+    way, kind, sources, contents, monkeypatch
+):
     content = contents[0] + bytes(CHUNK_BYTES)
     stream = getattr(sources, kind)(content)
     with monkeypatch.context() as patch:

@@ -342,7 +342,7 @@ def test_an_objects_age_counts_from_the_start_of_its_upload(setup: Setup) -> Non
     assert setup.put().key.startswith(first.key + ".")
 
 
-def test_an_upload_that_takes_longer_than_before_send_is_aborted(setup: Setup) -> None:
+def test_a_multipart_upload_is_aborted_when_it_exceeds_the_time_limit_for_publishing(setup: Setup) -> None:
     setup.faults.on("upload_part", lambda: setup.clock.advance(BEFORE_SEND / PARTS + 1), times=PARTS)
     with pytest.raises(PublishError, match="raise before_send"):
         setup.put()
@@ -510,7 +510,7 @@ def test_a_failed_abort_does_not_hide_the_original_error(setup: Setup, error: Ex
     assert setup.calls.count("abort_upload") == (4 if isinstance(error, Unavailable) else 1)
 
 
-def test_an_outage_on_completion_ends_with_a_head_request_and_no_new_upload(setup: Setup) -> None:
+def test_a_multipart_upload_is_not_restarted_when_s3_is_down_for_the_final_request(setup: Setup) -> None:
     setup.faults.fail("complete_upload_if_absent", Unavailable("S3 did not answer"), times=99)
     with pytest.raises(PublishError, match="did not answer"):
         setup.put()
@@ -574,7 +574,7 @@ def test_a_retried_part_counts_once_in_the_progress(setup: Setup) -> None:
     assert told != sorted(told), "the part that is sent again is taken back first"
 
 
-def test_rewinding_a_body_rewinds_its_progress(tmp_path: Path) -> None:
+def test_the_reported_upload_progress_restarts_when_the_request_body_is_rewound(tmp_path: Path) -> None:
     path = tmp_path / "file"
     path.write_bytes(bytes(3 * CHUNK_BYTES))
     told: list[int] = []
@@ -589,7 +589,7 @@ def test_rewinding_a_body_rewinds_its_progress(tmp_path: Path) -> None:
     assert told == [CHUNK_BYTES, 2 * CHUNK_BYTES, 3 * CHUNK_BYTES, CHUNK_BYTES]
 
 
-def test_opening_bytes_without_a_part_size_does_not_split_the_payload_into_parts() -> None:
+def test_a_bytes_payload_is_not_split_into_parts_when_no_part_size_is_given() -> None:
     with payload_source.opened(b"abc", max_bytes=3) as source:
         assert source == PayloadSource(3, hashlib.sha256(b"abc").hexdigest(), content=b"abc")
         assert not source.side_by_side

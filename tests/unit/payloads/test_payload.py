@@ -240,7 +240,7 @@ def test_reading_a_stream_after_its_with_block_raises_a_clear_error():
 
 
 @pytest.mark.parametrize("tampered, code", [(True, ErrorCode.CHECKSUM_MISMATCH), (False, ErrorCode.HANDLER_FAILED)])
-def test_a_reader_that_fails_on_corrupted_bytes_is_reported_as_a_checksum_mismatch(world, tampered, code):
+def test_a_handler_error_is_reported_as_a_checksum_mismatch_when_the_payload_is_corrupted(world, tampered, code):
     sent = world.send(world.envelope(LARGE))
     if tampered:
         world.objects.corrupt(BUCKET, sent.envelope.payload.key, damaged(LARGE))
@@ -248,7 +248,7 @@ def test_a_reader_that_fails_on_corrupted_bytes_is_reported_as_a_checksum_mismat
     assert world.dead_lettered() == [(sent.sqs_message_id, code)]
 
 
-def test_the_testing_kit_takes_paths(tmp_path):
+def test_the_testing_helpers_accept_a_file_path_as_the_payload(tmp_path):
     path = tmp_path / "a.json"
     path.write_text("[1]")
     results = []
@@ -269,7 +269,7 @@ def test_forked_children_do_not_move_each_others_position_in_a_spooled_payload()
         assert [in_child(reads_correctly), in_child(reads_correctly), reads_correctly()] == [True] * 3
 
 
-def test_a_spooled_payload_is_read_without_pread_as_on_windows(monkeypatch):
+def test_a_spooled_payload_can_be_read_at_an_offset_when_the_platform_has_no_pread_function(monkeypatch):
     monkeypatch.delattr(os, "pread")
     with closing(payload_of(LARGE, claimed=LARGE)) as payload:
         assert payload.read_at(MIB, 10) == LARGE[MIB : MIB + 10]

@@ -154,7 +154,9 @@ def test_a_file_that_grows_is_truncated_and_one_that_shrinks_raises(tmp_path: Pa
     start=st.integers(0, 20),
     steps=st.lists(st.tuples(st.integers(0, 120), st.integers(0, 60)), max_size=10),
 )
-def test_a_section_behaves_like_a_file_of_its_own(content: bytes, start: int, steps: list[tuple[int, int]]) -> None:
+def test_a_view_of_a_byte_range_of_a_file_behaves_like_a_separate_file(
+    content: bytes, start: int, steps: list[tuple[int, int]]
+) -> None:
     section = Section(io.BytesIO(bytes(start) + content + b"behind"), start, len(content))
     model = io.BytesIO(content)
     for position, size in steps:

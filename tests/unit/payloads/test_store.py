@@ -78,7 +78,7 @@ def test_a_claim_that_points_elsewhere_is_rejected_before_s3_is_called(
     assert read(payloads, claim, tenant_id="acme") == PDF
 
 
-def test_tampered_content_raises_even_if_the_block_reads_nothing(
+def test_opening_a_tampered_payload_raises_an_error_even_if_the_caller_reads_nothing(
     payloads: PayloadStore, objects: InMemoryObjects
 ) -> None:
     claim = payloads.put(PDF)

@@ -57,7 +57,7 @@ def stream_of(
     pieces=st.lists(st.integers(1, 50)),
     reads=st.lists(st.one_of(st.integers(-1, 60), st.none()), max_size=40),
 )
-def test_any_chunking_gives_the_content_and_verifies_it(
+def test_the_stream_returns_verified_content_for_any_sequence_of_read_sizes(
     content: bytes, pieces: list[int], reads: list[int | None]
 ) -> None:
     stream, source = stream_of(content, pieces=list(pieces))
@@ -143,7 +143,7 @@ def test_a_broken_connection_raises_unavailable_on_every_later_read() -> None:
     assert source.closed == 1
 
 
-def test_a_caught_error_is_still_recorded_in_failure() -> None:
+def test_the_stream_remembers_a_checksum_mismatch_after_the_caller_catches_the_error() -> None:
     stream, _ = stream_of(b"abc", claimed=b"abd")
     with pytest.raises(ChecksumMismatch):
         stream.read()
@@ -151,7 +151,7 @@ def test_a_caught_error_is_still_recorded_in_failure() -> None:
     assert not stream.verified
 
 
-def test_checkpoint_runs_before_each_request_and_its_error_is_final() -> None:
+def test_the_stream_fails_permanently_when_the_deadline_callback_raises_before_a_read() -> None:
     calls: list[int] = []
 
     def checkpoint() -> None:
