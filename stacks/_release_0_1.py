@@ -20,7 +20,10 @@ class UpgradableStack(PlainStack):
     """
 
     def __init__(self, scope: Construct, construct_id: str, *, settings: Settings, **stack: Any) -> None:
-        """Create the plain stack. A subclass must call `_keep_resources_from_0_1` after adding its own resources."""
+        """Create the resources of the base class, `PlainStack`.
+
+        A subclass must call `_keep_resources_from_0_1` after adding its own resources.
+        """
         self._keeps_0_1 = settings.keeps_0_1  # the base class calls `_publishers`, which reads it
         super().__init__(scope, construct_id, settings=settings, **stack)
 
@@ -36,7 +39,10 @@ class UpgradableStack(PlainStack):
         return [*super()._publishers(), self._uploads.service]
 
     def _keep_resources_from_0_1(self) -> None:
-        """Create the archive, and add it and the upload API to the dashboard and the outputs."""
+        """Create version 0.1's S3 archive of dead-lettered messages, if ``Settings.keeps_0_1`` is set.
+
+        Also add dashboard widgets and stack outputs, both for that archive and for version 0.1's upload API.
+        """
         if not self._keeps_0_1:
             return
         monitor = DlqMonitor(

@@ -1,7 +1,8 @@
-"""The example app's additions to the plain stack: a reconciler, and support for Extended Client messages.
+"""Extends `stacks.plain_stack.PlainStack` with a reconciler and with support for Extended Client messages.
 
-A fork can delete this file, ``documents_stack.py``, and ``_release_0_1.py``, and create `stacks.plain_stack.PlainStack`
-in ``app.py`` instead. On a stack that is already deployed, that removes their resources, so check ``cdk diff`` first.
+If your fork doesn't need these extras, delete this file, ``documents_stack.py``, and ``_release_0_1.py``. Then create
+`PlainStack` in ``app.py`` instead. If the stack is already deployed, check ``cdk diff`` first, because the next
+deployment removes the AWS resources that these files defined.
 """
 
 from __future__ import annotations
@@ -34,7 +35,7 @@ RECONCILIATION: Final = {
 
 
 class DocumentsStack(UpgradableStack):
-    """The plain stack with a reconciler. Its pipeline also accepts messages from Amazon's Extended Clients.
+    """Extends `PlainStack` with a reconciler, and accepts messages from Amazon's SQS Extended Client libraries.
 
     Those messages have no checksum, and are accepted for any tenant. Don't copy that unless you have such producers.
 

@@ -89,7 +89,11 @@ class PlainStack(AppStack):
         )
 
     def _foreign_messages(self) -> ForeignMessages | None:
-        """Return the other message formats to accept. By default, there are none."""
+        """Return the settings for accepting messages that this library didn't produce.
+
+        The default is None, so the pipeline accepts no such messages. A subclass can override this method, for example
+        to accept messages from Amazon's SQS Extended Client.
+        """
         return None
 
     def _publishers(self) -> list[str]:

@@ -19,13 +19,13 @@ HISTORY_EXPORTED: Final = "HistoryExported"
 
 
 class SalesStack(AppStack):
-    """A producer function, a bucket for dropped files, and a pipeline that keeps its inbox and data in PostgreSQL.
+    """A producer function, a bucket for uploaded files, and a pipeline that keeps its inbox and data in PostgreSQL.
 
     ``database_secret`` names the Secrets Manager secret that describes the database. The functions run outside a VPC.
     If your database is in a VPC, pass that VPC to `PostgresStore`.
 
     Attributes:
-        pipeline: The pipeline that stores reports and loads dropped files.
+        pipeline: The pipeline that stores reports and loads uploaded files.
         producer: The function that an application invokes to publish a report.
     """
 

@@ -71,7 +71,7 @@ class Deployment:
 
     @property
     def queue_url(self) -> str | None:
-        """The queue URL in the variables, or None if there isn't one."""
+        """The queue URL from this deployment's environment variables, or None if they don't include one."""
         return self.variables.get(ConsumerSettings.variable("queue_url"))
 
 
@@ -199,7 +199,10 @@ _current: Final[ContextVar[Inventory | None]] = ContextVar("inventory", default=
 
 @contextmanager
 def new_inventory() -> Iterator[None]:
-    """Create a fresh inventory for one command or refresh, and make it the `current_inventory` inside the block."""
+    """Make `current_inventory` return a new, empty cache of deployed functions and workers inside a ``with`` block.
+
+    Each CLI command, web console request, and refresh of the ``status`` output gets its own cache.
+    """
     token = _current.set(Inventory())
     try:
         yield
@@ -208,9 +211,9 @@ def new_inventory() -> Iterator[None]:
 
 
 def current_inventory() -> Inventory:
-    """Return the inventory of the current command or refresh.
+    """Return the cache of deployed Lambda functions and workers that the enclosing `new_inventory` block created.
 
-    Outside a `new_inventory` block, return a new, unshared inventory.
+    Outside such a block, each call returns a new, empty cache.
     """
     return _current.get() or Inventory()
 

@@ -99,9 +99,11 @@ def retry(
     """Send failed messages again, and end the backoff of pending ones. The next sweep sends them.
 
     FIFO groups keep their order. A message that has waited longer than the outbox's `before_send` limit is sent too,
-    along with the messages that waited behind it. However, a message's payload must not expire while the message could
-    still be in the queue or the dead-letter queue. By default, that lets you retry a message for about 20 days. Older
-    messages, and messages whose payload no longer exists, are not sent.
+    along with the messages that waited behind it.
+
+    A message is not sent if its payload no longer exists or will expire too soon. The payload has to last for as long
+    as the message could stay in the queue and then in the dead-letter queue. With the default retention periods, a
+    payload has enough time left until its message is about 20 days old.
 
     Exits with 0 if all will be sent, 1 if some will not, and 2 on a usage or AWS error.
     """

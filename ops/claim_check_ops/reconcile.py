@@ -161,9 +161,11 @@ def _unreceived_document(payload: UnreceivedPayload) -> dict[str, object]:
 def _split_by_age(
     payloads: Sequence[UnreceivedPayload], settings: ReconcilerSettings
 ) -> tuple[list[UnreceivedPayload], list[UnreceivedPayload]]:
-    """Split payloads into a list of recent payloads and a list of older payloads.
+    """Split payloads that have no inbox row into two lists: recent payloads and older payloads.
 
-    A payload is recent if its row could not have expired yet, so a missing row means that it wasn't processed.
+    A payload is recent if it is younger than the inbox's retention period. A recent payload was never processed,
+    because its inbox row would still exist. An older payload may have been processed, because its inbox row may have
+    expired since.
     """
     if not payloads:
         return [], []

@@ -93,7 +93,10 @@ class Selection:
         )
 
     def has_outbox_row(self, row: OutboxRow) -> bool:
-        """Return whether an outbox row is selected. The row's key also counts as an ID."""
+        """Return whether an outbox row passes this selection's filters.
+
+        The ``ids`` filter accepts the row's primary key as well as the event's IDs.
+        """
         is_named = any(name in self.ids for name in (row.key, row.message_id, row.sqs_message_id))
         return self.has_kind(row.tenant_id, row.event_type) and (is_named or self.has_key(row.key))
 
@@ -145,7 +148,11 @@ class Selection:
                 raise InvalidSetting(f"--id {identity}: several tenants have this ID: {names}. Fix: add --tenant")
 
     def ids_not_among(self, seen: Collection[str]) -> list[str]:
-        """Return the selected IDs that aren't in ``seen``, which holds every ID of the messages that were found."""
+        """Return the IDs in the ``ids`` filter that aren't in ``seen``, and so matched no message.
+
+        For each message that was found, ``seen`` must include all of its identifiers, such as its event ID, idempotency
+        key, and SQS message ID.
+        """
         return [identity for identity in dict.fromkeys(self.ids) if identity not in seen]
 
     def without_match(self, others: Counter[tuple[str, str, str]], *, unseen: int = 0) -> InvalidSetting:

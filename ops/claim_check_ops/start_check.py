@@ -70,10 +70,10 @@ class StartCheck:
     """
 
     def __init__(self, find: Callable[[], Deployment | None]) -> None:
-        """Prepare the check.
+        """Prepare to check whether a consumer's Lambda function can start. The check doesn't begin until `poll`.
 
-        ``find`` is called when the Lambda function is first needed. It returns the function, or None if the consumer is
-        a worker.
+        ``find`` is called once, to look up the Lambda function when the check begins. It returns None if the consumer
+        is a worker, which runs outside Lambda.
         """
         self._find = find
         self._since = time.time()

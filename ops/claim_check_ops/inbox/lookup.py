@@ -52,7 +52,10 @@ class EventIds:
         self.hashes = frozenset(self._ids_by_hash)
 
     def of(self, row: InboxRow) -> set[str]:
-        """Return those of the operator's IDs that equal a row's key, event ID, SQS message ID, or idempotency key."""
+        """Return the IDs in this collection that match an inbox row.
+
+        An ID matches if it equals the row's key, event ID, SQS message ID, or idempotency key.
+        """
         named = {name for name in (row.key, row.message_id, row.sqs_message_id) if name and name in self._ids}
         return named | self._ids_by_hash.get(event_key(row).rpartition("#")[2], set())
 

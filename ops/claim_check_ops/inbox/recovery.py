@@ -20,7 +20,10 @@ if TYPE_CHECKING:
 
 
 class RecoveryPlanner(RerunPlanner):
-    """Decides which messages to resend from the inbox that was in use before a restore."""
+    """Decides which messages to resend after a database was restored from a backup.
+
+    The messages come from the old inbox, which the consumer used until the restore.
+    """
 
     def _decide_kept(self, message: DeadLetteredMessage, payload: PayloadCheck) -> Planned:
         if message.row is not None and message.row.state == "COMPLETED":
@@ -44,7 +47,11 @@ class Recovery(Rerun):
         return True
 
     def _prepare_row(self, message: DeadLetteredMessage) -> None:
-        """Repeat a ``dlq replace`` that the restore has undone, so that the message isn't rejected as a conflict."""
+        """Apply an earlier ``dlq replace`` to the message's inbox row again, if a database restore has undone it.
+
+        A row that was restored from a backup can still describe the event's old payload. The consumer would then reject
+        the message as a conflict, because the message has the new payload.
+        """
         if message.row is not None and message.envelope is not None and _needs_replacement(self._events, message):
             self._events.inbox_changes.record_replaced(message.row)
             self._events.inbox_changes.replace_payload(message.row, message.envelope, exists=True)

@@ -1,11 +1,15 @@
 """Reruns completed events. A rerun is a redrive that takes its messages from inbox rows.
 
-Before an event's message is sent, its row is changed from ``COMPLETED`` to ``FAILED``, so that the consumer processes
-the event again. If the command dies between these two steps, the next run finds the row again.
+A rerun has two steps. First, the event's row is changed from ``COMPLETED`` to ``FAILED``, so that the consumer will
+process the event again. Then the message is sent. The first step also gives the row the code ``Rerun``. If the command
+dies between the steps, the next run finds the row by that code.
 
-Two kinds of message have no completed row to change: a dead-lettered message, and a message that the consumer rejected
-and an operator then skipped. These messages are simply sent, and the gate decides whether to process them, as it does
-for any delivery.
+Two kinds of message have no completed row to change:
+
+- Dead-lettered messages.
+- Rejected messages that an operator has skipped.
+
+These messages are simply sent. The gate decides whether to process them, as it does for any delivery.
 """
 
 from __future__ import annotations
@@ -69,8 +73,9 @@ class CompletedEvents:
     The query selects the events that match ``selection`` and were completed between ``after`` and ``before``, in epoch
     seconds. A skipped or dead-lettered event is selected only if ``selection`` names its ID.
 
-    Events that were processed successfully are selected only if ``before`` is set. A rerun gives an event a later
-    completion time, so repeating the command with the same ``before`` can't rerun the event twice.
+    If ``before`` is None, the query leaves out events that were processed successfully. Requiring ``before`` for these
+    events makes the command safe to repeat: a rerun moves an event's completion time past ``before``, so the same query
+    doesn't select the event again.
     """
 
     selection: Selection
@@ -204,7 +209,10 @@ class KeptMessages(DeadLetterQueue):
 
     @contextmanager
     def sources(self, hidden: set[str]) -> Iterator[Sequence[Source]]:  # noqa: ARG002 - overrides a method
-        """Yield a list with one message source, which reads the messages that are stored in ``self.rows``."""
+        """Yield the places to read messages from. For a rerun, the only place is the inbox rows in ``self.rows``.
+
+        The result is a list because the base class, `DeadLetterQueue`, can read from several places.
+        """
         yield [InboxSource(self.rows, self.settings)]
 
 
@@ -236,10 +244,10 @@ class RerunPlanner(RedrivePlanner):
         return how_to_republish(message.row)
 
     def _with_other_uploads(self, step: Planned) -> Planned:
-        """Adjust the plan for a dead-lettered file if a newer version has been uploaded to the same S3 key.
+        """Change the decision to resend a dead-lettered file if a newer upload to the same S3 key supersedes the file.
 
-        The plan for any other event is returned unchanged. Newer uploads don't matter there, because a rerun reads the
-        same version of the file that was loaded before.
+        ``step`` is the decision so far. If the event isn't dead-lettered, ``step`` is returned unchanged, because the
+        rerun reads the same version of the file that was loaded before.
         """
         if not is_dead_letter(self._events.row_with(step.message)):
             return step

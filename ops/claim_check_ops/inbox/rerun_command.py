@@ -91,13 +91,17 @@ def rerun(
     With only --id, a skipped or dead-lettered event is processed, even if its message has expired from the
     dead-letter queue. A partial load resumes at its position.
 
-    Use --from to bring a restored database up to date from the former inbox, which is the inbox that was in use before
-    the restore. The command sends the events that the former inbox has completed and the live inbox hasn't, in the
-    order in which they were completed. It sends a dead-lettered event only if you name the event with --id. It leaves
-    out events that either inbox records as erased, skipped, or deleted. If the live inbox has no row for such an event,
-    --go first copies the row from the former inbox, so that an erased or skipped event is still a duplicate if its
-    sender repeats it. Erasing or deleting an event after the restore may leave no record, so run this command first.
-    The former inbox is read in full, and isn't changed.
+    Use --from after you restore a database from a backup, to process the events that the backup lacks. Pass the former
+    inbox, which the consumer used until the restore. The former inbox is read in full, and isn't changed. The command
+    sends the events that are completed in the former inbox but not in the live inbox, in the order in which they were
+    completed. It sends a dead-lettered event only if you name the event with --id.
+
+    With --from, an event is left out if either inbox records it as erased, skipped, or deleted. If the live inbox has
+    no row for such an event, --go copies the row from the former inbox. The copied row makes the consumer ignore an
+    erased or skipped event that is published again.
+
+    After a restore, run this command before you erase or delete any events. Until then, the live inbox may have no row
+    in which to record the erasure or deletion, so this command could bring the event back.
 
     One message is sent first, as a test. On a FIFO queue, each message joins the end of its message group. To continue
     after an interruption, run the same command again. Unless you pass both --id and --tenant, the whole inbox is read.

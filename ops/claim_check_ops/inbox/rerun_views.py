@@ -67,9 +67,10 @@ def name_not_kept(rows: Sequence[InboxRow], events: KeptMessages) -> list[dict[s
 
 
 def name_unsent(staying: Sequence[Planned | Stayed], events: KeptMessages) -> None:
-    """Print the events that a rerun with ``--from`` can't send, and warn if their FIFO groups lose their order.
+    """Print the events that ``inbox rerun --from`` can't send, and warn if their FIFO groups lose their order.
 
-    After a restore, no other command would reveal these events.
+    ``--from`` resends events from the old inbox after a database was restored from a backup. Other commands read only
+    the restored inbox, so they wouldn't show that these events are missing.
     """
     if events.is_former:
         unsent = [(events.row_with(entry.message), entry.text) for entry in staying]

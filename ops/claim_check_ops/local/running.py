@@ -23,7 +23,10 @@ class NotRunning(Exception):
 
 @contextmanager
 def announce(environment: Mapping[str, str], file: Path = FILE) -> Iterator[None]:
-    """Write the emulator's environment variables to the file, and remove the file when the block ends.
+    """Record the running emulator in ``file`` for the duration of a ``with`` block.
+
+    The file holds this process's ID and the emulator's environment variables, so that ``claim-check --local`` can find
+    the emulator. The file is removed on exit.
 
     Raises:
         EmbeddedAwsError: Another emulator was started in this folder and is still running.

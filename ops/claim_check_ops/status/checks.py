@@ -114,7 +114,7 @@ def loop_stopped_by_lambda(metrics: Metrics, function: str) -> Iterator[Finding]
 
 
 def check_queue(facts: QueueFacts) -> Iterator[Finding]:
-    """Yield all findings about a consumer or an ingest."""
+    """Run all health checks on a consumer or an `S3Ingest` construct and on its queue, and yield the findings."""
     yield from check_functions(facts.functions)
     yield from running_redrives(facts.redrives, facts.functions.selector)
     yield from files_do_not_arrive(facts)
@@ -174,7 +174,8 @@ def handler_triggers_itself(facts: QueueFacts) -> Iterator[Finding]:
 def no_worker_polls(facts: QueueFacts) -> Iterator[Finding]:
     """Report that messages are waiting and no worker is polling the queue.
 
-    The finding is only a note while a worker could still be starting.
+    For the first 5 minutes, the finding's severity is "note" instead of "problem", because a worker could still be
+    starting.
     """
     minutes = _minutes_without_worker(facts)
     if not minutes:
@@ -283,12 +284,15 @@ def lost_messages(facts: QueueFacts) -> Iterator[Finding]:
 
 
 def _rows_without_messages(facts: QueueFacts, *, at: float, messages: float | None) -> list[InboxRow]:
-    """Return the unfinished inbox rows that were idle at time ``at``, if most of their messages seem to be gone.
+    """Return the idle, unfinished inbox rows if their SQS messages seem to be lost, or else an empty list.
 
-    ``messages`` is the number of queued messages. The rows are returned only if there are fewer than half as many
-    messages as rows, because a smaller shortfall could be due to SQS's approximate counts. Messages in the dead-letter
-    queue are added to ``messages``, because a row stays unfinished when SQS moves its message there. Stuck rows are
-    left out, because `stuck_messages` reports them.
+    ``messages`` is the number of messages in the queue at time ``at``. It is compared with the number of rows that were
+    idle at that time:
+
+    - Messages count as lost only if there are fewer than half as many messages as rows. SQS's counts are approximate,
+      so a smaller gap proves nothing.
+    - Messages in the dead-letter queue are counted too. When SQS moves a message there, its row stays unfinished.
+    - Stuck rows are left out. `stuck_messages` reports those.
     """
     if messages is None or (facts.settings.dlq_url and facts.dead is None):
         return []

@@ -142,7 +142,11 @@ def collect_status(*, consumer: str | None, function: str | None, stuck_after: f
 def _start_components(
     reads: ParallelReads, deployments: _Deployments, region: Region
 ) -> list[Future[list[Component] | None]]:
-    """Start reading the deployed components and their databases in the background."""
+    """Start the health checks of the deployed components, such as consumers and outboxes, in background threads.
+
+    Their PostgreSQL databases are also checked, for blocking locks and pending migrations. Each future returns entries
+    for the status report, or None if its read failed.
+    """
     started = [
         reads.start(f"{kind.__name__} of {functions[0].deployed_name}", read_component, kind, functions, region)
         for kind, functions in deployments

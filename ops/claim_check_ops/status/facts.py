@@ -210,7 +210,10 @@ class QueueFacts:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class OutboxFacts:
-    """The facts about an outbox, including its pending and failed rows."""
+    """The data that ``status`` reads to check an outbox's health.
+
+    It covers the outbox's Lambda functions and its unsent rows, both pending and failed.
+    """
 
     functions: FunctionFacts
     rows: Sequence[OutboxRow] | None

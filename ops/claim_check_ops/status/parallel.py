@@ -29,7 +29,7 @@ class ParallelReads:
         return self
 
     def __exit__(self, *_: object) -> None:
-        """Wait for all reads."""
+        """Wait until every AWS read that was submitted with `start` has finished."""
         self._pool.shutdown()
 
     def start(

@@ -57,7 +57,11 @@ class Preview:
 
 
 class PreviewedPlanner(RedrivePlanner):
-    """A planner that rechecks each message, but sends or deletes a message only if the preview showed that action."""
+    """Limits a redrive to the messages in the preview that the operator confirmed.
+
+    A dead-lettered message's state can change after the preview, so the planner decides again what to do with each
+    message. It never sends or deletes a message that the preview didn't list for sending or deletion.
+    """
 
     def __init__(self, dlq: DeadLetterQueue, preview: Preview) -> None:
         super().__init__(dlq)
@@ -66,8 +70,8 @@ class PreviewedPlanner(RedrivePlanner):
     def plan(self, messages: Sequence[DeadLetteredMessage]) -> list[Planned]:
         """Decide whether to redrive, delete, or leave each dead-lettered message, based on its current state.
 
-        A message stays in the dead-letter queue unless the preview that the operator confirmed would also have removed
-        it.
+        A message is redriven only if the confirmed preview listed it for sending. A message is deleted only if the
+        preview listed it for sending or deletion. All other messages stay in the dead-letter queue.
         """
         return [self._as_previewed(step) for step in super().plan(messages)]
 

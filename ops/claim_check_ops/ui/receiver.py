@@ -62,7 +62,11 @@ class Receiver:
             return dlq.sample(limit, **options)
 
     def read(self, dlq: DeadLetterQueue, limit: int | None, command: Callable[..., str]) -> Snapshot:
-        """Take and store a new snapshot. ``command`` builds the ``dlq`` command that is suggested for each group."""
+        """Read messages from a dead-letter queue, and return a snapshot of them that is also kept in memory.
+
+        The snapshot groups the messages by the cause of their failure. ``command`` builds the ``claim-check dlq``
+        command to suggest for each group.
+        """
         groups = Groups(dlq)
         entries = []
 

@@ -13,9 +13,11 @@ if TYPE_CHECKING:
 
 
 def row_values(row: InboxRow, settings: ConsumerSettings, *, now: float) -> dict[str, Any]:
-    """Return a row's fields as in ``inbox show --json``.
+    """Return an inbox row's fields as in ``inbox show --json``, with the ``state`` field adjusted for display.
 
-    The state is more specific if the row is overdue or is blocking its FIFO group.
+    ``state`` is ``OVERDUE`` if the row's lease expired before its work was done. It is ``BLOCKS_ITS_GROUP`` if the
+    event has failed its last attempt and the consumer has no dead-letter queue, because the event then blocks its FIFO
+    group.
     """
     values = row_document(row, now=now)
     state = shown_state(row)

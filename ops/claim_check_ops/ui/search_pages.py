@@ -34,7 +34,11 @@ _KEPT_SEARCHES: Final = 5
 
 @dataclass(frozen=True, kw_only=True)
 class _Search:
-    """A finished search. ``functions`` maps each component's kind and name to its function or worker."""
+    """The criteria and results of a finished search for events.
+
+    Each result says where an event was found, such as in a consumer or an outbox. ``functions`` lets the page look up
+    the Lambda function or worker for that place. Its keys are pairs such as ``("consumer", "orders")``.
+    """
 
     criteria: Mapping[str, str]
     result: SearchResult

@@ -133,7 +133,11 @@ class ConsumerTest:
                 self._inbox.delete(key)
 
     def _remove_dead_letters(self, sent: set[str]) -> set[str]:
-        """Delete these messages' copies from the dead-letter queue, and return the IDs of any that remain."""
+        """Delete test messages from the dead-letter queue, and return the IDs of those that couldn't be deleted.
+
+        ``sent`` holds the SQS message IDs that the test messages had in the consumer's queue, before they were
+        dead-lettered.
+        """
         deadline = time.monotonic() + _OTHERS_SECONDS
         while sent and time.monotonic() < deadline:
             with DeadLetterQueue.of(self.settings).sources(set()) as (reader,):

@@ -25,7 +25,10 @@ class IngestTest:
     """
 
     def __init__(self, function: Deployment) -> None:
-        """Read the ingest's settings, without writing anything."""
+        """Read the settings of a deployed `S3Ingest` function, and choose the S3 key for the test object.
+
+        The test object isn't uploaded yet.
+        """
         self._settings = settings = IngestSettings.from_environment(function.variables)
         self._ledger = DynamoDbLedger(shared().dynamodb, settings.ledger_table)
         followed = next(iter(settings.filters), KeyFilter())

@@ -35,10 +35,10 @@ class Routes:
     """
 
     def __init__(self, *, other_subscribers: bool) -> None:
-        """Create a route finder.
+        """Set whether test events may be published to a topic or event bus that has other subscribers.
 
-        If ``other_subscribers`` is true, a route may also reach subscribers that would treat a test event as a real
-        event.
+        Subscribers that aren't claim-check consumers in this account and Region would treat a test event as a real
+        event. So a topic or event bus with such subscribers is tested only if ``other_subscribers`` is true.
         """
         self._other_subscribers = other_subscribers
         self._subscriptions: dict[str, list[Subscription]] = {}

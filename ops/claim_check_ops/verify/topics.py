@@ -15,7 +15,10 @@ from claim_check_ops.verify.subscriptions import SubscriptionResource
 
 
 class TopicTest:
-    """The check for one subscription. It publishes to the topic or event bus using the operator's credentials."""
+    """Checks that an event published to a topic or event bus reaches one subscribed consumer and is processed.
+
+    The test event is published with the operator's credentials.
+    """
 
     def __init__(self, resource: SubscriptionResource, routes: Routes) -> None:
         """Read the subscription, without sending anything."""

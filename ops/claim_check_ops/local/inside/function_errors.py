@@ -32,7 +32,11 @@ _SCRIPT_CHANGES: Final = {
 
 
 def install(runtime: Any, service: Any) -> None:
-    """Patch MiniStack's ``lambda_runtime`` and ``lambda_svc`` modules."""
+    """Patch the MiniStack emulator to report a Python Lambda function's errors with their type and traceback.
+
+    The patch also reports a function that fails or hangs during initialization. ``runtime`` and ``service`` are
+    MiniStack's ``lambda_runtime`` and ``lambda_svc`` modules.
+    """
     script = runtime._PYTHON_WORKER_SCRIPT
     for old, new in _SCRIPT_CHANGES.items():
         script = script.replace(old, new)

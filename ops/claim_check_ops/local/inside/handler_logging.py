@@ -1,6 +1,7 @@
-"""Turns on all log levels for the user's code under ``claim-check local up``, when each Python function starts.
+"""Turns on all log levels for the user's code in the Lambda functions that ``claim-check local up`` runs.
 
-As in Lambda, the root logger gets a handler before any module is imported. Other packages only log warnings and errors.
+This module runs at the start of each Python Lambda function. As in Lambda, the root logger gets a handler before any of
+the function's modules is imported. Packages outside the user's code log only warnings and errors.
 """
 
 import json

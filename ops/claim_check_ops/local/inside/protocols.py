@@ -39,7 +39,11 @@ def metadata_of(service: str) -> dict[str, Any] | None:
 
 
 def install(responses: Any) -> None:
-    """Patch MiniStack's ``responses`` module. Modules that already imported ``_service_model`` keep the original."""
+    """Speed up the MiniStack emulator by making it read only the metadata of each botocore service model.
+
+    This replaces the ``_service_model`` function in MiniStack's ``responses`` module. A module that has already
+    imported that function by name still calls the slow version.
+    """
     load_model = responses._service_model
 
     @cache
