@@ -293,7 +293,7 @@ def test_the_consumers_own_bucket_cannot_be_a_foreign_bucket() -> None:
 @pytest.mark.parametrize(
     "wrong", [{"tenant_id": "a b"}, {"event_type": ".."}, {"buckets": ("b*",)}, {"buckets": ("/in",)}]
 )
-def test_invalid_foreign_settings_are_rejected(wrong: dict[str, Any]) -> None:
+def test_invalid_settings_for_extended_client_messages_are_rejected(wrong: dict[str, Any]) -> None:
     with pytest.raises(InvalidSetting):
         replace(FOREIGN, **wrong)
 
@@ -650,7 +650,7 @@ CONSUMER_VARIABLES = {
 }
 
 
-def test_foreign_settings_are_read_from_the_environment() -> None:
+def test_settings_for_extended_client_messages_are_read_from_the_environment() -> None:
     assert ConsumerSettings.from_environment(CONSUMER_VARIABLES).foreign is None
     foreign = {
         "tenant_id": "t-1",

@@ -83,7 +83,9 @@ def test_a_failed_run_leaves_the_page_unchanged(run, tmp_path: Path, capsys, gro
     assert list((tmp_path / "images").iterdir()) == []
 
 
-def test_a_partial_run_cannot_write_the_page(run, tmp_path: Path, capsys) -> None:
+def test_the_benchmark_runner_rejects_the_page_option_combined_with_the_only_option(
+    run, tmp_path: Path, capsys
+) -> None:
     with pytest.raises(SystemExit):
         run(lambda _: [MET], lambda _: [NOTED], options=["--only", "g0"])
     assert "not allowed with argument --page" in capsys.readouterr().err

@@ -57,7 +57,7 @@ def test_every_benchmark_group_is_listed_in_the_readme() -> None:
     assert re.findall(r"^\| `([a-z-]+)` \|", page, re.MULTILINE) == list(runner.GROUPS)
 
 
-def test_a_failed_measurement_is_reported_after_the_earlier_figures() -> None:
+def test_a_benchmark_that_fails_midway_reports_its_results_so_far_and_then_the_error() -> None:
     def measure(_: Stand) -> Iterator[Figure]:
         yield HOLDS
         raise BenchmarkError("no server")
@@ -96,7 +96,7 @@ def test_the_summary_names_missed_goals() -> None:
     assert runner.summary([HOLDS, MISSED]) == "No regression check is broken. Missed goals: size."
 
 
-def test_the_summary_names_a_missed_goal_that_is_not_on_the_page() -> None:
+def test_the_benchmark_summary_names_a_missed_performance_goal_even_if_it_has_no_topic() -> None:
     goal = BROKEN.as_goal()
     assert goal.topic is None
     assert runner.summary([goal]) == "No regression check is broken. Missed goals: size."

@@ -25,7 +25,7 @@ SHELL = {
 
 
 @pytest.mark.slow
-def test_tests_pass_in_a_shell_with_other_settings():
+def test_unit_tests_pass_when_the_shell_sets_aws_color_and_locale_variables():
     tests = ["tests/unit/ops/test_terminal.py", "tests/unit/aws/test_sqs.py"]
     done = subprocess.run(  # noqa: S603 - our own tests
         [sys.executable, "-m", "pytest", "-q", "-p", "no:cacheprovider", *tests],

@@ -49,7 +49,7 @@ def test_a_cold_start_makes_one_session_and_imports_only_the_core(function, own_
     assert loaded == {"aws", "messages", "payloads", "telemetry", *own_packages}
 
 
-def test_importing_limits_loads_only_three_modules_and_the_rest_load_lazily() -> None:
+def test_importing_the_limits_module_does_not_load_the_rest_of_the_library() -> None:
     program = (
         "import sys, claim_check.limits; print(*sorted(name for name in sys.modules if name.startswith('claim_check')))"
         "; print('Producer' in dir(claim_check), claim_check.errors.Conflict is claim_check.Conflict)"

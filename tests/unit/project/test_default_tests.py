@@ -11,7 +11,7 @@ from tests.support.pages import ROOT
 
 @pytest.mark.slow
 @pytest.mark.parametrize("paths", [[], ["tests/unit/test_event.py"]])
-def test_only_a_bare_pytest_is_limited_to_the_template_tests(paths):
+def test_pytest_collects_only_the_infrastructure_tests_when_no_path_is_given(paths):
     command = [sys.executable, "-m", "pytest", "--collect-only", "-q", "-o", "python_files=test_event*.py", *paths]
     printed = subprocess.check_output(command, cwd=ROOT, text=True)  # noqa: S603 - our own
     assert set(re.findall(r"^tests/(\w+)", printed, re.MULTILINE)) == {"unit" if paths else "infrastructure"}
@@ -24,7 +24,7 @@ def test_the_makefile_runs_the_whole_tests_folder():
 
 
 @pytest.mark.slow
-def test_the_template_tests_are_collected_without_the_other_examples():
+def test_infrastructure_tests_can_be_collected_after_the_optional_examples_are_deleted():
     deleted = [f"stacks.{name}_stack" for name in ("wallet", "orders", "ingest", "evidence", "sales")]
     deleted += [f"claim_check_examples.{name}" for name in ("orders", "evidence", "sales")]
     script = f"import sys, pytest; sys.modules.update(dict.fromkeys({deleted})); sys.exit(pytest.main(sys.argv[1:]))"

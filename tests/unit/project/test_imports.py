@@ -228,7 +228,7 @@ def test_only_handler_transaction_imports_the_loads_package() -> None:
     assert {module for module in users if not within(module, loads)} == {"claim_check.consume.handler_transaction"}
 
 
-def test_current_code_imports_compat_only_through_the_hooks() -> None:
+def test_library_modules_do_not_import_the_compat_package_directly() -> None:
     current = [path for path in sources(LIBRARY) if "_compat" not in path.parts]
     assert offences(current, lambda name: within(name, "claim_check._compat")) == []
     assert offences([ROOT / LIBRARY / "_former.py"], lambda name: within(name, "claim_check")) == []
@@ -251,7 +251,7 @@ FOR_A_BUCKET = {"claim_check_cdk.rules": "buckets", "claim_check_cdk.shared": "b
 @pytest.mark.parametrize(
     "construct, lists", [("message_queue", [FOR_A_QUEUE]), ("payload_bucket", [FOR_A_QUEUE, FOR_A_BUCKET])]
 )
-def test_the_queue_and_the_bucket_import_no_store_and_no_optional_feature(
+def test_queue_and_bucket_construct_modules_import_only_allowlisted_modules(
     construct: str, lists: list[dict[str, str]]
 ) -> None:
     graph = import_graph()

@@ -49,7 +49,7 @@ def test_import_constructs_finds_the_published_package() -> None:
     assert "site-packages" in imported_constructs(ROOT)
 
 
-def test_an_init_file_would_hide_the_published_package(tmp_path: Path) -> None:
+def test_adding_init_py_to_the_constructs_folder_shadows_the_installed_constructs_package(tmp_path: Path) -> None:
     shutil.copytree(ROOT / "constructs", tmp_path / "constructs", ignore=shutil.ignore_patterns("__pycache__"))
     assert "site-packages" in imported_constructs(tmp_path)
     (tmp_path / "constructs" / "__init__.py").touch()
@@ -102,7 +102,7 @@ def test_no_committed_file_contains_a_registry_url_or_a_local_path() -> None:
     "text",
     ["see https://" + "pypi" + ".org/simple", "open('/" + "home/me/x')", "/" + "root/.cache", "--find" + "-links x"],
 )
-def test_the_check_for_unwanted_text_detects_each_kind(text: str) -> None:
+def test_the_scan_of_committed_files_detects_package_registry_urls_and_local_paths(text: str) -> None:
     assert unwanted(text)
 
 

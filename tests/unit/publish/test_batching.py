@@ -14,7 +14,7 @@ GROUPS = st.lists(st.sampled_from([None, "a", "b", "c"]), max_size=40)
 
 
 @given(SIZES)
-def test_packing_keeps_every_item_in_order_within_both_limits(sizes: list[int]) -> None:
+def test_batches_keep_item_order_and_hold_at_most_ten_items_and_one_mib(sizes: list[int]) -> None:
     items = [Item(index, size) for index, size in enumerate(sizes)]
     calls = pack(items)
     assert [item for call in calls for item in call] == items
@@ -26,7 +26,7 @@ def test_packing_keeps_every_item_in_order_within_both_limits(sizes: list[int]) 
 
 
 # FIELD: awslabs/amazon-sqs-python-extended-client-lib#25
-def test_ten_entries_of_200_000_bytes_are_two_calls() -> None:
+def test_ten_entries_of_200_000_bytes_are_split_into_two_batches() -> None:
     assert [len(call) for call in pack([Item(index, 200_000) for index in range(10)])] == [5, 5]
 
 

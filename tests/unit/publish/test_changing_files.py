@@ -106,7 +106,7 @@ def test_an_inline_payload_is_the_content_that_was_hashed(producer, path):
     assert published.payload.body == "[1]"
 
 
-def test_a_file_that_other_code_rewinds_during_the_read_fails(producer):
+def test_publishing_fails_when_the_payload_file_is_rewound_while_being_read(producer):
     file = io.BytesIO(os.urandom(2 * MIB))
     with pytest.raises(PublishError, match="other code moved the file"):
         producer.publish(event_of(file), on_progress=lambda *_: file.seek(0))
@@ -120,7 +120,7 @@ def test_a_new_wrapper_around_a_used_stream_is_rejected(producer):
             producer.publish(event_of(second))
 
 
-def test_a_nonblocking_pipe_that_has_not_ended_fails(producer):
+def test_publishing_from_a_nonblocking_pipe_fails_when_the_writer_has_not_finished(producer):
     reading, writing = os.pipe()
     os.set_blocking(reading, False)
     with os.fdopen(reading, "rb") as pipe, os.fdopen(writing, "wb", buffering=0) as writer:
@@ -130,7 +130,7 @@ def test_a_nonblocking_pipe_that_has_not_ended_fails(producer):
 
 
 @pytest.mark.parametrize("collect", [list, iter])
-def test_paths_and_unrelated_files_are_uploaded_concurrently(producer, objects, path, collect):
+def test_a_batch_uploads_file_paths_and_separate_file_objects_concurrently(producer, objects, path, collect):
     path.write_bytes(bytes(5 * MIB))
     objects.faults.on("put_if_absent", threading.Barrier(4, timeout=60).wait, times=4)
     payloads = [path, path, io.BytesIO(b"a"), io.BufferedReader(io.BytesIO(b"b"))]
@@ -167,7 +167,7 @@ def test_a_closed_download_is_rejected_rather_than_published_as_empty(producer):
 
 
 @pytest.mark.parametrize("create", [io.BytesIO, tempfile.NamedTemporaryFile, tempfile.SpooledTemporaryFile])
-def test_a_buffer_that_changed_before_its_event_was_yielded_causes_a_warning(producer, telemetry, create):
+def test_batch_publishing_warns_when_a_payload_buffer_changed_after_the_event_was_created(producer, telemetry, create):
     with create() as file:
         event = event_of(file)
         file.write(b"[1]")

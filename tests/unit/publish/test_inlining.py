@@ -23,7 +23,7 @@ def test_json_media_types_are_recognized(content_type: str) -> None:
 @pytest.mark.parametrize(
     "content_type", ["text/plain", "application/jsonl", "application/pdf", "text/json-seq", "json"]
 )
-def test_other_media_types_are_not_json(content_type: str) -> None:
+def test_media_types_such_as_jsonl_json_seq_and_plain_text_do_not_count_as_json(content_type: str) -> None:
     assert not is_json_type(content_type)
 
 

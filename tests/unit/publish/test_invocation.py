@@ -158,7 +158,9 @@ def test_the_response_describes_inline_and_stored_payloads() -> None:
         ({"payloadText": "id", "contentType": "text/csv; charset=utf-16"}, b"id", "charset=utf-8"),
     ],
 )
-def test_text_that_will_be_misread_is_stored_with_a_warning(fields: dict[str, str], stored: bytes, fix: str) -> None:
+def test_a_text_payload_causes_a_warning_when_sent_in_the_wrong_field_or_charset(
+    fields: dict[str, str], stored: bytes, fix: str
+) -> None:
     assert invocation.to_event(BASE | fields, message_id="request-1").payload == stored
     assert fix in str(invocation.payload_warning(fields))
 
@@ -173,5 +175,5 @@ def test_text_that_will_be_misread_is_stored_with_a_warning(fields: dict[str, st
         {"payloadBase64": "6Q==", "contentType": "text/csv; charset=windows-1252"},
     ],
 )
-def test_text_that_will_be_read_correctly_has_no_warning(fields: dict[str, Any]) -> None:
+def test_a_payload_causes_no_warning_when_its_field_and_charset_are_correct(fields: dict[str, Any]) -> None:
     assert invocation.payload_warning(fields) is None

@@ -57,7 +57,7 @@ def test_every_error_keeps_its_class_text_and_attributes():
         assert (type(copy), str(copy), copy.args, vars(copy)) == (type(error), str(error), error.args, vars(error))
 
 
-def test_an_encoding_error_keeps_its_position():
+def test_pickling_an_encoding_error_preserves_the_offsets_of_the_invalid_bytes():
     copy = copy_of(MAKERS[errors.InvalidEncoding](errors.InvalidEncoding))
     assert (copy.encoding, copy.object, copy.start, copy.end, copy.reason) == ("utf-8", b"a\xff", 1, 2, "invalid")
 

@@ -338,7 +338,7 @@ def test_metrics_are_emitted_even_if_the_call_fails(call: str) -> None:
     assert setup.telemetry.flushed == [{Metric.PUBLISH_FAILED: 2 if call == "publish_batch" else 1}]
 
 
-def test_without_flushes_the_producer_does_not_emit_metrics(setup: Setup) -> None:
+def test_producer_with_flushing_disabled_does_not_emit_metrics(setup: Setup) -> None:
     setup.producer.publish_batch([document(), document()])
     assert setup.telemetry.flushed == []
 
@@ -691,7 +691,7 @@ def test_thread_pool_of_size_one_runs_calls_in_order_without_starting_a_thread()
 
 
 @pytest.mark.parametrize("items, wait, in_place", [(1, True, True), (1, False, False), (2, True, False)])
-def test_a_single_call_that_is_waited_for_needs_no_thread(items: int, wait: bool, in_place: bool) -> None:  # noqa: FBT001 - parameters of the test
+def test_running_a_single_task_synchronously_uses_the_calling_thread(items: int, wait: bool, in_place: bool) -> None:  # noqa: FBT001 - parameters of the test
     with ParallelCalls(4) as threads:
         results = threads.start(lambda _: threading.current_thread(), range(items), wait=wait)()
     assert (results[0] is threading.current_thread()) is in_place

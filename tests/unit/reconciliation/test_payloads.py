@@ -128,7 +128,7 @@ def test_missing_payload_of_an_unfinished_inbox_row_is_reported_as_an_error(stat
 
 
 @pytest.mark.parametrize("state", ["PENDING", "FAILED"])
-def test_an_unsent_outbox_row_whose_payload_is_gone_is_a_dead_pointer(state: str) -> None:
+def test_reconciliation_reports_the_missing_payload_of_an_unsent_outbox_row(state: str) -> None:
     world = ReconciliationFakes()
     world.staged("e", state)  # type: ignore[arg-type]  # one of its literals
     report = world.run()

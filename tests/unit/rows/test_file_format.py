@@ -225,7 +225,7 @@ def test_a_number_with_a_currency_reaches_its_validator_without_thousands_marks(
     assert read(f"id;price\n1;{cell}\n", Priced, format=FileFormat(decimal=decimal)) == [Priced(price=1250)]
 
 
-def test_a_misspelled_listed_column_raises_instead_of_using_the_default():
+def test_a_misspelled_column_name_in_the_file_format_raises_an_invalid_setting_error():
     model = make_dataclass("Noted", [("id", int), ("note", str, "")])
     with pytest.raises(InvalidSetting, match=r"'notes'.*'note'"):
         read("1,a\n", model, format=FileFormat(columns=["id", "notes"]))

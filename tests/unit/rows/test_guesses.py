@@ -83,7 +83,7 @@ def test_a_rejected_file_can_be_read_with_the_format_that_the_error_suggests(nam
         ("x^2\ny^2\n", 1, [{"x^2": "y^2"}]),
     ],
 )
-def test_an_unclear_layout_without_a_model_suggests_a_format_that_works(content, choice, rows):
+def test_the_error_for_an_ambiguous_csv_layout_suggests_a_working_file_format(content, choice, rows):
     assert read(content, format=formats_in(error_of(content))[choice]) == rows
 
 
@@ -93,7 +93,7 @@ def test_a_row_of_units_can_be_skipped_with_the_header():
     assert read(content, model_of(int), format=FileFormat(title_rows=2, columns=["id", "value"]))[0].value == 1
 
 
-def test_rows_that_become_wider_are_not_a_new_header():
+def test_extra_cells_in_later_csv_rows_are_reported_as_a_cell_count_error():
     assert "line 3 has 3 cells, but line 1 has 2" in error_of("id,city\na,Rome\nb,Oslo,north\nc,Bern,41\nd,Riga,17\n")
 
 
@@ -249,7 +249,7 @@ def test_pydantic_reads_a_timestamp_only_from_a_json_number():
 
 
 @pytest.mark.parametrize("content", ["id,Value (%)\na,15\n", '{"id": "a", "Value (%)": 15}'])
-def test_a_similarly_named_column_fails_the_file_instead_of_using_the_default(content):
+def test_reading_fails_when_a_column_name_almost_matches_an_optional_model_field(content):
     model = model_of(int, 0)
     [stated] = formats_in(error_of(content, model))
     assert read(content, model, format=stated)[0].value == 15

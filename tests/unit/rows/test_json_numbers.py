@@ -26,7 +26,7 @@ from tests.support.rows import read, read_with_rejects
         (int, str(10**40 + 1), 10**40 + 1),
     ],
 )
-def test_a_number_keeps_the_type_and_spelling_that_digests_depend_on(kind, digits, expected):
+def test_a_json_number_is_parsed_to_the_exact_expected_type_and_repr(kind, digits, expected):
     [row] = read(f'{{"value": {digits}}}', make_dataclass("Row", [("value", kind)]))
     assert repr(row.value) == repr(expected)
 

@@ -118,7 +118,7 @@ def separated(separator, *cells):
     "kind, cells",
     [(Decimal, ["1.50", "2.25", "1,00"]), (date, ["13/01/2026", "14/01/2026", "01/15/2026"])],
 )
-def test_mixed_number_or_date_formats_reject_the_rarer_or_fail_the_file_if_equally_common(model_of, kind, cells):
+def test_a_row_is_rejected_when_its_number_or_date_format_differs_from_the_majority(model_of, kind, cells):
     rows, [(line, reason)] = read_with_rejects(column(*cells), model_of(kind))
     assert (len(rows), line) == (2, 4)
     assert reason.startswith("column 'value' is written with")
@@ -172,7 +172,7 @@ def test_rejected_row_is_not_used_to_infer_the_decimal_separator_of_other_rows()
 @pytest.mark.parametrize(
     "declaration, value", [((int | None,), None), ((int, 7), 7), ((int | None, 7), 7), ((str,), "")]
 )
-def test_an_empty_cell_becomes_none_the_default_or_an_empty_string(model_of, declaration, value):
+def test_the_value_of_an_empty_cell_depends_on_the_type_and_default_of_the_field(model_of, declaration, value):
     assert [row.value for row in read(column(""), model_of(*declaration))] == [value]
 
 
@@ -185,7 +185,7 @@ def test_two_columns_that_match_one_field_fail_the_file(model_of):
 
 
 @pytest.mark.parametrize("decorate", [dataclass, pydantic.dataclasses.dataclass])
-def test_reject_reason_quotes_an_invalid_payload_exception_but_not_a_value_error(decorate):
+def test_a_rejected_row_shows_the_validator_message_only_for_invalid_payload_errors(decorate):
     @decorate
     class Sale:
         article: str

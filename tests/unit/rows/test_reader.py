@@ -70,7 +70,7 @@ def sources(content, model=None):
         return [(source, line) for _, source, line, _ in stream.rows(model, 1).__claim_check_sources__()]
 
 
-def test_a_rows_source_string_depends_only_on_its_cells():
+def test_the_raw_text_of_a_row_is_the_same_regardless_of_gzip_bom_and_line_endings():
     @dataclass
     class Row:
         a: str

@@ -58,7 +58,7 @@ def test_resuming_a_load_fails_if_the_release_that_began_it_rejected_different_r
 @pytest.mark.parametrize(
     "release, number, first", [(None, "1E+08", []), (None, "1e+08", ["first"]), ("0.6", "1E+05", ["first"])]
 )
-def test_a_resumed_loop_finishes_if_the_earlier_release_rejected_the_same_rows(release, number, first):
+def test_a_load_resumes_after_an_upgrade_when_both_releases_reject_the_same_rows(release, number, first):
     assert resume(loop, number, begun_by=release) == (None, [*first, *NAMES])
 
 

@@ -105,7 +105,7 @@ def test_error_suggests_skipping_a_subheader_or_footer_line_that_contains_digits
     assert advice in error_of(content, Order, max_rejects=0)
 
 
-def test_run_helper_returns_a_load_error_annotated_with_the_item_and_line_number():
+def test_an_error_during_a_load_is_annotated_with_the_item_number_and_line_number():
     def save(orders, _):
         if any(order.id == "o-2" for order in orders):
             raise InvalidPayload("unknown order")
@@ -157,13 +157,13 @@ def test_a_header_with_digits_logs_no_warning(caplog, content):
 
 @pytest.mark.parametrize("note", ["A note", "Amount"])
 @pytest.mark.parametrize("separator", ",;\t")
-def test_the_error_for_a_long_title_suggests_the_right_title_rows(note, separator):
+def test_the_error_for_a_long_csv_title_suggests_the_correct_number_of_lines_to_skip(note, separator):
     content = f"{note}\n" * 25 + ORDERS.replace(",", separator)
     assert "FileFormat(title_rows=25)" in error_of(content, Order)
     assert len(read(content, Order, format=FileFormat(title_rows=25))) == 2
 
 
-def test_the_error_names_title_rows_even_if_the_header_is_too_far_down_to_find():
+def test_the_error_suggests_the_title_rows_option_when_5000_lines_precede_the_header():
     assert "title_rows" in error_of("A note\n" * 5000 + ORDERS, Order)
 
 

@@ -90,7 +90,7 @@ def test_get_reports_each_state_from_publishing_to_completion(pipeline):
     assert pipeline.states.get(published).updated_at == datetime.fromtimestamp(pipeline.clock.now(), UTC)
 
 
-def test_a_dead_lettered_event_has_its_code_until_it_is_redriven(pipeline):
+def test_the_state_of_a_dead_lettered_event_includes_the_latest_error_code(pipeline):
     published = pipeline.publish()
     pipeline.settle(lambda: pipeline.consumer(fail, max_attempts=2))
     assert pipeline.state(published) == ("dead-lettered", "HandlerFailed", 2)
@@ -155,7 +155,7 @@ def test_event_state_shows_that_an_operator_reran_erased_skipped_or_deleted_the_
     "accepted, code",
     [({"event_types": {"Other": (1,)}}, "UnsupportedVersion"), ({"tenants": ("other",)}, "UntrustedReference")],
 )
-def test_a_rejected_message_is_dead_lettered_until_it_is_redriven(pipeline, accepted, code):
+def test_a_rejected_message_is_reported_as_dead_lettered_until_it_is_redriven(pipeline, accepted, code):
     published = pipeline.publish()
     stored = {"tenant_id": TENANT, "sqs_message_id": published.sqs_message_id}
     pipeline.settle(lambda: pipeline.consumer(**accepted))
@@ -175,7 +175,7 @@ def test_a_rejected_message_does_not_inherit_the_state_of_an_earlier_one_with_it
     assert state == ("dead-lettered", "UnsupportedVersion", 0)
 
 
-def test_a_staged_event_is_found_with_its_tenant(pipeline):
+def test_the_state_of_an_outbox_event_can_be_looked_up_when_the_tenant_id_is_given(pipeline):
     published = pipeline.publish(idempotency_key="order-7")
     pipeline.settle()
     staged = Staged(message_id="doc-1", idempotency_key="order-7", destination="a", payload=published.envelope.payload)
@@ -183,7 +183,7 @@ def test_a_staged_event_is_found_with_its_tenant(pipeline):
 
 
 @pytest.mark.parametrize("other", [{"payload": b"milk,1"}, {"event_type": "Other"}, {"event_version": 2}], ids=str)
-def test_other_content_under_a_completed_id_is_never_reported_as_completed(pipeline, other):
+def test_reusing_a_completed_event_id_for_different_content_is_reported_as_a_conflict(pipeline, other):
     first = pipeline.publish()
     pipeline.settle()
     second = pipeline.publish(**other)
@@ -210,7 +210,7 @@ def test_an_event_is_found_by_its_idempotency_key(pipeline):
     assert pipeline.states.get(replace(published, envelope=None), tenant_id=TENANT).done
 
 
-def test_a_direct_upload_is_found_by_its_id_but_never_hides_a_published_event(pipeline):
+def test_state_lookup_prefers_a_published_event_to_a_direct_upload_with_the_same_id(pipeline):
     pipeline.publish(idempotency_key="upload:doc-1")
     pipeline.settle()
     assert pipeline.state("doc-1", tenant_id=TENANT)[0] == "completed"
@@ -262,7 +262,7 @@ def test_waiting_backs_off_and_returns_the_last_state_on_timeout(pipeline):
     assert 1 <= max(pauses) <= 2
 
 
-def test_without_waiting_get_never_sleeps_and_raises_on_an_outage(pipeline):
+def test_a_state_lookup_raises_immediately_on_an_outage_when_no_wait_is_requested(pipeline):
     published = pipeline.publish()
     assert pipeline.states.get(published) == NOT_SEEN
     pipeline.faults.fail("state_row", Unavailable("throttled"))

@@ -39,7 +39,7 @@ def claim_of(setup: UploadWorld) -> Claim:
 # --- The way it should be ---------------------------------------------------------------------------------------------
 
 
-def test_a_granted_uploaded_and_confirmed_event_is_published() -> None:
+def test_confirming_a_direct_upload_publishes_its_event() -> None:
     setup, declared = UploadWorld(), declaration(domainRef={"documentId": "doc-789"}, eventVersion=2)
     grant = setup.uploaded(declared)
     assert setup.store.tag_sets[BUCKET, KEY] == {"state": "unconfirmed"}
@@ -230,7 +230,7 @@ def test_a_grant_is_rejected_after_too_many_expired_uploads() -> None:
         setup.uploads().grant(declaration())
 
 
-def test_an_upload_is_never_a_duplicate_of_a_producers_event() -> None:
+def test_a_direct_upload_and_a_published_event_with_the_same_id_are_both_processed() -> None:
     setup = UploadWorld(fifo=True)
     setup.uploaded(declaration(groupId="g"))
     assert setup.uploads().confirm(declaration(groupId="g")).idempotency_key == "upload:doc-789-v3"

@@ -65,7 +65,7 @@ def test_a_publishers_domain_ref_cannot_select_an_endpoint(deliveries, domain_re
 
 
 @pytest.mark.parametrize("domain_ref", MARKERS, ids=str)
-def test_an_uploads_domain_ref_cannot_select_an_endpoint(deliveries, domain_ref):
+def test_an_upload_event_reaches_all_endpoints_regardless_of_caller_supplied_metadata(deliveries, domain_ref):
     uploads = UploadWorld()
     declared = declaration(messageId=HASH, idempotencyKey=HASH, domainRef=domain_ref)
     uploads.uploaded(declared)
@@ -84,13 +84,13 @@ def test_a_publisher_cannot_forge_a_delivery_to_one_endpoint(deliveries, key, do
     assert received(deliveries, "domainRef") == {"https://a": domain_ref, "https://b": domain_ref}
 
 
-def test_ordinary_handler_receives_a_webhook_endpoint_key_in_domain_ref_unchanged():
+def test_webhook_routing_metadata_is_passed_unchanged_to_a_non_webhook_handler():
     seen = []
     testing.run(lambda message, _: seen.append(message), message_id=HASH, domain_ref={ENDPOINT: "erp"})
     assert [(one.message_id, json.dumps(one.domain_ref)) for one in seen] == [(HASH, '{"webhook.endpoint": "erp"}')]
 
 
-def test_message_stored_for_a_rerun_keeps_its_flag_to_deliver_to_all_endpoints(deliveries):
+def test_the_inbox_copy_of_a_message_still_says_to_deliver_it_to_all_endpoints(deliveries):
     envelope = decode(json.dumps(json.loads(queued_by_0_2({ENDPOINT: "e-0"}, "{}")) | {"forAllEndpoints": True}))
     sent = deliveries.world.send(envelope)
     deliveries.settle()

@@ -79,7 +79,7 @@ def test_a_good_event_among_fifty_failing_ones_is_sent_at_once(deliveries):
     assert "good" in sent(deliveries)
 
 
-def test_an_event_that_failed_once_precedes_fifty_that_failed_more_often(deliveries):
+def test_retries_of_a_new_event_are_not_starved_by_fifty_repeatedly_failing_events(deliveries):
     deliveries.answers = lambda _: FAILED
     for _ in range(50):
         publish(deliveries, "bad")

@@ -94,7 +94,7 @@ def test_a_payload_too_large_for_a_delivery_message_is_sent_as_a_link(monkeypatc
     assert all("url" in body["payload"] for _, _, body, _ in deliveries.requests)
 
 
-def test_an_event_with_the_largest_domain_references_is_delivered(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_an_event_is_delivered_when_its_domain_ref_field_is_at_the_size_limit(monkeypatch: pytest.MonkeyPatch) -> None:
     deliveries = Deliveries(monkeypatch, InMemoryEndpoints())
     deliveries.endpoints.add(Endpoint(key=TENANT, endpoint_id="e" * 128, url="https://a"))
     largest = {"a": "x" * (DOMAIN_REF_MAX_BYTES - len('{"a":""}'))}

@@ -184,7 +184,7 @@ def test_the_next_address_is_tried_if_one_does_not_respond(
     assert request(server[0], "204").accepted
 
 
-def test_the_name_is_looked_up_once(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_endpoint_hostname_is_resolved_only_once_to_prevent_dns_rebinding(monkeypatch: pytest.MonkeyPatch) -> None:
     """DNS rebinding: the second answer would be a private address."""
     answers = iter(["203.0.113.7", "127.0.0.1"])
     connected: list[str] = []

@@ -95,7 +95,7 @@ def test_a_pipeline_outage_does_not_dead_letter_events_for_a_recovered_endpoint(
 
 
 @pytest.mark.parametrize("delays, hours", [([60 * 3600], 60), (WEBHOOK_DELAYS, 24)], ids=["longest", "default"])
-def test_a_long_schedule_does_not_run_out_of_receives(
+def test_a_message_stays_below_the_sqs_receive_limit_during_a_long_retry_delay(
     monkeypatch: pytest.MonkeyPatch, delays: list[int], hours: int
 ) -> None:
     deliveries = failing(monkeypatch, 0)

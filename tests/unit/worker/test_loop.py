@@ -440,7 +440,7 @@ def test_fifo_groups_run_concurrently_and_each_stays_in_order(fifo: Fakes) -> No
         assert [name for name in done if name in names] == names
 
 
-def test_deletes_of_a_finished_fifo_group_are_sent_without_lingering(fifo: Fakes) -> None:
+def test_worker_deletes_messages_without_a_batching_delay_when_their_fifo_group_is_done(fifo: Fakes) -> None:
     """A group shows no more messages until those that were received are deleted."""
     sent = [fifo.send(group="a") for _ in range(25)]
     make_worker(fifo, linger_seconds=3600).run()
@@ -500,7 +500,7 @@ def test_failed_fifo_receive_is_retried_with_the_same_attempt_id(fifo: Fakes) ->
     assert started.pauses.seconds == [0.75]  # a new attempt id would have waited until it is visible again
 
 
-def test_fifo_group_is_blocked_if_a_receive_call_with_no_attempt_id_loses_its_response(fifo: Fakes) -> None:
+def test_a_lost_receive_response_blocks_a_fifo_group_when_sqs_receive_dedup_is_unused(fifo: Fakes) -> None:
     """The counter-example."""
     fifo.send()
     fifo.faults.fail("receive_batch", OUTAGE, when="after")
@@ -511,7 +511,7 @@ def test_fifo_group_is_blocked_if_a_receive_call_with_no_attempt_id_loses_its_re
     assert fifo.clock.now() - began >= RECEIVED_SECONDS
 
 
-def test_receive_attempt_id_is_replaced_before_sqs_forgets_it(fifo: Fakes) -> None:
+def test_worker_switches_to_a_new_receive_request_attempt_id_during_a_long_sqs_outage(fifo: Fakes) -> None:
     fifo.send()
     fifo.faults.fail("receive_batch", OUTAGE, when="after", times=40)
     make_worker(fifo).run()
@@ -628,7 +628,7 @@ def test_a_message_suspected_of_a_crash_runs_alone(world: Fakes) -> None:
     assert [world.row(one).attempts for one in crashing] == [2, 2]
 
 
-def test_possibly_crashing_message_waits_for_running_handlers_and_blocks_new_ones(world: Fakes) -> None:
+def test_worker_processes_a_message_alone_when_its_previous_attempt_crashed(world: Fakes) -> None:
     slow, crashing = world.send(), world.send()
     world.seed_row(crashing, "IN_PROGRESS", lease_until=world.clock.now() - 1)
     gate, ran = Gate(), list[str]()
@@ -772,7 +772,7 @@ def test_stop_releases_a_hung_handlers_message_and_prevents_its_commit(world: Fa
     assert not world.dead_lettered()
 
 
-def test_message_is_deleted_if_its_hung_handler_commits_before_the_release(world: Fakes) -> None:
+def test_worker_shutdown_deletes_a_message_when_its_handler_hangs_after_committing(world: Fakes) -> None:
     sent = world.send()
     gate = Gate()
     world.faults.on("complete", gate.wait, when="after")

@@ -120,7 +120,7 @@ def test_backlog_is_received_and_deleted_with_concurrent_calls(fifo):
             assert [name for name in done if name in group] == group
 
 
-def test_polls_and_prefetch_are_capped_and_drop_when_the_backlog_ends(world):
+def test_poll_and_prefetch_counts_grow_to_a_limit_and_reset_when_the_queue_is_empty(world):
     demand = Demand(1000, world.clock.monotonic, fifo=False)
 
     def work():
