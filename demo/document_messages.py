@@ -32,7 +32,7 @@ PROCESSED: Final = "processed once"
 
 @dataclass(frozen=True, kw_only=True)
 class File:
-    """A sample file, with the values that its document row must have."""
+    """A sample file, and the values that the example handler should store in DynamoDB after processing the file."""
 
     path: Path
     content_type: str
@@ -122,7 +122,7 @@ class Messages:
         )
 
     def first(self) -> list[Case]:
-        """Return the first phase's cases, which cover each way to send a file and each kind of invalid message."""
+        """Return the test cases that the demo runs first: each way to send a file, and each kind of invalid message."""
         with_old_client = self._senders_location is not None and extended_client.installed()
         by_hand = self._file("hand-written claim", self._send_by_hand, self._pdf)
         return [

@@ -139,7 +139,10 @@ class Filler:
             self._by_hand()
 
     def again(self) -> list[Published]:
-        """Republish the events that should already be processed when the redrive begins."""
+        """Republish a few of the dead-lettered events, so that the consumer processes them before the redrive.
+
+        Their dead letters are then obsolete, so the drill can test how a redrive treats an already processed event.
+        """
         return [
             self._event_published(sent.message_id, self._small(sent.message_id), "application/json")
             for sent in self.put

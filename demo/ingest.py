@@ -82,15 +82,15 @@ def _ingest(aws: EmbeddedAws, outputs: Mapping[str, str], prefix: str, way: str)
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Dropped:
-    """An object that the scenario wrote, and its expected outcome.
+    """An S3 object that the scenario wrote, and its expected outcome.
 
     Attributes:
-        case: Its name in the results table.
-        where: The ingest whose bucket it's in.
-        key: Its object key.
-        changes: How many times it was written or deleted.
+        case: The object's name in the results table.
+        where: The deployed `S3Ingest` that watches the object's bucket.
+        key: The object key.
+        changes: How many times the object was written or deleted.
         dead_lettered: The error code that its notification must be dead-lettered with, or None if it must succeed.
-        followed: Whether its key matches the ingest's filter.
+        followed: Whether the key matches the key filter of the `S3Ingest`.
     """
 
     case: str

@@ -59,7 +59,15 @@ class Sales(Scenario):
         self._correction = Correction(self._shop("corrected"), deployment, database_url=self._database_url)
 
     def phases(self) -> Iterator[Sequence[Step]]:
-        """Send a report twice, then one that fails after the handler's first statement, and then two history files."""
+        """Yield the demo's steps, which send sales reports and upload files of past sales.
+
+        The steps are:
+
+        1. Send the same report twice.
+        2. Send a report with an invalid last line, so that the handler fails after its first SQL statement.
+        3. Upload a file of past sales, and interrupt its load.
+        4. Upload a broken file of past sales, and then upload the corrected file.
+        """
         with self._connect() as connection:
             connection.execute(TABLES)
         for name in (_TWICE, _TWICE, _REFUSED):

@@ -46,9 +46,10 @@ class Correction:
         wait_until(lambda: self._state() != "DEAD_LETTERED", what="the corrected history to be received")
 
     def look(self, *, settled: bool) -> list[Row]:
-        """Check that the corrected file was loaded with each line stored once, and return the result as one row.
+        """Check that each line of the corrected file was stored once, and return a list with one result row.
 
-        `upload_twice` first uploads a deliberately broken file. The list is empty until that file is dead-lettered.
+        Return an empty list if it's too early to check. `upload_twice` first uploads a deliberately broken file, and
+        the check starts only after that file is dead-lettered.
         """
         if self._lines_at_failure is None:
             return []

@@ -1,4 +1,8 @@
-"""A gzipped file with bad rows is dropped into a bucket. Its load is interrupted, and still counts each line once."""
+"""The part of the sales demo that shows a resumable load.
+
+It uploads a gzipped CSV file that has some invalid rows, and interrupts the load. It then checks that no line was
+counted twice or lost.
+"""
 
 import gzip
 import time

@@ -71,7 +71,11 @@ class Scenario(ABC):
         """Return one row for each test case that the scenario has started, with the outcome observed so far."""
 
     def paths(self) -> Mapping[str, Sequence[Segment]]:
-        """Return the timed steps of each case's message. By default, a scenario records none."""
+        """Return a timeline for each message that the scenario sent, keyed by the name of the test case.
+
+        A timeline lists the steps that the message went through, from sending to deletion, with their durations. By
+        default, a scenario has no timelines.
+        """
         return {}
 
     def execute(self, show: Show = lambda *_: None) -> None:

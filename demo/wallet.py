@@ -66,7 +66,7 @@ class Wallet(Scenario):
         self._sent[account].append(self._producer.publish(event).sqs_message_id)
 
     def look(self) -> list[Row]:
-        """Compare each account with the result of applying the same movements locally."""
+        """Compare each stored account with the expected result of the deposits and withdrawals that the demo sent."""
         idle = self._deployment.is_idle()
         self._codes |= self._deployment.dead_letter_codes()
         settled = idle and self._sent["broken"][_MOVEMENTS["broken"].index(_POISON)] in self._codes

@@ -1,4 +1,4 @@
-"""Template checks that a consumer's or relay's role has the permissions that its settings require."""
+"""Verifies that a template grants each consumer and relay the IAM permissions that its settings require."""
 
 from __future__ import annotations
 

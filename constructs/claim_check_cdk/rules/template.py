@@ -33,14 +33,14 @@ class UnknownValueError(Exception):
     """Raised when a check needs a property whose value is known only at deployment."""
 
     def __init__(self, resource: Resource, name: str) -> None:
-        """Record the resource and the property. ``name`` is the property's dotted path."""
+        """Record which property has the unknown value. ``name`` is the property's dotted path within ``resource``."""
         super().__init__(name)
         self.resource = resource
         self.name = name
 
 
 class Resource:
-    """A resource in a final template. Get one from `Templates`."""
+    """A resource in a synthesized CloudFormation template, with all overrides applied. Get one from `Templates`."""
 
     def __init__(self, template: Template, logical_id: str) -> None:
         self.template = template

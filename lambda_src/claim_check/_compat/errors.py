@@ -38,15 +38,17 @@ class ReservedAttribute(InvalidEvent):
 
 
 class InvalidDomainRef(InvalidEvent):
-    """The domain reference is not a small, flat JSON object."""
+    """The event's ``domain_ref`` field is not a small, flat JSON object."""
 
 
 class InvalidPayload(InvalidEvent, errors.InvalidPayload):
     """Release 0.1's error for a payload that can't be published.
 
-    The current release has a different class of the same name, `claim_check.errors.InvalidPayload`. This class inherits
-    from that class, so that an ``except`` clause for the current class catches both. This class is also an
-    `InvalidEvent`, so if a handler raises it, the message is retried, as for every `InvalidEvent`.
+    This error has two base classes:
+
+    - `claim_check.errors.InvalidPayload`, the current error of the same name. An ``except`` clause for the current
+      error therefore catches the 0.1 error too.
+    - `InvalidEvent`. If a handler raises this error, the message is retried, as for every `InvalidEvent`.
     """
 
     code = ErrorCode.HANDLER_FAILED
@@ -54,7 +56,7 @@ class InvalidPayload(InvalidEvent, errors.InvalidPayload):
 
 
 class UnknownField(InvalidEvent):
-    """A request has an unknown field."""
+    """The JSON body of a request to publish an event has an unrecognized field, or isn't a JSON object."""
 
 
 class MessageTooLarge(InvalidEvent):

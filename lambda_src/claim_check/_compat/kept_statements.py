@@ -59,10 +59,11 @@ class KeptStatements:
         """If true, each step is committed separately, because the server only knows if a whole transaction wrote."""
 
     def begin_loop(self, *, repeated: bool) -> None:  # noqa: ARG002 - writes before a loop are never allowed
-        """Reject any writes that the handler made before a loop.
+        """Raise `InvalidSetting` if the handler wrote to the database before starting a ``tx.resumable`` loop.
 
-        A later attempt would run those writes again. Rolling back the repeated writes wouldn't be enough, because
-        running them could already raise an error or generate new keys.
+        After an interruption, the handler runs again from the top, so it would repeat those writes. Rolling back the
+        repeats wouldn't be enough. For example, a repeated ``INSERT`` could fail on a duplicate key, or return a
+        different generated key than it did the first time.
         """
         state = self._transaction.state
         if self._sessions.have_changes():
@@ -82,9 +83,10 @@ class KeptStatements:
         self._statements = state.counted_statements
 
     def has_new_writes(self) -> bool:
-        """Return whether the handler has completed a new step that wrote something.
+        """Return whether the handler has finished any database writes since the last call to `keep`.
 
-        With a library such as SQLAlchemy, a step is complete only when the library commits.
+        The ``tx.resumable`` loop calls `keep` after each item that wrote something. If the handler uses a library such
+        as SQLAlchemy, its writes count as finished only when that library commits.
         """
         state = self._transaction.state
         if state is None or state.counted_statements == self._statements or not self.can_commit():

@@ -1,4 +1,4 @@
-"""Supports ``tx.resumable`` on DynamoDB, by buffering as many steps as fit in one transaction."""
+"""Supports ``tx.resumable`` loops on DynamoDB, by combining the writes of several iterations in one transaction."""
 
 from __future__ import annotations
 
@@ -22,7 +22,10 @@ class _Kept(NamedTuple):
 
 
 class _ReaderAfterCommit(NamedTuple):
-    """A reader that commits first, so that ``tx.get`` after a loop sees the loop's writes, as in release 0.4."""
+    """Commits the pending writes of a finished ``tx.resumable`` loop before reading a DynamoDB item.
+
+    A ``tx.get`` call after the loop therefore sees the loop's writes, as it did in release 0.4.
+    """
 
     reader: ItemReader
     commit: Callable[[], None]

@@ -1,4 +1,4 @@
-"""Maps the names of earlier releases to their current locations. All paths are relative to ``claim_check``."""
+"""Maps deprecated import names to their current locations. All paths are relative to ``claim_check``."""
 
 from __future__ import annotations
 

@@ -161,7 +161,10 @@ class DynamoDbCheckpoints:
 
 
 def S3Payloads(client: Any, *, once: object = None) -> object:  # noqa: ARG001, N802 - a class in 0.1, where only deletion used `once`
-    """Return the object store for a 0.1 reconciliation's ``payloads`` argument."""
+    """Return an `S3ObjectStore` that uses ``client``.
+
+    Code written for release 0.1 passes the result to a reconciliation, as the ``payloads`` argument.
+    """
     from claim_check.aws.s3 import S3ObjectStore  # other stores need no boto3
 
     return S3ObjectStore(client)
@@ -169,7 +172,10 @@ def S3Payloads(client: Any, *, once: object = None) -> object:  # noqa: ARG001, 
 
 @dataclass(frozen=True)
 class DynamoDbTransactions:
-    """The ``transactions`` argument of a 0.1 outbox."""
+    """Runs DynamoDB transactions with a boto3 client.
+
+    Code written for release 0.1 passes an instance to an outbox, as the ``transactions`` argument.
+    """
 
     client: Any
 

@@ -43,7 +43,7 @@ class Tally:
 
     @classmethod
     def of_counts(cls, counts: Mapping[str, int]) -> Self:
-        """Build a tally from `Report.counts`."""
+        """Convert a payload reconciliation's counts from the current `Report.counts` format to that of release 0.1."""
         return cls(
             classes={name: counts.get(name, 0) for name in _CLASSES},
             bytes={name: counts.get(f"{name}_bytes", 0) for name in _CLASSES},
@@ -84,7 +84,7 @@ class Tally:
         return asdict(self)
 
     def to_counts(self) -> dict[str, int]:
-        """Convert the tally to the format of `Report.counts`."""
+        """Return these payload reconciliation counts as a flat dictionary, in the format of `Report.counts`."""
         return {
             **self.classes,
             **{f"{name}_bytes": size for name, size in self.bytes.items()},

@@ -115,7 +115,11 @@ class Steps(Protocol):
         """
 
     def before_reading(self, commit: Callable[[], None]) -> None:
-        """Register ``commit`` to be called before any read that would miss a ``tx.resumable`` loop's pending writes."""
+        """Arrange for ``commit`` to be called before the handler next reads from the database.
+
+        A DynamoDB read can't see the uncommitted writes of a ``tx.resumable`` loop, so those writes must be committed
+        first. A PostgreSQL transaction sees its own writes, so the PostgreSQL implementation does nothing.
+        """
 
     def join_handlers_commit(self) -> bool:
         """Add a ``tx.resumable`` loop's pending writes to the handler's final commit.
@@ -124,9 +128,10 @@ class Steps(Protocol):
         """
 
     def item_of_write(self, index: int) -> int:
-        """Return the number of the item that made write ``index`` in the final commit.
+        """Return the number of the ``tx.resumable`` iteration in which the handler made a given write.
 
-        Return 0 if the write belongs to no item, or if its item is unknown.
+        ``index`` is the write's position in the handler's final commit. Iterations are numbered from 1. Return 0 if the
+        write was made outside the loop, or if the iteration is unknown.
         """
 
     def kept(self) -> Any:
@@ -136,10 +141,11 @@ class Steps(Protocol):
         """Clear the ``tx.resumable`` loop's pending writes, because they've just been committed."""
 
     def refusal(self, index: int) -> tuple[ConsumeError, int | None]:
-        """Explain why the database rejected the write at position ``index`` in a commit.
+        """Return the error to raise for a write that the database rejected, and where the handler made that write.
 
-        Return the error to raise, and the number of the loop item that the handler was processing when it made the
-        write. The number is 0 if the write was made outside the loop, and None if the item is unknown.
+        ``index`` is the write's position in the commit. The second return value is the number of the ``tx.resumable``
+        iteration that made the write. That number is 0 if the write was made outside the loop, and None if the
+        iteration is unknown.
         """
 
 
@@ -153,7 +159,7 @@ def resumable(transaction: Any, items: Iterable[_Item]) -> Resumable[_Item]:
 
 
 def steps_of(transaction: Any) -> Steps:
-    """Return the `Steps` implementation for a DynamoDB or PostgreSQL transaction."""
+    """Create the object that holds a ``tx.resumable`` loop's uncommitted writes, for either DynamoDB or PostgreSQL."""
     if isinstance(transaction, Transaction):
         return KeptWrites(transaction)
     from claim_check._compat.kept_statements import KeptStatements  # psycopg is optional
@@ -175,7 +181,7 @@ class Resumable(Generic[_Item]):
         self._loops = loops
 
     def __iter__(self) -> Iterator[_Item]:
-        """Begin the loop."""
+        """Start iterating over the items, skipping those that an earlier attempt committed."""
         if _is_calling(sys._getframe(1)):
             raise InvalidSetting(_NOT_IN_A_FOR_STATEMENT)
         self.count = 0
@@ -197,7 +203,7 @@ def _is_calling(frame: FrameType) -> bool:
 
 
 class Loops:
-    """Runs the resumable loops in one call of a handler."""
+    """Runs the ``for item in tx.resumable(items)`` loops in one call of a handler, committing between items."""
 
     def __init__(self, progress: Progress, transaction: object) -> None:
         self._progress = progress
@@ -264,7 +270,17 @@ class Loops:
         progress.place = None
 
     def finish(self, error: Exception | None) -> None:
-        """Commit the finished items or add them to the final commit, once the handler has returned or raised."""
+        """Deal with the uncommitted writes of ``tx.resumable`` loops, after the handler has returned or raised.
+
+        If the handler returned, the writes are added to the handler's final commit. If that isn't possible, they're
+        committed separately.
+
+        If the handler raised ``error``, the writes of the finished iterations are committed only if all of these hold:
+
+        - A loop has already made a commit.
+        - The error isn't an interruption, as defined by `is_interruption`.
+        - The writes of the failed iteration can be discarded on their own.
+        """
         progress = self._progress
         if type(progress.failure or error) is DeadlineExceeded and self._in_loop and not progress.has_advanced:
             progress.failure = DeadlineExceeded(_NOTHING_COMMITTED)

@@ -1,8 +1,9 @@
-"""Detects deliberate rollbacks, after which the handler's later writes are still committed, as in release 0.2.
+"""Detects whether a SQL rollback was requested by the handler's own code or by a library.
 
-A handler that calls for a rollback expects its later writes to be committed. But libraries also roll back on their own,
-as SQLAlchemy does whenever it connects or closes. The only way to tell the two cases apart is to look at which module
-asked for the rollback.
+In release 0.2, a handler could roll back and then write again, and those later writes were committed. Handlers that
+roll back deliberately still rely on that behavior. But libraries also roll back on their own, as SQLAlchemy does
+whenever it connects or closes. The only way to tell a handler's rollback from a library's is to look at which module
+asked for it.
 """
 
 from __future__ import annotations

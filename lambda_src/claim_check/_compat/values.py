@@ -46,7 +46,10 @@ class PayloadBudget:
 
 @dataclass(frozen=True)
 class Permits:
-    """The ``permits`` argument of a 0.1 ingester."""
+    """Holds the limits on how much memory and disk space an ingester can use for payloads.
+
+    Code written for release 0.1 passes an instance to an ingester, as the ``permits`` argument.
+    """
 
     budget: PayloadBudget
 

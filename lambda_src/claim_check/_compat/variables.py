@@ -134,7 +134,11 @@ def for_settings(kind: type[Settings], variables: Mapping[str, str]) -> dict[str
 
 
 def foreign_messages(variables: Mapping[str, str]) -> str | None:
-    """Return the JSON equivalent of the 0.1 variables for foreign messages, or None if they aren't set."""
+    """Convert the ``FOREIGN_*`` and ``ALLOW_UNVERIFIED`` variables of release 0.1 to the current JSON setting.
+
+    These variables configure how a consumer accepts messages from producers that don't use this library. Return None if
+    neither ``FOREIGN_TENANT`` nor ``FOREIGN_EVENT_TYPE`` is set.
+    """
     values = _short(variables)
     return _foreign(values) if _accepts_foreign(values) else None
 

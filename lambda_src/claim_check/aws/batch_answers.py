@@ -76,7 +76,14 @@ def results_in_order(answer: _Answer) -> dict[int, SendResult]:
 
 
 def _judged(result: SendResult, *, repeated: bool) -> SendResult:
-    """Mark a rejection as retryable if it's transient, or if an earlier request may have sent the message."""
+    """Mark a message's rejection as retryable if the rejection may not be the final outcome.
+
+    That applies in two cases:
+
+    - The error code is transient.
+    - The SDK retried the request (``repeated``). An earlier try may have delivered the message and lost its response,
+      so the caller must not conclude that the message was never sent.
+    """
     if result.sender_fault and (repeated or is_transient(str(result.error_code))):
         return replace(result, sender_fault=False)
     return result

@@ -13,8 +13,9 @@ from claim_check.runtime import PerProcess
 def read_ca_bundle_once(client: Any) -> None:
     """Make a new client's connections reuse the certificates already loaded into their shared TLS context.
 
-    botocore still decides what to trust and verify. Lambda updates botocore without a deployment, so this does nothing
-    if the private attributes that it relies on are missing.
+    botocore still decides what to trust and verify. This function relies on private attributes of botocore. Lambda can
+    update botocore at any time, and an update could remove those attributes. If they're missing, this function does
+    nothing.
     """
     with suppress(AttributeError, LookupError, TypeError):
         http_session = client._endpoint.http_session  # noqa: SLF001 - botocore has no setting for it

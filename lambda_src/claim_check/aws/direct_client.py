@@ -58,7 +58,10 @@ class _RejectedError(ValueError):
 
 
 class _Signer(SigV4Auth):
-    """A SigV4 signer for a bytes body and `dict` headers, which are much faster than botocore's own types."""
+    """A SigV4 signer for requests whose body is `bytes` and whose headers are a plain `dict`.
+
+    Signing these plain types is much faster than signing botocore's own types.
+    """
 
     def payload(self, request: AWSRequest) -> str:
         return hashlib.sha256(cast("bytes", request.data)).hexdigest()

@@ -438,7 +438,9 @@ def _refusal(
     *,
     detail: str = "",
 ) -> ConditionFailed:
-    """Return the first failed condition in a write error, or raise the library's error if no condition failed.
+    """Return which condition failed, given the botocore ``error`` from a DynamoDB write.
+
+    If several conditions failed, return the first. If the write failed for any other reason, raise an exception.
 
     Raises:
         Unavailable: See `write`.

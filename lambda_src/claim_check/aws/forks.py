@@ -53,7 +53,10 @@ def refresh_per_process(credentials: object) -> None:
 
 
 class _RefreshLock:
-    """A `threading.Lock` for each process."""
+    """Replaces the lock that botocore holds while it refreshes credentials.
+
+    Each process gets its own `threading.Lock`, so a forked child never waits for a lock that its parent held.
+    """
 
     def __init__(self) -> None:
         self._lock = PerProcess(threading.Lock)

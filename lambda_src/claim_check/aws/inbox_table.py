@@ -72,7 +72,7 @@ See docs/internals/decisions.md#a-busy-process-does-not-index-first-attempts.
 
 
 def inbox_item(row: InboxRow) -> dict[str, Any]:
-    """Convert a row to an item. The item has ``redriven`` only if the event was redriven."""
+    """Convert an inbox row to a DynamoDB item. The ``redriven`` attribute is omitted unless the event was redriven."""
     item = tables.to_item(row)
     if not row.redriven:
         del item["redriven"]
@@ -83,7 +83,7 @@ def inbox_item(row: InboxRow) -> dict[str, Any]:
 
 
 def inbox_row(item: Mapping[str, Any]) -> InboxRow:
-    """Convert an item to a row."""
+    """Convert a DynamoDB item to an `InboxRow`, decompressing its message and translating any obsolete state name."""
     row = tables.from_item(InboxRow, with_plain_message(item))
     if row.state in FORMER_INBOX_STATES:
         return dataclasses.replace(row, state=FORMER_INBOX_STATES[row.state])

@@ -1,12 +1,14 @@
 """An ingester's ledger in DynamoDB.
 
-A hash of the object key spreads each bucket's rows over a few partitions, and the object key is the sort key. This
-distributes writes. Merging the partitions yields all rows in S3's listing order, with consistent reads and in constant
-memory.
+To distribute writes, each bucket's rows are spread over a few partitions by a hash of the object key. The number of
+partitions can't be changed for an existing ledger.
 
-That lets a reconciliation compare the ledger with the S3 listing in a single pass. An index with one partition would
-double every write, and cap writes at 1,000 per second. The number of partitions can't be changed for an existing
-ledger.
+The object key is the sort key, so merging the partitions yields all rows in S3's listing order. The merge uses
+consistent reads and constant memory. A reconciliation can therefore compare the ledger with the S3 listing in a single
+pass.
+
+A secondary index with a single partition could provide the same order. The ledger doesn't use such an index, because it
+would double every write, and cap writes at 1,000 per second.
 """
 
 from __future__ import annotations
@@ -42,7 +44,7 @@ def ledger_item(row: LedgerRow) -> dict[str, Any]:
 
 
 def ledger_row(item: Mapping[str, Any]) -> LedgerRow:
-    """Convert an item to a row."""
+    """Convert a DynamoDB item to a `LedgerRow`, taking the S3 bucket and object key from the item's primary key."""
     bucket = item[PARTITION_KEY].rpartition("#")[0]
     return tables.from_item(LedgerRow, item, bucket=bucket, key=item[SORT_KEY])
 

@@ -1,9 +1,9 @@
 """Chooses the TLS options that verify an RDS or Aurora server's certificate.
 
-RDS uses private certificate authorities. AWS documents their certificates only for Lambda's Node.js runtimes, and
-leaves them out of its container images. The library therefore bundles the certificates, so that functions, workers, and
-the CLI can verify the server without downloading anything. A secret can point to any server, so the host name
-determines whether the bundled certificates are used.
+RDS uses private certificate authorities (CAs). Lambda's container images don't include the RDS CA certificates, and AWS
+documents them as available only in Lambda's Node.js runtimes. The library therefore bundles the certificates, so that
+functions, workers, and the CLI can verify the server without downloading anything. A secret can point to any server, so
+the host name determines whether the bundled certificates are used.
 """
 
 from __future__ import annotations

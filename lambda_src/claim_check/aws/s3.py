@@ -348,8 +348,9 @@ class S3ObjectStore:
     ) -> SignedPut:
         """Presign a PUT request.
 
-        The request always includes encryption headers. If the bucket denied an upload without the headers, only the
-        uploader would see the error, so the library couldn't retry.
+        The request always includes encryption headers, in case the bucket's policy requires them. The library can't
+        wait for a denial and then retry with the headers, because S3 returns the error to the uploader, not to the
+        library.
         """
         try:
             encryption = self._encryption.default_of(bucket)
