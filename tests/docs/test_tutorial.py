@@ -167,7 +167,9 @@ def test_the_send_command_in_a_new_projects_readme_works(tutorial: Tutorial, mon
     assert sent.stdout.endswith("  completed  sample.csv\n")
 
 
-def test_the_web_application_shows_outcomes(tutorial: Tutorial, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_web_application_reports_the_processing_status_of_an_invoice(
+    tutorial: Tutorial, monkeypatch: pytest.MonkeyPatch
+) -> None:
     for name, value in (tutorial.aws.environment() | tutorial.producer_environment).items():
         monkeypatch.setenv(name, value)
     shared.cache_clear()

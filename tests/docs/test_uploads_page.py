@@ -7,7 +7,7 @@ from pathlib import Path
 from tests.support.pages import EXAMPLES, template_of
 
 
-def test_the_caller_can_invoke_both_operations_and_nothing_else(tmp_path: Path) -> None:
+def test_the_caller_is_only_allowed_to_invoke_the_two_routes_of_the_upload_api(tmp_path: Path) -> None:
     template = template_of(EXAMPLES / "uploads" / "app.py", tmp_path)
     policies = [one["Properties"] for one in template["Resources"].values() if one["Type"] == "AWS::IAM::Policy"]
     (caller,) = [one for one in policies if one["PolicyName"].startswith("Caller")]

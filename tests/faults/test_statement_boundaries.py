@@ -145,7 +145,9 @@ def test_consumer_recovers_from_a_lost_connection_at_any_sql_statement(path: str
 
 
 @pytest.mark.parametrize("story", rejections.STORIES)
-def test_blocking_a_group_on_a_rejected_message_survives_a_fault_at_any_statement(story: str, store: Store) -> None:
+def test_a_rejected_message_blocks_its_fifo_group_despite_a_crash_after_any_sql_statement(
+    story: str, store: Store
+) -> None:
     rejections.interrupt_everywhere(story, Crash(), "after", store)
 
 

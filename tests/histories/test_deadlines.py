@@ -36,7 +36,7 @@ def test_the_deadline_is_when_the_message_expires_and_the_alarm_is_3_days_earlie
     assert (day_of_alarm(account), day_of(account, deadline)) == (day - 3, day)
 
 
-def test_after_a_failed_redrive_the_payloads_expiry_sets_the_deadline(account, shop):
+def test_a_dead_letter_must_be_redriven_before_its_payload_expires_after_a_failed_redrive(account, shop):
     shop.deploy(monitored)
     shop.dead_letter("order")
     account.wait_until(day=10)
@@ -48,7 +48,7 @@ def test_after_a_failed_redrive_the_payloads_expiry_sets_the_deadline(account, s
 
 
 @pytest.mark.parametrize("build, day", [(pipeline, 14), (fifo, 17)], ids=["standard", "fifo"])
-def test_a_message_that_sqs_moves_keeps_its_age_unless_the_queue_is_fifo(account, shop, build, day):
+def test_a_message_keeps_its_age_when_sqs_moves_it_to_the_dlq_unless_the_queue_is_fifo(account, shop, build, day):
     shop.deploy(build)
     account.function("consumer").enabled = False
     shop.publish("order", group_id="customer")
@@ -58,7 +58,7 @@ def test_a_message_that_sqs_moves_keeps_its_age_unless_the_queue_is_fifo(account
     assert day_of(account, shop.invariants.outlive_printed_deadline()) == day
 
 
-def test_printed_expiry_of_a_dead_letter_stays_at_14_days_if_the_archiver_is_stopped(account, shop):
+def test_the_cli_shows_the_14_day_sqs_expiry_for_a_dead_letter_when_archiving_is_stopped(account, shop):
     shop.deploy(monitored, archive=True)
     shop.dead_letter("order")
     account.function("dead_letters").enabled = False

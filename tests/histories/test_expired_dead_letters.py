@@ -49,7 +49,7 @@ def with_archive(stack):
     )
 
 
-def test_status_and_find_suggest_a_rerun_that_processes_an_expired_dead_letter(account, shop, store_url):
+def test_the_suggested_rerun_command_processes_an_event_after_its_dead_letter_has_expired(account, shop, store_url):
     shop.deploy(database_url=store_url)
     shop.dead_letter("claim")
     shop.dead_letter("inline", inline(20_000))
@@ -164,7 +164,7 @@ def test_dlq_delete_by_id_removes_the_inbox_copy_of_a_message_that_expired_from_
     assert account.cli("inbox rerun --id a --go").exit_code == 1
 
 
-def test_a_rerun_names_each_id_that_it_does_not_send(account, shop):
+def test_the_rerun_command_explains_why_it_skipped_a_requested_event(account, shop):
     shop.deploy()
     for name in ("wanted", "deleted", "erased"):
         shop.dead_letter(name, inline())
@@ -183,7 +183,7 @@ def test_a_rerun_names_each_id_that_it_does_not_send(account, shop):
     assert (result.exit_code, "outside the time range" in result.stderr) == (0, True)
 
 
-def test_find_advises_rerun_before_replace_if_a_partly_loaded_files_dead_letter_has_expired(account, shop, tmp_path):
+def test_the_find_command_suggests_a_rerun_first_when_the_dead_letter_of_a_file_has_expired(account, shop, tmp_path):
     (tmp_path / "corrected.csv").write_bytes(csv_file(110))
     shop.deploy()
     shop.dead_letter("file", csv_file(100), good_rows=60)

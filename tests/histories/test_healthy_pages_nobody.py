@@ -52,7 +52,7 @@ def take_minutes(scene, minutes):
     mapping._properties["BatchSize"] = 1
 
 
-def test_a_burst_that_takes_most_of_an_hour_pages_nobody(account, deploy):
+def test_nobody_is_paged_when_a_backlog_of_messages_takes_almost_an_hour_to_process(account, deploy):
     scene = deploy(apps.pipeline)
     take_minutes(scene, 2)
     for _ in range(25):

@@ -251,7 +251,7 @@ def test_a_six_hour_outage_pages_once_per_alarm(account, monkeypatch):
     assert {page.alarm: page.state for page in scene.pager.pages()} == {"FunctionErrors": "OK", "Unavailable": "OK"}
 
 
-def test_alarm_fires_three_days_before_a_dead_letter_expires_even_if_it_arrived_old_and_was_read(account, monkeypatch):
+def test_the_dlq_expiry_alarm_fires_three_days_ahead_even_for_an_old_message(account, monkeypatch):
     scene = Scene(account, monkeypatch, apps.pipeline)
     scene.pager.sample_hourly()
     dlq = scene.shop.dlq

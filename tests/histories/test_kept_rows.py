@@ -34,9 +34,7 @@ def rows(shop):
 
 
 @pytest.mark.parametrize("payload", [LARGE, inline()], ids=["claim", "inline"])
-def test_duplicate_extends_how_long_the_inbox_stores_a_message_but_keeps_the_first_metadata(
-    account, shop, seen, payload
-):
+def test_a_duplicate_extends_the_inbox_retention_without_replacing_the_original_metadata(account, shop, seen, payload):
     shop.deploy()
     shop.publish("a", payload, domain_ref={"order": "first"}, correlation_id="first")
     account.wait(days=30)
@@ -57,7 +55,7 @@ def test_duplicate_too_large_to_store_in_the_inbox_leaves_the_original_available
     assert (rerun(account), len(seen)) == (0, 2)
 
 
-def test_duplicate_extends_how_long_a_skipped_event_can_be_rerun(account, shop, seen):
+def test_a_duplicate_message_extends_the_period_for_rerunning_a_skipped_event(account, shop, seen):
     shop.deploy()
     shop.error = ConnectionError()
     shop.publish("a", inline(5000), correlation_id="first")
@@ -71,7 +69,7 @@ def test_duplicate_extends_how_long_a_skipped_event_can_be_rerun(account, shop, 
     assert (rerun(account), seen) == (0, [({}, "first")])
 
 
-def test_a_duplicate_puts_nothing_back_into_an_erased_row(account, shop):
+def test_a_duplicate_message_does_not_restore_the_erased_data_in_an_inbox_row(account, shop):
     shop.deploy()
     shop.publish("a", inline())
     account.wait(seconds=1)
@@ -85,7 +83,9 @@ def test_a_duplicate_puts_nothing_back_into_an_erased_row(account, shop):
 
 @pytest.mark.parametrize("cold_start", [False, True])
 @pytest.mark.parametrize("store_url", ["postgres"], indirect=True)
-def test_one_message_purges_all_expired_rows_from_an_idle_postgresql_inbox(account, shop, store_url, cold_start):
+def test_an_idle_postgresql_inbox_purges_all_expired_rows_when_the_next_message_arrives(
+    account, shop, store_url, cold_start
+):
     shop.deploy(database_url=store_url)
     shop.publish("old", inline())
     account.wait(seconds=1)

@@ -89,9 +89,7 @@ def deny(_row):
     raise CommitFailed("access to the inbox was denied")
 
 
-def test_redrive_skips_a_partial_load_if_its_inbox_row_is_deleted_before_its_ttl_is_extended(
-    account, shop, monkeypatch
-):
+def test_redrive_skips_a_partly_loaded_file_when_the_inbox_row_expires_during_the_redrive(account, shop, monkeypatch):
     inbox = load_whose_row_expires(account, shop, day=38)
     before_renewal(monkeypatch, inbox, lambda row: inbox.delete(row.key))
 
@@ -148,7 +146,7 @@ def test_catch_up_loads_an_old_file_only_if_the_prefix_option_is_the_files_full_
     assert shop.applied().total() == 1
 
 
-def test_catch_up_loads_an_old_missed_file_if_an_earlier_file_still_has_its_inbox_row(account, shop):
+def test_catch_up_loads_an_old_missed_file_when_the_inbox_history_reaches_back_far_enough(account, shop):
     shop.deploy(with_drops, archive=True)
     drop(account, "north/loaded.txt")
     drop_unnoticed(account, shop, "north/missed.txt")
@@ -207,7 +205,7 @@ def test_an_expired_inbox_row_blocks_the_redrive_of_later_messages_in_the_same_f
     assert "GroupWaits" in account.cli("dlq redrive --go").output
 
 
-def test_a_location_added_to_an_old_pipeline_is_backfilled_with_default_retention(account, shop):
+def test_catch_up_loads_an_existing_file_after_its_s3_prefix_is_added_to_an_old_pipeline(account, shop):
     def build(stack, *, loads):
         added, bucket = pipeline(stack), s3.Bucket(stack, "Drops", bucket_name=DROPS)
         if loads:

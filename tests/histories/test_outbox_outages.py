@@ -40,7 +40,7 @@ def retry(account):
     return result
 
 
-def test_one_retry_sends_an_overdue_group_in_order(account, shop, store_url):
+def test_the_outbox_retry_command_sends_a_fifo_group_in_order_after_a_relay_outage(account, shop, store_url):
     shop.deploy(with_outbox, database_url=store_url, fifo=True)
     events = event("first", group_id="a"), event("second", inline(100), group_id="a"), event("third", group_id="a")
     stage_during_outage(account, *events, days=2)

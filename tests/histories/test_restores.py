@@ -146,7 +146,7 @@ def test_rerunning_a_skipped_load_starts_from_the_first_row_if_a_restore_lost_it
     assert shop.applied() == {f"file/{number}": 1 for number in range(100)}
 
 
-def test_a_copied_record_does_not_overwrite_a_live_row_that_has_just_appeared(account, shop, backup):
+def test_copying_a_row_from_the_old_inbox_does_not_overwrite_a_concurrently_written_row(account, shop, backup):
     def arrive(_service, operation, _request):
         if operation == "PutItem":
             account.before_call.remove(arrive)
@@ -195,7 +195,7 @@ def test_a_tenant_that_is_erased_after_the_restore_does_not_come_back(account, s
     assert {row.tenant_id for row in rows_in(shop.settings.inbox_table).values()} == {None, "globex"}
 
 
-def test_rerun_from_the_pre_restore_inbox_sends_a_dead_lettered_event_only_if_given_its_id(account, shop, backup):
+def test_rerunning_a_dead_lettered_event_from_the_old_inbox_requires_the_id_option(account, shop, backup):
     shop.deploy()
     backup.take()
     shop.dead_letter("a")
@@ -282,7 +282,7 @@ def test_an_invalid_from_option_is_an_error(account, shop):
 
 
 @pytest.mark.parametrize("loss", ["purge", "outage"])
-def test_reconcile_lists_every_lost_event_for_its_sender(account, shop, loss):
+def test_the_reconcile_command_lists_every_lost_event_until_the_event_is_resent(account, shop, loss):
     lost = [f"order {number}/ä" for number in range(25)]
     shop.deploy()
     process(shop, "received")
@@ -350,7 +350,7 @@ def test_redrive_works_after_a_database_restore_removed_the_messages_inbox_row(a
     assert (account.cli("dlq redrive --go").exit_code, shop.applied()) == (0, {"a": 1})
 
 
-def test_the_warning_about_later_erasures_comes_before_anything_is_sent(account, shop, backup):
+def test_a_rerun_from_the_old_inbox_warns_about_erased_events_before_sending_anything(account, shop, backup):
     shop.deploy()
     backup.take()
     process(shop, "a", payload=inline())

@@ -62,7 +62,7 @@ def test_a_payload_is_stored_for_as_long_as_the_manual_says(account, shop, build
     assert not account.buckets.stored(PAYLOAD_PREFIX)
 
 
-def test_a_file_that_is_sent_every_hour_is_stored_once_a_day(account, shop, tmp_path):
+def test_resending_a_file_reuses_the_stored_s3_payload_for_24_hours(account, shop, tmp_path):
     shop.deploy()
     (tmp_path / "report.txt").write_bytes(LARGE)
     copies = []

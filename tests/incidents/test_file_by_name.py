@@ -89,7 +89,7 @@ def test_a_loaded_file_is_found_by_its_name_key_or_s3_url(shop):
     assert states(shop, "december.csv") == [("COMPLETED", None)]
 
 
-def test_a_file_outside_every_location_is_reported(shop):
+def test_the_find_command_reports_a_file_outside_the_watched_s3_prefixes_as_ignored(shop):
     for key in ("acme-gmbh/stray.csv", "stray.csv", "acme/stray.CSV"):
         drop(shop, key)
     found = find(shop, "stray.csv", "--tenant acme")

@@ -42,7 +42,7 @@ def problems(shop):
     return [(one["what"], one["command"]) for one in shop.status()["findings"] if one["severity"] == "problem"]
 
 
-def test_status_reports_a_broken_route_from_the_drop_bucket(partners):
+def test_the_status_command_reports_broken_eventbridge_routing_for_uploaded_files(partners):
     events = partners.aws.session.client("events")
     (rule,) = (rule for rule in events.list_rules()["Rules"] if DROPS in rule.get("EventPattern", ""))
     name = rule["Name"]

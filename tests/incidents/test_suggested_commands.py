@@ -110,7 +110,7 @@ def printed_commands(text):
     return re.findall(r"^ +(claim-check .*)$", text, re.MULTILINE)
 
 
-def test_commands_that_status_suggests_run_and_so_do_their_follow_ups(broken_shop):
+def test_every_suggested_command_succeeds_starting_from_the_status_output(broken_shop):
     expected = {
         f"claim-check dlq list --consumer {ORDERS}": "1 Cancelled",
         "claim-check dlq list --ingest Shop/files1": "1 Cancelled",

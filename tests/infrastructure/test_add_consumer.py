@@ -94,7 +94,7 @@ def test_a_function_cannot_consume_from_two_pipelines() -> None:
         without_alarms(stack, "Others").add_consumer(own)
 
 
-def test_a_function_in_another_stack_needs_a_pipeline_in_that_stack() -> None:
+def test_a_consumer_function_must_be_in_the_same_stack_as_its_pipeline() -> None:
     stack = make_stack()
     other = make_stack("Other", app=cdk.App.of(stack))  # type: ignore[arg-type]
     own = function(other, **FITTING)

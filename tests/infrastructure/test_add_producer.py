@@ -132,7 +132,7 @@ def test_a_publisher_that_bypasses_a_shared_topic_gets_a_warning_even_with_the_s
     assert all(f"'Stack/{name}'" in warning for name in ("Publisher", "Topic", "Second"))
 
 
-def test_granting_direct_publish_warns_that_a_bus_subscriber_in_another_stack_is_bypassed(stack):
+def test_granting_publish_on_the_queue_warns_when_another_stack_subscribes_to_the_same_bus(stack):
     first = make_pipeline(stack)
     subscribe_two(make_stack("Other", app=stack.node.root), first, events.EventBus.from_event_bus_name(stack, "B", "b"))
     first.grant_publish(iam.AccountPrincipal("444455556666"))
@@ -140,7 +140,7 @@ def test_granting_direct_publish_warns_that_a_bus_subscriber_in_another_stack_is
     assert "'Other/Second'" in warning
 
 
-def test_there_is_no_bypassed_topic_warning_if_publishers_reach_every_subscriber(stack):
+def test_no_warning_is_given_when_every_publisher_reaches_all_subscribers_of_the_topic(stack):
     topic = sns.Topic(stack, "Topic")
     first = make_pipeline(stack, handler=HANDLER)
     subscribe_two(stack, first, topic)
@@ -153,7 +153,7 @@ def test_there_is_no_bypassed_topic_warning_if_publishers_reach_every_subscriber
     assert warnings_of(stack, "bypassed-topic") == []
 
 
-def test_a_topic_producer_with_a_generated_role_can_keep_queue_access_without_a_warning(stack):
+def test_granting_queue_access_warns_only_when_the_function_does_not_publish_to_the_topic(stack):
     topic = sns.Topic(stack, "Topic")
     first = make_pipeline(stack)
     subscribe_two(stack, first, topic)

@@ -230,7 +230,7 @@ def test_the_generated_cases_cover_constructors_methods_and_option_classes():
 
 
 @pytest.mark.parametrize("kind", CLASSES, ids=lambda kind: kind.__name__)
-def test_an_argument_of_the_wrong_type_is_rejected_by_name(unchanged, kind):
+def test_a_value_of_the_wrong_type_raises_an_error_naming_the_argument(unchanged, kind):
     for case in cases_of(kind):
         wrong = [object(), b"bytes"]
         if str not in case.types and Path not in case.types:
@@ -302,7 +302,7 @@ def token_cases():
 
 
 @pytest.mark.parametrize("case, make", token_cases())
-def test_a_token_argument_works_or_is_rejected_by_name(case, make):
+def test_a_cdk_token_either_works_or_raises_an_error_naming_the_argument(case, make):
     world = ValidArguments()
     assert_works_or_is_refused(world, case, make(world))
 
@@ -316,7 +316,7 @@ def test_a_path_argument_accepts_a_string(case):
 
 
 @pytest.mark.parametrize("case", [case for case in CASES if case.argument == "queue"], ids=str)
-def test_a_plain_sqs_queue_is_accepted_or_the_error_suggests_message_queue(case):
+def test_a_plain_sqs_queue_is_rejected_with_a_hint_only_where_a_message_queue_is_required(case):
     world = ValidArguments()
     if sqs.IQueue in case.types and case.method != "add_undelivered":
         world.call(case, world.plain_queue())
@@ -407,7 +407,7 @@ def test_argument_checks_tolerate_unsupported_annotations_in_a_forked_construct(
         Fork(str.upper, (1, "a"), ["b"], "2")
 
 
-def test_a_copied_construct_accepts_the_original_options_class():
+def test_a_user_defined_construct_accepts_a_library_options_class_with_the_expected_name():
     @checks_arguments()
     class TeamQueue:
         def __init__(self, fifo: dataclasses.make_dataclass("FifoOptions", ["on_poison"])):
@@ -424,7 +424,7 @@ def test_passing_a_cfn_parameter_suggests_value_as_number():
         ours.ClaimCheckPipeline(stack, "Orders", batch_size=cdk.CfnParameter(stack, "Size", type="Number"))
 
 
-def test_a_token_timeout_warns_that_the_visibility_timeout_is_12_hours():
+def test_an_unresolved_cdk_token_as_the_timeout_warns_of_a_12_hour_visibility_timeout():
     world = ValidArguments()
     ours.ClaimCheckPipeline(world.stack, "Orders", timeout=cdk.Duration.seconds(number(world)))
     Annotations.from_stack(world.stack).has_warning("*", Match.string_like_regexp("visibility timeout is 12 hours"))

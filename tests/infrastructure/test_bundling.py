@@ -412,7 +412,7 @@ def test_the_error_for_a_missing_package_names_the_package() -> None:
         ("elsewhere.work", "", False),
     ],
 )
-def test_has_function_resolves_modules_as_the_asset_will(
+def test_the_handler_check_finds_a_function_only_if_the_lambda_asset_will_contain_it(
     tmp_path: Path,
     module: str,
     body: str,
@@ -422,7 +422,7 @@ def test_has_function_resolves_modules_as_the_asset_will(
 
 
 @pytest.mark.usefixtures("runtime")
-def test_has_function_assumes_that_the_lock_file_installs_an_unknown_module(tmp_path: Path) -> None:
+def test_the_handler_check_accepts_an_unknown_module_when_a_lock_file_is_given(tmp_path: Path) -> None:
     assert bundling.has_function("elsewhere.work", "handle", None, tmp_path / "requirements.lock")
 
 

@@ -191,7 +191,7 @@ def test_a_supplied_bucket_queue_and_inbox_are_used_instead_of_new_ones(sample: 
 
 
 # FIELD: aws-solutions-library-samples/accelerated-intelligent-document-processing-on-aws#761
-def test_every_pipeline_has_its_alarms(sample: Sample) -> None:
+def test_every_pipeline_has_alarms_for_dead_letters_backlog_throttling_and_retention(sample: Sample) -> None:
     for pipeline, service, age in (
         (sample.plain, "Plain", 3600),
         (sample.full, "ocr", 300),
@@ -480,7 +480,7 @@ def test_a_queue_with_too_short_a_visibility_timeout_is_rejected() -> None:
         ClaimCheckPipeline(stack, "Orders", handler=HANDLER, handler_package=PACKAGE, queue=queue)
 
 
-def test_arguments_for_a_new_queue_or_bucket_are_rejected_if_one_is_supplied() -> None:
+def test_queue_and_bucket_options_are_rejected_when_an_existing_queue_and_bucket_are_passed() -> None:
     stack = make_stack()
     queue = MessageQueue(stack, "Queue", function_timeout=cdk.Duration.minutes(3))
     bucket = PayloadBucket(stack, "Payloads")

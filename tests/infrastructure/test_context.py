@@ -42,7 +42,7 @@ def test_valid_and_unrelated_context_causes_no_warning():
     assert warnings_with({"claim-check:extended-alarms": "False", "claim-check-team": "a", "shop:local": 1}) == []
 
 
-def test_no_context_key_that_the_constructs_read_is_reported_as_unknown():
+def test_the_context_validation_recognizes_every_supported_cdk_context_key():
     source = "".join(file.read_text(encoding="utf-8") for file in (PROJECT / "constructs").rglob("*.py"))
     keys = re.findall(r'CONTEXT: Final = "(claim-check:.*)"', source)
     assert {_context_problem(key, "true") for key in keys} == {None}

@@ -197,7 +197,7 @@ def test_the_default_inline_limit_is_capped_at_the_queues_message_size():
     assert variables["CLAIM_CHECK_INLINE_LIMIT_BYTES"] == str(32 * 1024)
 
 
-def test_custom_retention_terms_still_include_eventbridge_delivery_time():
+def test_payload_retention_includes_eventbridge_delivery_time_when_redrive_rounds_are_set():
     handlers = {"apply_put": HANDLER, "apply_delete": HANDLER, "through": "eventbridge"}
     ingest = S3Ingest(make_stack(), "Ingest", retention_terms=RetentionTerms(redrive_rounds=2), **handlers)
     plan = ingest.ledger.retention_plan()

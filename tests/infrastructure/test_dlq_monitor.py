@@ -347,7 +347,7 @@ def test_a_monitor_without_an_archive_cannot_delete_messages_or_write_to_s3() ->
     assert "CLAIM_CHECK_ARCHIVE_BUCKET" not in variables_of(template)
 
 
-def test_a_monitor_with_no_archive_can_use_the_kms_key_of_its_queue_for_failed_invocations() -> None:
+def test_a_dlq_monitor_without_an_archive_is_granted_use_of_its_encryption_key() -> None:
     """Lambda sends a run that failed to the end under the function's own role: without the key it would be dropped."""
     stack = make_stack()
     queue, key = MessageQueue(stack, "Queue"), kms.Key(stack, "Key")
@@ -396,7 +396,7 @@ def test_invalid_settings_are_rejected(options: dict[str, Any], words: str) -> N
     assert words in str(refused.value)
 
 
-def test_an_archive_for_a_blocking_fifo_queue_is_rejected() -> None:
+def test_a_dlq_archive_is_rejected_when_the_fifo_queue_has_no_dlq() -> None:
     with pytest.raises(InvalidSettingsError, match="archive = given: needs a dead-letter queue"):
         Parts(queue={"fifo": FifoOptions(on_poison="block")})
 

@@ -320,7 +320,7 @@ def test_alarm_email_subscribes_the_address_to_the_alarm_topic() -> None:
     assert (subscription["Protocol"], subscription["Endpoint"]) == ("email", "oncall@example.com")
 
 
-def test_every_alarm_except_redrive_running_notifies_the_alarm_topic(sample: Sample) -> None:
+def test_all_alarms_but_one_notify_the_alarm_topic(sample: Sample) -> None:
     silent = {
         name
         for name, alarm in resources(sample.template, "AWS::CloudWatch::Alarm").items()

@@ -77,7 +77,7 @@ def test_alarm_email_is_split_into_separate_addresses(given):
         ("logRetentionDays", [7]),
     ],
 )
-def test_an_invalid_value_is_rejected_by_name(key, value):
+def test_an_invalid_value_raises_an_error_naming_the_setting(key, value):
     with pytest.raises(ValueError, match=f"{key} = .*: must be"):
         settings_of({key: value})
 

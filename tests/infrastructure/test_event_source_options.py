@@ -47,7 +47,7 @@ def test_options_are_added_to_the_mapping_alongside_the_pipelines_own(build):
         ("enable", "enabled, filter_encryption, filters, metrics_config. Fix: correct its name"),
     ],
 )
-def test_an_option_that_cannot_be_passed_on_is_rejected(name, says):
+def test_an_unsupported_event_source_option_is_rejected(name, says):
     with pytest.raises(InvalidSettingsError, match=f"1 invalid setting:\n.*event_source_options = '{name}'.*{says}"):
         ClaimCheckPipeline(make_stack(), "Scans", event_source_options={name: 1})
 

@@ -122,7 +122,7 @@ def two_outboxes_in_one_database(app: cdk.App) -> None:
         (two_samplers, r"'Two/Two' .*\n.* queue = .*First/DeadLetterQueue': 'Two/One' already receives"),
     ],
 )
-def test_a_second_user_of_an_exclusive_resource_is_rejected_with_both_paths(
+def test_sharing_an_exclusive_resource_raises_an_error_naming_both_constructs(
     make: Callable[[cdk.App], None], says: str
 ) -> None:
     with pytest.raises(InvalidSettingsError, match=says):

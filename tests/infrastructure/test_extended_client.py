@@ -82,7 +82,7 @@ def test_extended_clients_can_write_unconditionally(sample: Sample) -> None:
     ]
 
 
-def test_the_consumer_can_read_only_under_the_prefix(sample: Sample) -> None:
+def test_the_consumer_has_read_access_only_to_the_configured_prefix_of_the_bucket(sample: Sample) -> None:
     arn = {"Fn::GetAtt": [sample.logical_id, "Arn"]}
     objects, listing = sample.statements_of("PipelineConsumer")
     assert (objects["Action"], len(objects["Resource"])) == ("s3:GetObject", 2), "its own bucket's and theirs"
@@ -95,7 +95,7 @@ def test_the_consumer_can_read_only_under_the_prefix(sample: Sample) -> None:
     }
 
 
-def test_the_consumer_environment_includes_the_foreign_settings(sample: Sample) -> None:
+def test_the_consumer_environment_includes_the_settings_for_extended_client_messages(sample: Sample) -> None:
     functions = resources(sample.template, "AWS::Lambda::Function").values()
     (variables,) = [one["Environment"]["Variables"] for one in functions]
     _, parts = variables["CLAIM_CHECK_FOREIGN"]["Fn::Join"]

@@ -63,7 +63,7 @@ def test_queue_and_bucket_names_can_be_set_by_passing_your_own_queue_and_bucket(
 
 
 @pytest.mark.parametrize("argument, caveat", [("queue_name", "encryption_key"), ("bucket_name", "protections")])
-def test_the_error_for_queue_name_or_bucket_name_warns_of_defaults_lost_with_your_own_resource(argument, caveat):
+def test_passing_a_queue_name_or_bucket_name_raises_an_error_with_a_security_caveat(argument, caveat):
     with pytest.raises(TypeError, match=caveat):
         ClaimCheckPipeline(new_stack(), "Tested", **{argument: "value"})
 

@@ -239,7 +239,7 @@ def test_lambda_limits_are_checked_only_when_a_function_is_added(arguments, says
         pipeline.add_consumer(make_function(stack))
 
 
-def test_only_a_pipeline_without_a_function_has_the_worker_output():
+def test_worker_settings_are_a_stack_output_only_when_the_consumer_is_an_external_worker():
     stack = make_stack()
     ClaimCheckPipeline(stack, "Elsewhere", alarms=False).grant_worker(
         iam.Role(stack, "Role", assumed_by=iam.AccountRootPrincipal())

@@ -83,7 +83,7 @@ def sample() -> Sample:
     return Sample()
 
 
-def test_a_blocking_pipeline_has_no_dlq_and_no_dlq_variable(sample: Sample) -> None:
+def test_a_fifo_pipeline_has_no_dlq_when_poison_messages_block_their_group(sample: Sample) -> None:
     queue = sample.properties(sample.block.queue.queue)
     assert queue["FifoQueue"] is True
     assert "RedrivePolicy" not in queue
@@ -144,7 +144,7 @@ def test_mappings_read_batches_of_ten_with_no_window_and_report_item_failures(sa
         assert mapping["FunctionResponseTypes"] == ["ReportBatchItemFailures"]
 
 
-def test_fair_queues_uses_a_standard_queue_and_sets_the_producer_variable(sample: Sample) -> None:
+def test_a_fair_queue_pipeline_uses_a_standard_queue_and_enables_fair_queues_for_producers(sample: Sample) -> None:
     queue = sample.properties(sample.fair.queue.queue)
     assert "FifoQueue" not in queue
     assert sample.fair.producer_environment()["CLAIM_CHECK_FAIR_QUEUES"] == "true"

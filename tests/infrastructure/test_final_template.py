@@ -374,14 +374,16 @@ def cases() -> list[tuple[Mutation, str]]:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("mutation, way", cases(), ids=str)
-def test_a_change_is_reported_if_and_only_if_it_is_harmful(mutation: Mutation, way: str) -> None:
+def test_template_validation_reports_a_modified_resource_only_when_the_change_is_harmful(
+    mutation: Mutation, way: str
+) -> None:
     stack = new_stack()
     mutation.build(stack)
     WAYS[way](mutation, cfn_at(stack, f"Tested/{mutation.path}"))
     assert rules_of(stack) == set(mutation.rules.split())
 
 
-def test_the_docs_list_exactly_the_template_rules_that_the_harmful_test_changes_violate() -> None:
+def test_the_documented_template_rules_match_the_rules_covered_by_the_test_cases() -> None:
     page = (ROOT / "docs" / "reference" / "template-rules.md").read_text(encoding="utf-8")
     caused = {name for mutation in MUTATIONS for name in mutation.rules.split()}
     assert set(re.findall(r"^\| `claim-check:([\w-]+)`", page, re.MULTILINE)) == caused

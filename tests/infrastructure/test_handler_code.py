@@ -69,7 +69,9 @@ def test_the_handler_is_importable_from_the_asset(tmp_path, stack, *, files, fol
 
 
 @pytest.mark.usefixtures("runtime")
-def test_handler_package_can_be_the_current_folder_with_a_colon_style_handler(tmp_path, stack, monkeypatch) -> None:
+def test_a_handler_in_the_current_folder_can_be_specified_as_module_colon_function(
+    tmp_path, stack, monkeypatch
+) -> None:
     monkeypatch.chdir(write_files(tmp_path, {"main.py": HANDLE}))
     function = ClaimCheckFunction(stack, "Function", handler="main:handle", handler_package=".")
     assert function.function.node.default_child.handler == "main.handle"
@@ -245,7 +247,7 @@ def test_the_missing_import_error_names_each_module_its_location_and_the_fix(tmp
 @pytest.mark.parametrize(
     "source", ["layers provides it", "environment adds it", "code adds it", "replaced the asset", None]
 )
-def test_a_module_that_can_come_from_elsewhere_does_not_fail_the_synthesis(tmp_path, stack, source) -> None:
+def test_a_missing_import_does_not_fail_synthesis_when_it_may_be_provided_at_runtime(tmp_path, stack, source) -> None:
     code = "import sys\nsys.path.append('vendor')\n" if source == "code adds it" else ""
     write_files(tmp_path, {"main.py": f"{code}import numpy\n{HANDLE}"})
     function = ClaimCheckFunction(stack, "Function", handler="main.handle", handler_package=tmp_path).function

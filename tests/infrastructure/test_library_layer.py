@@ -28,7 +28,7 @@ def make_function(stack: cdk.Stack, runtime: lambda_.Runtime) -> lambda_.Functio
     )
 
 
-def test_the_layer_is_built_for_the_function_and_its_store() -> None:
+def test_the_layer_includes_the_postgresql_driver_for_the_python_version_of_the_function() -> None:
     app = cdk.App()
     stack = cdk.Stack(app, "Stack")
     store = PostgresStore(secretsmanager.Secret.from_secret_name_v2(stack, "Secret", "shop/app"))

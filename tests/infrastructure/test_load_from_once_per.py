@@ -76,7 +76,7 @@ def test_once_per_content_with_a_kms_encrypted_bucket_warns(once_per, bucket, wa
         ("content", with_s3_keys, False),
     ],
 )
-def test_once_per_upload_with_an_unversioned_bucket_warns(once_per, bucket, warns):
+def test_synthesis_warns_when_every_upload_must_be_loaded_but_the_bucket_is_unversioned(once_per, bucket, warns):
     assert has_warning(loading(once_per, bucket), "upload-versioning") == warns
 
 
