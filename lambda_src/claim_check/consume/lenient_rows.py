@@ -29,12 +29,13 @@ class RowRules:
         release: The earlier release whose rules are followed, or None for the current rules.
         has_guessed: Whether the handler read a file without specifying its format.
         has_read_exponent: Whether the handler read a whole number with an exponent, such as ``1.23E+15``.
-        has_read_disputed_number: Whether the handler read such a number that release 0.5 rejects and 0.6 accepts.
+        has_read_disputed_number: Whether any of those numbers is rejected by release 0.5 but accepted by release 0.6.
         may_count_differently: Whether the number of rows may depend on the release. That's the case if
             ``has_read_disputed_number`` is true and ``max_rejects`` allows invalid rows to be skipped.
         have_failed: Whether a file was invalid, or a resumed load read different items than it had committed earlier.
-        are_confirmed: Whether a resumed load has reread its committed items, and they matched the hash in the inbox
-            row. If so, a later failure isn't caused by the rules.
+        are_confirmed: Whether the rules are known to be the right ones for a resumed load. They are known to be right
+            once the load has reread its committed items and matched the hash in the inbox row. After that, a failure
+            isn't caused by the rules.
     """
 
     release: str | None = None
@@ -54,8 +55,9 @@ class RowRules:
     def cannot_resume(self) -> bool:
         """Whether resuming a load failed in a way that another release's parsing rules might fix.
 
-        That's the case if the file was invalid or yielded different items, and the committed items hadn't yet been
-        found to match the hash in the inbox row.
+        A resumed load first rereads the items that earlier attempts committed, and checks them against a hash in the
+        inbox row. Two failures count: the file is invalid, or the reread items differ from the committed items. Once
+        the hash has matched, the rules are known to be right, so later failures don't count.
         """
         return self.have_failed and not self.are_confirmed
 

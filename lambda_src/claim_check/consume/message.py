@@ -115,7 +115,7 @@ class Message:
 
     @property
     def payload_key(self) -> str:
-        """The payload's object key in S3, such as the name of a dropped file.
+        """The payload's object key in S3. For a file that was uploaded to a watched prefix, this is the file's path.
 
         Raises:
             InvalidSetting: The payload travels in the message, so it has no key.

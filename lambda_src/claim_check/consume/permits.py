@@ -227,10 +227,10 @@ class Permit(Room):
             )
 
     def hold(self, need: Amount, *, before_waiting: Callable[[], None]) -> None:
-        """Change the reservation to ``need``, waiting for space if necessary.
+        """Change this message's reservation of memory and temporary storage to ``need``, waiting if too little is free.
 
         Raises:
-            NoTurn: The space didn't become available in time.
+            NoTurn: The memory or storage didn't become available in time.
             StartOver: Waiting would deadlock.
         """
         if need.memory:

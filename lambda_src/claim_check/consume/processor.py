@@ -220,7 +220,10 @@ class Processor:
                 return self._give_up(task, reason, row)
 
     def _reopen(self, row: InboxRow, task: _Task) -> Outcome:
-        """Reopen a row that was left in ``DEAD_LETTERING`` when the consumer still had a DLQ."""
+        """Change an inbox row from ``DEAD_LETTERING`` back to ``FAILED``, so that the next delivery is processed.
+
+        This is needed if the consumer's DLQ was removed while the message was being dead-lettered.
+        """
         try:
             self._inbox.reopen(row)
         except Unavailable:
@@ -265,9 +268,10 @@ class Processor:
         return outcome
 
     def _retry_time(self, lease: Lease, task: _Task) -> RetryTime | None:
-        """Return when the message's ``retry_for`` period began and how long it lasts, assuming the attempt fails now.
+        """Return the start and length of the message's ``retry_for`` period, or None if ``retry_for`` isn't set.
 
-        Return None if ``retry_for`` isn't set.
+        The period starts at the first of a series of failures. If no series is under way, the current attempt would be
+        the first failure, so the period starts now.
         """
         if not self._settings.retry_for_seconds:
             return None
@@ -410,9 +414,12 @@ class Processor:
         return record_of(task.delivery, self._translate)
 
     def _reject(self, task: _Task, envelope: Envelope | None, error: PermanentError) -> Outcome:
-        """Dead-letter a rejected message without changing its event's row.
+        """Dead-letter a message that was rejected before it reached the handler.
 
-        If the consumer has no DLQ, record instead that the message blocks its FIFO group.
+        The inbox may already have a row for the same event, written for another message. That row isn't changed.
+
+        If the consumer has no DLQ, the message stays in the queue and blocks its FIFO group. The rejection is then
+        recorded in a separate inbox row.
         """
         if self._dead_lettering is None:
             with suppress(Unavailable):  # the group is blocked either way, and the next delivery records it

@@ -1,4 +1,7 @@
-"""Tracks the load batches committed during one handler call, and ends the call when a load fails or pauses."""
+"""Tracks how far a handler's resumable loads (``tx.load`` and ``tx.resumable``) have got during one handler call.
+
+This module also ends the handler call when a load fails or pauses.
+"""
 
 from __future__ import annotations
 
@@ -59,9 +62,12 @@ class Loader(Protocol):
         """The position that the handler has reached, including items skipped because they were already committed."""
 
     def finish(self, error: Exception | None) -> None:
-        """Run the loads' final checks, after the handler has returned or raised ``error``.
+        """Check that the handler left its loads in a valid state, after it has returned or raised ``error``.
 
-        For ``tx.resumable``, this also commits the finished items, or adds their writes to the handler's final commit.
+        For example, no ``tx.load`` call may still be running in another thread.
+
+        A ``tx.resumable`` loop may have processed items that aren't committed yet. Where possible, this method commits
+        those items, or adds their writes to the handler's final commit.
         """
 
     def place_of_write(self, index: int) -> str | None:
@@ -183,8 +189,9 @@ class Progress:
     def other_items(self, text: str) -> Exception:
         """Build the error to raise when a load's items differ from those that an earlier attempt committed.
 
-        If the file was replaced, the error is permanent. Otherwise, the message is retried, because rolling back the
-        handler's code can fix the mismatch.
+        If the message's payload has been replaced since that attempt, the error is permanent. Otherwise, a change to
+        the handler may have caused the difference. The message is then retried, because redeploying the previous
+        handler can fix the problem.
         """
         self.place = None
         self.row_rules.have_failed = True
@@ -206,7 +213,10 @@ class Progress:
         return self._loader
 
     def commit(self, writes: object, position: Position) -> int | None:
-        """Commit writes together with a position. Return the index of a rejected write, or None on success."""
+        """Commit writes, and save ``position`` (how far the load has got) to the inbox row in the same transaction.
+
+        Return the index of a rejected write, or None on success.
+        """
         check_commit(self._handlers_transaction, has_loaded=True)
         self.verify()
         refused = self.advance(writes, position)

@@ -57,7 +57,7 @@ class RacingTransaction(ABC):
 
 
 def is_interruption(error: BaseException) -> bool:
-    """Whether an error comes from the consumer or the infrastructure, so that no item of a load is at fault."""
+    """Whether an error comes from the consumer or the infrastructure, rather than from the data being processed."""
     is_refunded = isinstance(error, ConsumeError) and error.refunded
     return is_refunded or isinstance(error, LostLease | DeadlineExceeded | StartOver)
 

@@ -33,9 +33,11 @@ def replacement_note(delivery: Delivery) -> Mapping[str, Any] | None:
 
 
 def dropped_file(delivery: Delivery, envelope: Envelope, locations: Sequence[DropLocation]) -> PinnedClaim | None:
-    """Return the claim of the original file, if a message replaces a file that was uploaded to a drop location.
+    """Return the claim of the originally uploaded file, for a message sent by ``claim-check dlq replace``.
 
-    The claim lets the handler still see the original object key. For any other message, return None.
+    That command gives an event a new payload. If the event came from a file that was uploaded to a watched S3 prefix,
+    the new message also holds a claim for that file. The claim lets the handler still see the original object key. For
+    any other message, return None.
 
     Raises:
         PermanentError: The message names a file that doesn't belong to its event.

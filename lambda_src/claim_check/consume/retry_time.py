@@ -51,17 +51,19 @@ class RetryTime:
         return max(0.0, self.now - self.since)
 
     def shortened(self, delay: int) -> int:
-        """Cap a retry delay, so that the next attempt comes at the latest just after the ``retry_for`` period ends."""
+        """Cap a retry delay at the time left in the ``retry_for`` period, plus up to one second."""
         return min(delay, max(1, math.floor(self.seconds - self.elapsed) + 1))
 
 
 class ScheduledRetry(RetryLater):
-    """A request to retry a webhook delivery, unless its retry schedule has run out.
+    """An error that asks the consumer to retry a webhook delivery later.
+
+    If the delivery's retry schedule has run out, `after` turns this error into a permanent error.
 
     Attributes:
-        cutoff: A delivery that first failed before this time, in seconds since the epoch, is out of retries. None if
-            the delivery was postponed because its endpoint is slow. The endpoint hasn't failed in that case, so the
-            delivery can't run out of retries.
+        cutoff: A time in seconds since the epoch. A delivery is out of retries if it first failed before this time.
+            None means that there is no limit. None is used when a delivery is postponed because its endpoint is slow,
+            since that isn't a failure.
     """
 
     def __init__(self, text: str, *, seconds: float, cutoff: float | None) -> None:
@@ -79,7 +81,7 @@ class ScheduledRetry(RetryLater):
 
 
 class ScheduledFailure(ScheduledRetry, EndpointFailed):
-    """The endpoint did not accept the delivery."""
+    """A webhook endpoint didn't accept a delivery. The delivery is retried until its retry schedule runs out."""
 
 
 class ScheduledPause(ScheduledRetry, EndpointPaused):

@@ -23,9 +23,12 @@ class Retentions:
     def deadline(
         self, *, sent_at: float, archived_at: float | None, expires_at: float, in_s3: bool, now: float
     ) -> float:
-        """Return the deadline for redriving a message: the earlier of its deletion time and its `last_chance`.
+        """Return the deadline for redriving a message, in seconds since the epoch.
 
-        The result is in seconds since the epoch, or infinite if neither time is known.
+        The deadline is the earlier of two times, or infinite if neither is known:
+
+        - When the dead-letter queue or the archive deletes the message.
+        - When the event is too close to expiring to be redriven. See `last_chance`.
         """
         return min(self._deleted_at(sent_at, archived_at, now), self.last_chance(expires_at, in_s3=in_s3))
 

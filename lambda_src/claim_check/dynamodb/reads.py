@@ -7,7 +7,8 @@ has added.
 Because a put can become an update, granting ``get`` and ``put`` also grants ``UpdateItem``. That permission allows
 nothing that reading and putting items don't already allow.
 
-A version attribute would alter the user's items, and would miss any writer that doesn't know about it. Comparing the
+The usual alternative is optimistic locking with a version number in each item. This module doesn't use that, because it
+would add an attribute to the user's items, and would miss any writer that doesn't increment the number. Comparing the
 attributes works with every table and every writer.
 """
 
@@ -120,8 +121,10 @@ class Read:
         """Return a copy of ``written``, for a handler that reads an item again after writing it.
 
         ``written`` is the item that the handler put. If the handler deleted the item, ``written`` and the result are
-        None. When the handler looks up a missing attribute in the copy, the name is recorded, so that the commit can
-        check that no other writer has added that attribute.
+        None.
+
+        The copy tracks lookups of missing attributes. For example, if ``item.get("note")`` finds nothing, the commit
+        checks that no other writer has added ``note`` in the meantime.
         """
         return None if written is None else _tracking(items.as_stored(written), self._looked_up)
 

@@ -420,11 +420,11 @@ class Transaction(BaseTransaction, RacingTransaction):
             raise
 
     def _own_version(self, identity: object) -> TableWrite | None:
-        """Return this transaction's put or delete of an item, if the transaction read the item first. Otherwise, None.
+        """Return the pending put or delete of a DynamoDB item that this transaction read and then wrote, or else None.
 
-        In a load's batch of several items, always return None. Reading or writing the item a second time then raises an
-        error, and the load retries with smaller batches. That's safer than combining the writes of different load
-        items.
+        The result is always None while ``tx.load`` is applying a batch of several input records. Accessing the DynamoDB
+        item again then raises an error, and the load retries with smaller batches. That's safer than combining the
+        writes of different records.
         """
         if self._batch_items > 1 or identity not in self._pending.reads or identity not in self._pending.identities:
             return None

@@ -190,7 +190,10 @@ def _condition_of(condition: object, *, shares_placeholders: bool) -> Condition:
 
 
 def _renamed(text: str) -> str:
-    """Add a suffix to boto3's placeholders, such as ``:v0``, so that they can't clash with the update's own."""
+    """Add a suffix to the placeholders that boto3 generated for a condition, so that ``:v0`` becomes ``:v0_attr``.
+
+    The suffix avoids a clash if the handler uses the same placeholder names in its update expression.
+    """
     return PLACEHOLDER.sub(r"\g<0>_attr", text)
 
 

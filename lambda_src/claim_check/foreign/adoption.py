@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 
 
 class History(Enum):
-    """The state of the inbox row that is keyed by a file's name or content."""
+    """What the inbox knows about earlier uploads of a file, judging by the row for the file's name or content."""
 
     SETTLED = auto()
     """The row never expires, and either has committed something or was adopted."""
@@ -41,11 +41,12 @@ class History(Enum):
 
 
 def history_of(file: KnownFile, notified: Envelope) -> History:
-    """Return the `History` member that describes the state of an uploaded file's inbox row.
+    """Classify what the inbox knows about earlier uploads of a file.
 
-    ``notified`` is the event from the S3 notification, whose ID is derived from the file's name or content. ``file`` is
-    the result of looking up that ID in the inbox. The inbox may hold a link there, which is a row that only points to
-    an earlier event's row. In that case, ``file`` has the earlier event's ID.
+    Args:
+        file: What `look_up` returned for ``notified``. Its event ID differs from that of ``notified`` only if the inbox
+            links the file to an earlier upload.
+        notified: The event from the S3 notification. Its ID is derived from the file's name or content.
     """
     is_linked = file.event.message_id != notified.message_id
     if needs_adoption(file):

@@ -54,7 +54,7 @@ def event_id_in(message: Fields) -> Any:
 
 
 def read_claim(message: Fields, reference: Fields, foreign: ForeignMessages) -> dict[str, Any]:
-    """Convert a claim check from a producer that doesn't use this library to envelope fields.
+    """Convert a hand-written claim check to envelope fields. Such claims come from producers without this library.
 
     Raises the same errors as `read_reference`.
     """

@@ -143,10 +143,12 @@ def _content(data: Inline, foreign: ForeignMessages) -> dict[str, Any]:
 
 
 def _quoted_claim(data: Inline, foreign: ForeignMessages) -> dict[str, Any] | None:
-    """Read a claim that was serialized into a JSON string, as AWS's messaging library for .NET does with all data.
+    """Read a claim that is double-encoded: the event's data is a string, and the string contains the claim's JSON.
 
-    If the claim can't be followed, return None so that the string itself is the payload. Handlers written for 0.3 and
-    earlier expect that string, and may follow the claim themselves.
+    AWS's messaging library for .NET encodes all event data that way.
+
+    Return None if the string isn't a valid claim for an allowed bucket. The string itself then becomes the payload.
+    Handlers written for 0.3 and earlier expect that string, and may download the object themselves.
     """
     if not data.body.startswith('"'):
         return None

@@ -351,8 +351,9 @@ def encode(envelope: Envelope, *, legacy: bool = False) -> tuple[str, dict[str, 
 def fits_inline(text: str) -> bool:
     """Return whether a payload can be sent unchanged as the message body.
 
-    SQS rejects some characters that JSON allows. And a reader that doesn't know our attribute could misread a payload
-    that looks like an envelope, a pointer, or an SNS notification.
+    SQS rejects some characters that JSON allows. A payload also can't look like an envelope, an S3 pointer, or an SNS
+    notification. A consumer that ignores the ``claimCheck`` message attribute could mistake the payload for one of
+    those.
     """
     if not text or NOT_XML.search(text):
         return False

@@ -1,13 +1,17 @@
 """Finds the inbox row of a file that was uploaded to a drop location (an S3 prefix that is watched for uploads).
 
-With ``once_per``, the row is normally keyed by the file's name or content. But a file that was received before the
-option was set has a row keyed by its S3 version ID, or by its ETag in an unversioned bucket. That earlier event is
-*adopted*: its ID and row are reused, so that its load resumes and the handler keeps seeing the same ID. Adoption stops
-the old row from expiring, and stores a link to that row under the key for the name or content.
+Setting ``once_per`` changes how these rows are keyed. The old key is based on the object's S3 version ID, or on its
+ETag in an unversioned bucket. The new key is based on the file's name or content.
 
-To find the old row, the consumer tries the IDs of the object's 100 newest versions, and looks for the object key among
-the unfinished rows. That costs a few requests the first time it sees each name. The search misses a completed row if S3
-no longer has that version of the object. This is why ``catch-up --go`` creates the links in advance.
+A file that arrived before the option was set has its row under the old key. The consumer *adopts* that row, which means
+that it keeps using the row and its event ID. That way, a load resumes and the handler keeps seeing the same ID.
+Adoption stops the old row from expiring. It also stores a *link* under the new key, which points to the old row.
+
+To find the old row, the consumer computes the old keys of the object's 100 newest versions. It also looks for the
+object key among the unfinished rows. That costs a few requests the first time it sees each name.
+
+Once S3 has deleted a version, its old key can't be computed, so a completed row for that version can't be found. To
+avoid that, ``catch-up --go`` creates the links in advance.
 """
 
 from __future__ import annotations
@@ -54,12 +58,15 @@ class KnownFile(NamedTuple):
 
     @property
     def is_own_upload(self) -> bool:
-        """Whether the event's ID was derived from this particular upload."""
+        """Whether the event's ID identifies this upload, rather than the file's name, content, or an earlier upload."""
         return self.event.message_id == identity_of(self.claim, "upload")
 
     @property
     def has_committed(self) -> bool:
-        """Whether any of this file, or of other content under the same name, has been loaded."""
+        """Whether the inbox row shows that any data has been loaded.
+
+        The data may have come from another upload with the same name.
+        """
         row = self.row
         return row is not None and (row.position.loops > 0 or (row.state == "COMPLETED" and row.payload_bytes != 0))
 
@@ -119,10 +126,10 @@ def _following_link(event: Envelope, row: InboxRow | None) -> Envelope:
 
 
 def look_up(inbox: Inbox, consumer: str, event: Envelope) -> KnownFile:
-    """Look up an event's inbox row for a consumer.
+    """Look up an event's inbox row for a consumer, and return the event together with the row.
 
-    The row may be a link, which only points to the row of an earlier upload of the same file. In that case, return the
-    earlier row, and the event with the earlier ID.
+    The row may be a link, which only points to the row of an earlier upload of the same file. In that case, the result
+    holds the earlier upload's row, and a copy of ``event`` whose ID is changed to the earlier upload's ID.
     """
     row = inbox.look(row_key(consumer, event))
     linked = _following_link(event, row)
@@ -130,7 +137,11 @@ def look_up(inbox: Inbox, consumer: str, event: Envelope) -> KnownFile:
 
 
 def needs_adoption(file: KnownFile) -> bool:
-    """Return whether a file's inbox row predates ``once_per``, and still has to be converted by `adopt`."""
+    """Return whether a file's inbox row was written before ``once_per`` was set, and hasn't been updated since.
+
+    Such a row still has an expiry time, or a fingerprint that doesn't identify the file's content. `adopt` updates the
+    row.
+    """
     row = file.row
     return row is not None and (
         row.ttl != NEVER or (row.event_fingerprint == PINNED_FINGERPRINT and file.is_own_upload)
@@ -145,8 +156,13 @@ def adopt(
     The earlier row is changed so that it never expires. If ``event`` has a different inbox key, a link is stored under
     that key. A link is a row that only points to the earlier row.
 
-    The row of ``earlier`` must not be leased. If ``event`` already has a row, pass that row as ``replacing``. That row
-    must not be leased either. The link overwrites it, unless it's the earlier row itself.
+    Args:
+        inbox: The consumer's inbox.
+        consumer: The consumer's name.
+        earlier: The earlier upload and its row. The row must not be leased.
+        event: The event of the new upload.
+        replacing: The row that is already stored under the key of ``event``, if any. It must not be leased. If a link
+            is stored, the link overwrites this row.
 
     Raises:
         LostLease: One of the rows changed concurrently.

@@ -20,7 +20,11 @@ if TYPE_CHECKING:
 
 
 def record_of(delivery: Delivery, translate: Translate) -> dict[str, Any] | None:
-    """Return the decoder's result or error as a JSON document, or None if the message isn't passed to the decoder."""
+    """Run the user's custom message decoder, ``translate``, and return its result or error as a JSON document.
+
+    Return None if a consumer wouldn't call the decoder for this message. For example, a message in this library's own
+    format needs no decoder.
+    """
     received = for_decoder(delivery)
     if received is None:
         return None
@@ -51,9 +55,10 @@ def recorded_translator(delivery: Delivery) -> Translate | None:
 
 
 def without_record(delivery: Delivery) -> Delivery:
-    """Return a message for display, without the decoder's recorded result.
+    """Return a copy of a dead-lettered message for display, without the output of the user's custom message decoder.
 
-    The result is removed because it can contain an object key or a payload.
+    The consumer saves that output in the ``deadLettered`` message attribute. The output is removed because it can
+    contain an object key or a payload.
     """
     reason = dict(delivery.noted(ATTRIBUTE_DEAD_LETTERED))
     if reason.pop(DECODED, None) is None:

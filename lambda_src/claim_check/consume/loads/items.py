@@ -196,7 +196,10 @@ class ItemSource:
                 self._error = error
 
     def _add_items(self, items: Iterator[Any], batch: Batch) -> bytes:
-        """Add items to a batch, and return their encoding. Each item is encoded before the iterator can modify it."""
+        """Add items to a batch, and return the added items serialized as bytes, for the load's hash.
+
+        An iterator may modify an item after yielding it, so each item is serialized before that can happen.
+        """
         texts = []
         parts = ([item] for item in items) if self._may_reuse_items else [list(items)]
         for part in filter(None, parts):

@@ -1,10 +1,15 @@
-"""`tx.load`: applies items in batches, and commits each batch with its position in the inbox row.
+"""Implements `tx.load`, which applies items in batches and can resume after an interruption.
 
-The position counts the items of all the handler's loads, and includes a digest (hash) of those items. A later attempt
-reads the committed items again without applying them, and compares the digest before it writes anything. If the payload
-file has been replaced since the last commit, the items must be whole records. Offsets or keys are rejected, because
-they can stay the same while the data that they refer to changes. If the file or its specified format has changed,
-ambiguous dates and numbers must be parsed as they were before.
+Each batch is committed together with the load's *position*, which is stored in the inbox row. The position holds the
+number of items committed so far, across all the handler's loads, and a digest (hash) of those items. A later attempt
+reads the committed items again without applying them, and compares the digest before it writes anything.
+
+Two more checks apply when a load resumes:
+
+- If the payload file has been replaced since the last commit, each item must contain its own data, as a CSV row does.
+  An item that is only an offset or a key is rejected, because it could point to different data in the new file without
+  changing the digest.
+- If the file or its specified format has changed, ambiguous dates and numbers must be parsed as they were before.
 """
 
 from __future__ import annotations
@@ -123,7 +128,7 @@ class _Digest(NamedTuple):
 
 
 class Loads:
-    """Runs, in order, the ``tx.load`` calls that a handler makes during a single call of that handler."""
+    """Runs a handler's ``tx.load`` calls, one after another. Each invocation of the handler has its own instance."""
 
     def __init__(self, progress: Progress, transaction: BaseTransaction) -> None:
         self._progress = progress

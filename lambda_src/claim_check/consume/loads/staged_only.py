@@ -1,9 +1,11 @@
 """Lets a load skip outbox events that were already staged, provided that the load writes nothing but events.
 
-Skipping is safe only if the handler writes nothing else, in any batch or after the last batch, because then nothing is
-applied twice. A load can span several attempts, so its position in the inbox row records whether it has written only
-events. That record is added only once an event has been committed. So a load that stages no events stores its position
-in the usual format. A load that is interrupted before its first event is assumed to have written more than events.
+If the handler also wrote other data, in a batch or after the last batch, that data could be applied twice.
+
+A load can span several attempts, so a flag in the inbox row tells later attempts that only events have been written so
+far. The flag is appended to the load's saved position when the first event is committed. A load that stages no events
+never gets the flag, so its position keeps the usual format. An attempt that resumes a load without the flag assumes
+that other data was written, even if the load just hadn't reached its first event.
 """
 
 from __future__ import annotations
@@ -22,9 +24,10 @@ _TYPE_HASH_LENGTH: Final = 8
 
 
 class Duplicate(NamedTuple):
-    """Identifies the first load item that tried to stage an already staged outbox event, for one event type.
+    """Records which item of a load was the first to produce a duplicate outbox event of a given type.
 
-    The item is recorded only if the handler didn't catch `AlreadyStaged`. The library then skips the event.
+    Staging a duplicate event raises `AlreadyStaged`. If the handler doesn't catch that error, the library catches it,
+    skips the event, and records the item. If the handler catches the error, nothing is recorded.
     """
 
     type_hash: str
@@ -34,13 +37,13 @@ class Duplicate(NamedTuple):
 class StagedOnly(NamedTuple):
     """The state of a handler's loads while they have committed nothing but outbox events with explicit IDs.
 
-    For loads that have other writes, None is used in place of this state.
+    Such loads can tolerate duplicate events. If the handler doesn't catch `AlreadyStaged`, the library catches the
+    error and skips the event. For loads that have other writes, None is used in place of this state.
 
     Attributes:
         has_events: Whether the loads have committed any events.
-        duplicates: For each event type, the first item whose duplicate event was skipped because the handler didn't
-            catch `AlreadyStaged`. Types are tracked separately, because a later version of the handler may catch the
-            error for only some types.
+        duplicates: For each event type, the first item whose event the library skipped. Types are tracked separately,
+            because a later version of the handler may catch the error for only some types.
     """
 
     has_events: bool
@@ -72,14 +75,15 @@ def without_state(stored: str) -> tuple[str, StagedOnly | None]:
 
 
 def state_after(state: StagedOnly | None, batch: BaseTransaction, *, first_index: int, items: int) -> StagedOnly | None:
-    """Return the `StagedOnly` value to store when a batch is committed.
+    """Return the state to save with a batch, which says whether the handler has written only outbox events so far.
 
-    Return None if this batch or an earlier batch writes anything besides outbox events with explicit IDs.
+    The result is ``state``, updated with the batch's events and skipped duplicates. The result is None if this batch or
+    an earlier batch has *other writes*, meaning anything except outbox events with explicit IDs.
 
     Raises:
-        AlreadyStaged: The loads would both skip a duplicate event and write something besides such events. Also raised
-            if a batch of several items contains the first duplicate of an event type, so that the batch is split to
-            find the item responsible.
+        AlreadyStaged: The handler has other writes, and also a duplicate event that would have to be skipped. The error
+            is also raised if a batch of several items contains the first duplicate of an event type. The caller then
+            splits the batch to find the item responsible.
     """
     event_types = sorted(batch._uncaught_duplicates)  # noqa: SLF001 - private to hide it from handlers
     if state is None or batch._writes_more_than_events():  # noqa: SLF001 - private to hide it from handlers
@@ -95,10 +99,11 @@ def state_after(state: StagedOnly | None, batch: BaseTransaction, *, first_index
 
 
 def state_after_trial(state: StagedOnly, trial: BaseTransaction, item_index: int) -> StagedOnly:
-    """Remove an item's entries from ``state.duplicates`` if the handler now catches `AlreadyStaged` for that item.
+    """Return ``state`` without an item's recorded duplicates, if the handler has been fixed to catch `AlreadyStaged`.
 
-    To test the handler, the caller has applied the item again in ``trial``, a transaction that is never committed.
-    Return the updated `StagedOnly` value.
+    An earlier attempt recorded the item because the handler didn't catch that error. A fixed handler may have been
+    deployed since then. To find out, the caller has applied the item again in ``trial``, a transaction that is never
+    committed.
     """
     if trial._uncaught_duplicates or not trial._has_done_work:  # noqa: SLF001 - private to hide it from handlers
         return state

@@ -52,7 +52,7 @@ class Variables:
                     self._add(value, module=function.__globals__)
 
     def values(self) -> dict[str, object]:
-        """Return the variables' current values, by name."""
+        """Return a snapshot of the module globals and closure variables of the watched functions, keyed by name."""
         values: dict[str, object] = dict(self._functions[0].__globals__) if self._functions else {}
         for function in self._functions:
             values.update(_closure_of(function))
@@ -74,7 +74,11 @@ def _closure_of(function: FunctionType) -> Iterator[tuple[str, object]]:
 
 
 def watching_variables(apply: Callable[..., object], call: Callable[..., object]) -> Callable[..., object]:
-    """Wrap ``call``, which runs ``apply``, so that it warns if ``apply`` reassigns a variable."""
+    """Wrap ``call`` to warn when a load's callback reassigns one of its global or closure variables.
+
+    ``apply`` is the callback that the handler passed to ``tx.load``, and ``call`` is the function that runs it. A
+    variable such as a running total would be wrong after a batch is retried or the load is interrupted.
+    """
     variables = Variables(apply)
 
     def watched(*arguments: object) -> object:
