@@ -94,7 +94,9 @@ def test_resuming_a_load_begun_by_0_5_stores_the_rows_that_0_5_would_have_stored
         *(("0.6", name) for name in EXPONENT_FILES),
     ],
 )
-def test_a_load_reads_exponents_like_the_release_that_began_it(pipeline, releases, release, name):
+def test_a_resumed_load_parses_scientific_notation_by_the_rules_of_its_original_release(
+    pipeline, releases, release, name
+):
     file = EXPONENT_FILES[name]
     expected = begin(pipeline, releases, name, release)
     resume(pipeline, file)
@@ -105,7 +107,7 @@ def test_a_load_reads_exponents_like_the_release_that_began_it(pipeline, release
     assert "911000000" not in str(new_event.rows(TABLE.name))
 
 
-def test_a_load_does_not_resume_with_a_date_format_other_than_the_one_0_4_guessed(pipeline, releases):
+def test_a_load_from_release_0_4_does_not_resume_when_the_date_format_changes(pipeline, releases):
     begin(pipeline, releases, "one clear date")
     resume(pipeline, FILES["one clear date"], format=FileFormat(date_format="%m/%d/%Y"))
     assert len(stored(pipeline)) == INTERRUPTED_AT

@@ -40,7 +40,7 @@ def test_two_updates_are_merged_only_if_the_effect_is_the_same(expression, first
     assert merged(update(expression, **first), update(expression, **second)) == expected
 
 
-def test_a_put_replaces_an_earlier_write_unless_one_has_a_condition():
+def test_a_put_replaces_an_earlier_write_only_when_both_writes_are_unconditional():
     add = update("ADD n :a", a=1)
     assert merged(add, PUT) == PUT
     assert merged(PUT, add) is None

@@ -42,7 +42,7 @@ def loader(world, count, *, seconds=0.0):
     return handle
 
 
-def test_updates_to_one_counter_are_merged_so_that_transactions_stay_full():
+def test_a_resumable_load_merges_updates_to_the_same_counter_to_need_fewer_transactions():
     world = Fakes()
     sent = world.send()
     world.deliver(world.consumer(loader(world, 980)))
@@ -163,7 +163,7 @@ def test_a_load_keeps_its_committed_progress_when_commit_responses_are_lost():
 
 
 @pytest.mark.parametrize("interruptions", range(8))
-def test_writes_before_between_and_after_loops_are_applied_once(interruptions):
+def test_writes_outside_the_loops_of_a_resumable_load_are_applied_exactly_once(interruptions):
     def handle(_, tx):
         tx.put(TOTALS, {"id": "all", "n": 0})
         for part in ([1, 2, 3], [], [4, 5]):
@@ -210,7 +210,7 @@ def test_a_loop_that_collects_items_and_writes_them_together_loses_none(interrup
     assert [number for row in rows for number in row["numbers"]] == list(range(25))
 
 
-def test_testing_run_interrupts_loops_by_default_so_a_local_counter_comes_out_too_low():
+def test_a_local_counter_undercounts_when_the_test_helper_interrupts_a_resumable_load():
     def handle(_, tx):
         total = 0
         for number in tx.resumable(range(10)):
@@ -273,7 +273,7 @@ def test_a_handler_fails_if_it_yields_fewer_items_than_were_committed(items):
     assert (world.table.applied, world.row(sent).position) == ([], Position(1, 5))
 
 
-def test_a_loop_that_writes_nothing_times_out_with_an_explanation():
+def test_the_timeout_error_suggests_a_fix_when_a_resumable_load_writes_nothing():
     world = Fakes()
     sent = world.send()
 

@@ -71,7 +71,7 @@ def test_an_interrupted_load_continues(database, url, load, committed):
         ("SELECT pg_advisory_xact_lock(1)", "would end with the first commit"),
     ],
 )
-def test_a_statement_before_the_loop_that_cannot_be_repeated_is_rejected(database, url, statement, text):
+def test_a_resumable_load_is_rejected_after_a_sql_write_lock_or_local_setting(database, url, statement, text):
     database.execute(b"INSERT INTO written VALUES (-5)")
 
     def handle(_, tx):
@@ -91,7 +91,7 @@ def test_a_statement_before_the_loop_that_cannot_be_repeated_is_rejected(databas
         lambda connection: connection.cursor().copy("COPY written FROM STDIN"),
     ],
 )
-def test_a_loop_inside_a_savepoint_or_pipeline_block_is_rejected(url, block):
+def test_a_resumable_load_is_rejected_inside_a_savepoint_or_a_psycopg_pipeline_or_copy(url, block):
     def handle(_, tx):
         with block(tx.connection):
             for _ in tx.resumable(range(3)):
@@ -144,7 +144,7 @@ def test_the_saved_position_never_skips_an_unflushed_sqlalchemy_object(database,
     assert written(database) == list(range(30))
 
 
-def test_a_sqlalchemy_object_added_before_the_loop_is_rejected(database, url):
+def test_adding_a_sqlalchemy_object_before_a_resumable_load_is_rejected(database, url):
     def handle(_, tx):
         with session_of(tx) as session:
             session.add(Written(number=-1))

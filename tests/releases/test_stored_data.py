@@ -110,7 +110,7 @@ def logged(pipeline, text):
     return [line for line in pipeline.telemetry.lines if text in line.event]
 
 
-def test_recording_stored_data_fixtures_produces_every_file_kept_for_past_releases(tmp_path):
+def test_the_fixture_recorder_still_produces_all_the_fixture_files_of_past_releases(tmp_path):
     record(tmp_path)
     shared.cache_clear()
     recorded = {path.name for path in (tmp_path / "stored").iterdir()}
@@ -122,7 +122,7 @@ def test_recording_stored_data_fixtures_produces_every_file_kept_for_past_releas
 
 
 @of_each_release("messages")
-def test_queued_messages_are_processed(pipeline):
+def test_messages_from_a_past_release_are_processed_after_an_upgrade(pipeline):
     queued = len(pipeline.in_flight)
     pipeline.consume()
     assert len(set(pipeline.handled)) == queued
@@ -138,7 +138,7 @@ def test_an_event_that_is_published_again_with_another_deduplication_id_is_proce
 
 
 @of_each_release("inbox")
-def test_unfinished_inbox_rows_are_processed_or_dead_lettered(pipeline):
+def test_an_upgraded_consumer_finishes_interrupted_processing_and_dead_lettering(pipeline):
     pipeline.consume()
     assert sorted(pipeline.handled) == ["failed", "in-progress"]
     assert pipeline.in_flight == []
@@ -172,7 +172,7 @@ def test_rows_in_every_state_are_erased(pipeline):
 
 
 @of_release("0.2", "inbox")
-def test_erase_deletes_an_inbox_row_even_if_its_error_code_is_already_erased(pipeline):
+def test_the_erase_command_deletes_an_inbox_row_already_marked_as_erased(pipeline):
     change_item(pipeline, "inbox", "dead-lettering", lastCode={"S": "Erased"})
     command(pipeline, f"erase --tenant {TENANT} --go")
     assert list(wiring.inbox_table(pipeline.table("inbox")).tenant_rows(TENANT)) == []
@@ -381,7 +381,7 @@ def test_a_checkpoint_of_an_unknown_format_is_reported_and_a_new_run_starts(pipe
 
 
 @of_each_release("uploads")
-def test_an_earlier_upload_can_be_confirmed(pipeline):
+def test_an_upload_from_a_past_release_can_be_confirmed_after_an_upgrade(pipeline):
     pipeline.ahead = 0
     assert pipeline.post("/events", declaration("unconfirmed"))[0] == 200
     pipeline.consume()
@@ -433,7 +433,7 @@ def test_an_archived_message_is_erased(pipeline):
 
 
 @of_release("0.1", "archive")
-def test_a_message_archived_under_both_prefixes_is_listed_and_redriven_once(pipeline):
+def test_a_message_archived_under_the_old_and_new_s3_prefixes_is_listed_and_redriven_once(pipeline):
     (key,) = pipeline.keys(pipeline.archive_bucket)
     source = {"Bucket": pipeline.archive_bucket, "Key": key}
     pipeline.aws.s3.copy_object(
@@ -466,7 +466,7 @@ def test_tenant_groups_false_keeps_the_0_1_message_group_ids(pipeline, changed, 
 
 
 @of_release("0.1", "fifo_outbox")
-def test_with_tenant_groups_false_a_new_outbox_row_waits_for_the_0_1_rows(pipeline):
+def test_new_outbox_events_stay_behind_events_from_release_0_1_when_tenant_groups_are_off(pipeline):
     destinations = json.loads(pipeline.variables()["CLAIM_CHECK_OUTBOX_DESTINATIONS"])
     destinations[CONSUMER]["producer"]["tenant_groups"] = False
     pipeline.stage(event("new", group="c"), outbox_destinations=json.dumps(destinations))

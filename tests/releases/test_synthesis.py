@@ -230,7 +230,7 @@ def test_synthesis_reports_that_it_allowed_a_recursive_loop():
     assert infos_of(stack).count("RecursiveLoop = Allow") == 1
 
 
-def test_recursive_loops_are_allowed_if_grant_publish_precedes_add_consumer_on_an_alias():
+def test_lambda_recursion_is_allowed_when_an_alias_becomes_a_publisher_and_then_a_consumer():
     stack = new_stack()
     queue = MessageQueue(cdk.Stack(stack.node.root, "Data"), "Queue", function_timeout=cdk.Duration.minutes(3))
     pipeline = ClaimCheckPipeline(stack, "Pipeline", queue=queue)

@@ -72,7 +72,7 @@ def test_ten_connections_read_the_bundle_once(bundle, reads):
     assert reads == [str(bundle)]
 
 
-def test_a_consumers_first_batch_loads_the_bundle_only_twice(bundle, reads, monkeypatch):
+def test_a_consumer_reads_the_ca_bundle_only_twice_for_a_batch_of_ten_messages(bundle, reads, monkeypatch):
     monkeypatch.setattr("claim_check.aws.direct_client._INTERCEPTING", ())  # other tests import some of them
     monkeypatch.setattr(wiring, "shared", cache(Clients))
     settings = ConsumerSettings.from_environment(peers.SETTINGS | peers._IN_LAMBDA)
@@ -97,7 +97,7 @@ def test_the_context_for_a_proxy_reads_the_bundle_once(server, bundle, reads):
     ],
     ids=["untrusted certificate", "missing bundle", "damaged bundle"],
 )
-def test_every_call_fails_until_the_bundle_has_the_certificate(server, bundle, spoil, cause):
+def test_s3_downloads_fail_until_the_ca_bundle_contains_the_server_certificate(server, bundle, spoil, cause):
     spoil(bundle)
     s3 = Clients().s3
     for _ in range(2):

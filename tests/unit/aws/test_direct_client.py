@@ -213,7 +213,7 @@ def test_after_a_failure_botocore_is_used_for_a_minute(
 @pytest.mark.parametrize(
     "setting, module, sender", [("true", "-", "direct"), ("false", "-", "client"), ("true", "ddtrace", "client")]
 )
-def test_a_consumer_uses_direct_calls_unless_they_are_disabled_or_traced(
+def test_a_consumer_bypasses_botocore_unless_the_bypass_is_disabled_or_ddtrace_is_loaded(
     server: Server, monkeypatch: pytest.MonkeyPatch, setting: str, module: str, sender: str
 ) -> None:
     for name, value in (peers.SETTINGS | {"CLAIM_CHECK_DIRECT_CALLS": setting}).items():

@@ -60,7 +60,7 @@ def test_a_rejection_after_a_lost_response_is_not_final(server: Server, lost: tu
         producer().publish(EVENT)
 
 
-def test_a_send_rejected_both_directly_and_through_botocore_is_final(server: Server) -> None:
+def test_publishing_raises_an_error_when_sqs_denies_the_send_and_the_botocore_fallback(server: Server) -> None:
     server.answers = [DENIED, DENIED]
     with pytest.raises(PublishError, match=r"the queue rejected the message.*AccessDenied"):
         producer().publish(EVENT)

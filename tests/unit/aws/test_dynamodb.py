@@ -102,7 +102,7 @@ def test_a_transient_error_raises_unavailable(
 
 @pytest.mark.parametrize("call", ["update_item", "put_item"])
 @pytest.mark.parametrize("code, status", LASTING)
-def test_a_rejected_inbox_write_raises_unavailable_except_for_a_gate_validation_error(
+def test_a_rejected_inbox_write_is_reported_as_an_outage_or_as_an_invalid_envelope(
     inbox: DynamoDbInbox, stub: Stubber, call: str, code: str, status: int
 ) -> None:
     """Any other lasting refusal is a misconfiguration of all messages. Only the gate's row is made of the message."""

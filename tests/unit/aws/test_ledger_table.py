@@ -153,7 +153,7 @@ def test_a_repeated_write_uses_the_same_request_token(dynamodb: Any, tables: Stu
         ("ResourceNotFoundException", 400, ReadRefused),
     ],
 )
-def test_read_and_count_failures_map_to_the_right_error(
+def test_the_ledger_translates_dynamodb_errors_into_library_errors(
     dynamodb: Any,
     tables: Stubber,
     code: str,

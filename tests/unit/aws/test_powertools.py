@@ -70,7 +70,7 @@ def test_many_values_of_a_metric_are_emitted_as_one_sum(capsys: pytest.CaptureFi
     assert [document[name] for name in ("Processed", "PayloadBytes", "MissingPayload")] == [[150.0], [15.0], [1.0]]
 
 
-def test_message_age_is_emitted_as_the_maximum(capsys: pytest.CaptureFixture[str]) -> None:
+def test_the_message_age_metric_reports_only_the_largest_recorded_age(capsys: pytest.CaptureFixture[str]) -> None:
     telemetry, _ = make()
     for age in (3.0, 400.0, 20.0):
         telemetry.count(Metric.MESSAGE_AGE, age)

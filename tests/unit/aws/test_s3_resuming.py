@@ -124,7 +124,7 @@ def test_resuming_gives_up_after_too_many_requests_without_progress(bucket, obje
     assert len(bucket.requests) == 1 + MAX_RESUMES
 
 
-def test_progress_resets_the_resume_limit(bucket, objects):
+def test_a_download_resets_its_retry_count_whenever_more_bytes_arrive(bucket, objects):
     bucket.cuts = [*[MIB // 2, *[0] * (MAX_RESUMES - 1)] * 3, None]
     with opened(objects) as stream:
         assert stream.read() == CONTENT

@@ -107,7 +107,7 @@ def test_a_presigned_url_uses_a_custom_endpoint_unchanged(monkeypatch: pytest.Mo
     assert urlsplit(sign(S3ObjectStore(client)).url).path == f"/payloads-bucket/{PLACE['key']}"
 
 
-def test_the_signature_is_valid_for_the_granted_request() -> None:
+def test_a_presigned_upload_url_has_a_valid_signature() -> None:
     put = sign()
     assert accepted(put.url, put.headers)
 

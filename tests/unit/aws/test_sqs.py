@@ -105,7 +105,7 @@ def test_a_failed_send_request_maps_to_the_right_error(
 
 
 @pytest.mark.parametrize("whole_call", [False, True], ids=["entry", "call"])
-def test_a_rejection_after_an_sdk_retry_is_not_final(whole_call: bool) -> None:  # noqa: FBT001 - a case
+def test_a_send_rejected_after_an_sdk_retry_is_reported_as_retryable(whole_call: bool) -> None:  # noqa: FBT001 - a case
     """The SDK repeats a call by itself; the first one may have been accepted."""
     repeated: Any = {"RetryAttempts": 1, "HTTPStatusCode": 400}
     refused = {"Id": "0", "Code": "AccessDenied", "SenderFault": True}
@@ -183,7 +183,9 @@ def receive(client: Any, **how: Any) -> Any:
 
 
 @pytest.mark.parametrize("attempt", [None, "attempt-1"])
-def test_receive_requests_and_parses_all_attributes(client: Any, stub: Stubber, attempt: str | None) -> None:
+def test_receiving_messages_asks_sqs_for_all_attributes_and_parses_the_response(
+    client: Any, stub: Stubber, attempt: str | None
+) -> None:
     wanted = {
         "QueueUrl": URL,
         "MaxNumberOfMessages": 3,

@@ -118,7 +118,7 @@ def test_an_sts_failure_is_reported_as_coming_from_sts(operation, code, status, 
     assert services.read == [("t-1", "tenant-t-1")]
 
 
-def test_the_policy_allows_the_tenants_prefix_in_a_foreign_bucket() -> None:
+def test_the_session_policy_allows_the_tenant_prefix_in_the_bucket_of_another_producer() -> None:
     services = Services()
     foreign = ForeignMessages(buckets=("theirs/in/{tenant}/", "shared/"))
     services.objects_of = tenant_objects(services.clients, role=ROLE, bucket="bucket", foreign=foreign)

@@ -94,7 +94,9 @@ def test_a_computed_size_is_sufficient_unless_it_exceeds_lambdas_limits(sizing: 
 
 
 @given(sizing=sizings())
-def test_the_computed_budgets_fit_all_concurrent_records_at_max_payload(sizing: Sizing) -> None:
+def test_the_computed_memory_and_disk_suffice_when_every_concurrent_payload_has_the_maximum_size(
+    sizing: Sizing,
+) -> None:
     """The budgets that follow from a sizing cover what the runtime's permits take for each record."""
     permits = Permits(
         settings(
@@ -109,7 +111,7 @@ def test_the_computed_budgets_fit_all_concurrent_records_at_max_payload(sizing: 
 
 
 @given(sizing=sizings())
-def test_memory_sum_and_temp_sum_show_their_terms_and_totals(sizing: Sizing) -> None:
+def test_sizing_explains_its_memory_and_temporary_storage_totals_as_formulas(sizing: Sizing) -> None:
     assert sizing.memory_sum().endswith(f"= {sizing.memory_mib} MiB")
     if sizing.access == "file":
         assert f"= {math.ceil(sizing.payload_temp / MIB)} MiB" in sizing.temp_sum()

@@ -45,7 +45,7 @@ from tests.support.protocol_handlers import (
 # --- possibly crashing messages: an attempt was never closed ----------------------------------------------------------
 
 
-def test_a_message_suspected_of_a_crash_runs_alone_after_all_others(world: Fakes) -> None:
+def test_a_message_runs_last_and_alone_when_its_previous_attempt_crashed(world: Fakes) -> None:
     running: list[str] = []
     beside: dict[str, list[str]] = {}
 
@@ -64,7 +64,7 @@ def test_a_message_suspected_of_a_crash_runs_alone_after_all_others(world: Fakes
     assert world.row(crashing).attempts == 2
 
 
-def test_deferring_a_message_suspected_of_a_crash_uses_no_attempt(world: Fakes) -> None:
+def test_postponing_a_retry_after_a_crash_does_not_increase_the_attempt_count(world: Fakes) -> None:
     sent = world.send()
     world.seed_row(sent, "IN_PROGRESS", lease_until=world.clock.now() - 1, attempts=3)
     world.faults.on("take", lambda: world.clock.advance(REMAINING_SECONDS), when="after")  # no time is left to run it
@@ -86,7 +86,9 @@ def test_a_message_is_no_longer_suspected_of_a_crash_after_an_ordinary_failure(w
 
 
 @pytest.mark.parametrize("failure", ["lost lease", "no answer"])
-def test_a_message_suspected_of_a_crash_is_retried_later_if_deferring_it_fails(world: Fakes, failure: str) -> None:
+def test_a_message_returns_to_the_queue_when_an_inbox_write_fails_during_crash_recovery(
+    world: Fakes, failure: str
+) -> None:
     sent, _ = world.send(), world.send_body("{")
     world.seed_row(sent, "IN_PROGRESS", lease_until=world.clock.now() - 1)
     if failure == "no answer":

@@ -8,7 +8,7 @@ from claim_check.testing import InMemoryOutbox
 ROWS = Table("rows", partition_key="pk")
 
 
-def test_an_equal_decimal_and_float_key_refer_to_the_same_row():
+def test_a_decimal_key_and_an_equal_float_key_refer_to_the_same_row():
     outbox = InMemoryOutbox()
     for number in (Decimal("0.10"), 0.1):
         with outbox.transaction() as tx:

@@ -139,7 +139,7 @@ def test_a_message_behind_many_failing_ones_needs_a_higher_max_receive_count(fif
     assert applied(fifo) == (["good"] if allowed else [])
 
 
-def test_max_receive_count_allows_for_nine_failing_messages_ahead_plus_an_outage() -> None:
+def test_the_max_receive_count_adds_the_attempts_of_nine_earlier_messages_in_a_fifo_batch() -> None:
     standard, attempts = retry.receive_count_for(Backoff()), DEFAULT_MAX_ATTEMPTS
     assert retry.receive_count_for(Backoff(), attempts_ahead=attempts) == standard + (BATCH - 1) * attempts
 
@@ -170,7 +170,7 @@ def test_messages_waiting_behind_a_failing_one_use_no_attempts(fifo: Fakes) -> N
     assert applied(fifo) == ["tail", "last"]
 
 
-def test_a_failed_message_and_its_followers_get_the_same_visibility_in_one_call(fifo: Fakes) -> None:
+def test_one_call_sets_the_same_visibility_timeout_for_a_failed_message_and_later_messages(fifo: Fakes) -> None:
     send(fifo, "a", "head", "b", "c")
     fifo.deliver(fifo.consumer(failing("head")))
     assert fifo.calls("change_visibility") == ["change_visibility"]
@@ -275,7 +275,7 @@ def test_a_group_awaiting_a_retry_does_not_delay_other_groups_in_the_next_batch(
     assert applied(fifo) == ["other", "head", "tail", "late"]
 
 
-def test_a_message_suspected_of_a_crash_runs_last_followed_by_the_rest_of_its_group(fifo: Fakes) -> None:
+def test_other_fifo_groups_run_before_the_retry_of_a_crashed_attempt(fifo: Fakes) -> None:
     _, crashing, _ = send(fifo, "a", "crashing", "c", group="g-1")
     send(fifo, "x", "y", group="g-2")
     fifo.seed_row(crashing, "IN_PROGRESS", lease_until=fifo.clock.now() - 1)
@@ -369,7 +369,7 @@ def test_the_visibility_timeout_is_not_shortened_if_it_is_already_short(fifo: Fa
     assert fifo.calls("change_visibility") == []
 
 
-def test_the_visibility_timeout_is_still_a_few_seconds_when_the_function_has_no_time_left(fifo: Fakes) -> None:
+def test_a_message_is_hidden_for_a_few_seconds_when_the_function_has_no_time_left(fifo: Fakes) -> None:
     (sent,) = send(fifo, "a")
     fifo.deliver(fifo.consumer(visibility_seconds=QUEUE_SECONDS), remaining=0.0)
     assert fifo.queue.visibility_changes[0].seconds == LEASE_SLACK_SECONDS
@@ -444,7 +444,7 @@ def test_a_group_waits_until_its_poison_message_reaches_the_dlq(fifo: Fakes) -> 
     assert applied(fifo) == ["b"]
 
 
-def test_only_the_poison_message_ends_up_in_the_dlq_if_sending_to_it_is_denied(fifo: Fakes) -> None:
+def test_sqs_moves_only_the_poison_message_to_the_dlq_when_the_consumer_lacks_dlq_permission(fifo: Fakes) -> None:
     """A permission is missing: SQS itself moves the message in the end, and those behind it must not follow."""
     fifo.queue.create(fifo.queue_url, visibility_timeout=VISIBILITY_SECONDS, dlq=fifo.dlq_url, max_receive_count=5)
     good = [f"good-{number}" for number in range(2 * BATCH)]
@@ -530,7 +530,7 @@ def test_a_blocked_group_is_retried_at_least_every_15_minutes(fifo: Fakes) -> No
         fifo.pass_time()
 
 
-def test_a_message_whose_dead_lettering_was_interrupted_is_processed_in_block_mode(fifo: Fakes) -> None:
+def test_a_partly_dead_lettered_message_is_processed_after_dead_lettering_is_turned_off(fifo: Fakes) -> None:
     """A deployment may turn `dead-letter` into `block` while a dead-lettering was left half done."""
     bad, _ = send(fifo, "bad", "b")
     fifo.seed_row(bad, "DEAD_LETTERING", lease_until=0.0, attempts=0, attempts_spent=5, last_code="Unreadable")
@@ -539,7 +539,9 @@ def test_a_message_whose_dead_lettering_was_interrupted_is_processed_in_block_mo
 
 
 @pytest.mark.parametrize("when", ["before", "after"])
-def test_block_mode_reopens_a_dead_lettering_row_even_if_the_first_inbox_write_fails(fifo: Fakes, when: Any) -> None:
+def test_a_consumer_without_a_dlq_processes_a_partly_dead_lettered_message_despite_an_inbox_error(
+    fifo: Fakes, when: Any
+) -> None:
     bad, _ = send(fifo, "bad", "b")
     fifo.seed_row(bad, "DEAD_LETTERING", lease_until=0.0, last_code="Unreadable")
     fifo.faults.fail("replace", Unavailable("no answer"), when=when)
@@ -612,7 +614,7 @@ def test_every_published_message_has_a_group_id_and_a_deduplication_id(fifo: Fak
     assert all(message.group_id and message.deduplication_id for message in outgoing(fifo))
 
 
-def test_the_deduplication_id_depends_only_on_tenant_identity_and_content(fifo: Fakes) -> None:
+def test_the_deduplication_id_depends_on_the_tenant_the_idempotency_key_and_the_content(fifo: Fakes) -> None:
     same = {"tenant_id": "t-1", "idempotency_key": "k"}
     others: list[dict[str, Any]] = [
         {"tenant_id": "t-2"},

@@ -262,7 +262,7 @@ async def another_claim(envelope: Envelope) -> Claim:
 
 
 @pytest.mark.parametrize("wrap", [lambda one: one, functools.partial, plain])
-def test_the_expecting_decorator_accepts_an_async_claim_lookup_function(
+def test_a_message_is_dead_lettered_when_an_async_lookup_expects_a_different_claim(
     wrap: Callable[..., Callable[..., object]],
 ) -> None:
     world = Fakes()

@@ -233,7 +233,9 @@ def test_a_redelivery_of_a_dead_lettered_message_is_acknowledged(world: Fakes) -
 
 
 @pytest.mark.parametrize("lease", [30.0, -1.0])
-def test_a_redelivery_finishes_its_own_interrupted_dead_lettering(world: Fakes, lease: float) -> None:
+def test_interrupted_dead_lettering_is_finished_when_the_same_message_is_redelivered(
+    world: Fakes, lease: float
+) -> None:
     sent = world.send()
     world.seed_row(
         sent,

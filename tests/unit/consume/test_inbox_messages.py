@@ -68,14 +68,14 @@ def test_the_compact_message_omits_fields_stored_in_the_row_and_round_trips(worl
     assert (message_of(row) != encode(envelope)) == has_delivery, "only then is it known that it had no attributes"
 
 
-def test_the_stored_message_keeps_its_replacement_marker(world):
+def test_a_message_saved_in_the_inbox_still_shows_that_its_payload_was_replaced(world):
     envelope = world.envelope()
     note = {REPLACEMENT: {"original": "place"}}
     delivery = delivery_of(envelope, body=json.dumps(to_document(envelope) | note, separators=(",", ":")))
     assert json.loads(message_of(completed(world, envelope, delivery))).items() >= note.items()
 
 
-def test_attributes_that_fit_are_kept(world):
+def test_small_message_attributes_are_saved_in_the_inbox_row(world):
     envelope = world.envelope()
     delivery = delivery_of(envelope, attributes=strings(note="for the rerun"))
     assert "for the rerun" in message_of(completed(world, envelope, delivery))
@@ -123,7 +123,7 @@ def test_a_saved_third_party_message_includes_its_envelope_only_if_it_has_a_chec
     assert copy_of(unverified(envelope), delivery).decoded is None
 
 
-def test_a_copy_over_the_size_limit_is_marked_too_large(world):
+def test_an_oversized_message_is_saved_as_a_too_large_marker(world):
     body = Random(1).randbytes(COPY_BYTES + 1).hex()  # noqa: S311 - no secret
     assert encode_copy(None, delivery_of(world.envelope(), body=body)) == TOO_LARGE
 
@@ -138,9 +138,7 @@ def test_a_copy_over_the_size_limit_is_marked_too_large(world):
     ],
     ids=["first attempt", "retry", "after a crash", "no messages"],
 )
-def test_a_retry_that_can_block_its_fifo_group_first_saves_the_message_in_the_inbox_row(
-    world, before, keep_messages, has_copy
-):
+def test_a_blocking_fifo_consumer_saves_the_message_in_the_inbox_before_a_retry(world, before, keep_messages, has_copy):
     envelope = world.envelope()
     if before:
         stored_row(world, envelope, "FAILED", **before)
@@ -150,7 +148,7 @@ def test_a_retry_that_can_block_its_fifo_group_first_saves_the_message_in_the_in
 
 
 @pytest.mark.parametrize("code, has_copy", [("Bad", True), (PAUSED, False)])
-def test_a_failed_first_attempt_that_can_block_its_fifo_group_saves_the_message(world, code, has_copy):
+def test_a_blocking_fifo_consumer_saves_the_message_in_the_inbox_when_the_first_attempt_fails(world, code, has_copy):
     envelope, inbox = world.envelope(), blocking_inbox(world)
     lease = inbox.gate(envelope, delivery_of(envelope), lease_seconds=30)
     inbox.fail(inbox.advance(lease, [], Position(1, 1, "d")), code=code, message=None, refund=False)
@@ -180,7 +178,9 @@ RERUN = strings(**{ATTRIBUTE_REDRIVE: '{"rerun": true}'})
         ({}, "too long, later", "nothing"),
     ],
 )
-def test_a_duplicate_of_a_skipped_event_fills_in_the_rows_missing_message(world, before, case, kept):
+def test_a_duplicate_message_is_saved_in_the_inbox_when_the_skipped_event_has_no_saved_message(
+    world, before, case, kept
+):
     envelope = world.envelope(json.dumps("x" * KEPT_MESSAGE_BYTES if "too long" in case else "").encode(), inline=True)
     row = stored_row(world, envelope, "COMPLETED", ttl=int(START) + TTL_SECONDS, **before)
     world.clock.advance(DAY_SECONDS if "later" in case else 0)
@@ -208,7 +208,7 @@ def reject(world, envelope=None, error=ERROR, *, by_decoder=False, keep_messages
     return rejections.record(delivery, envelope, error, by_decoder=by_decoder)
 
 
-def test_a_rejection_row_is_updated_on_each_delivery(world):
+def test_the_inbox_row_of_a_rejected_message_is_updated_on_each_delivery(world):
     envelope = world.envelope()
     for count in (1, 2):
         assert reject(world, envelope, receive_count=count, group_id="g", sent_at=START - 9) is False
@@ -228,7 +228,9 @@ def test_a_rejected_message_is_recorded_without_its_invalid_id_or_body_if_keep_m
 @pytest.mark.parametrize(
     "named, by_decoder, tenant", [("t-1", False, "t-1"), ("t-1", True, None), ("a#b", False, None)]
 )
-def test_a_rejection_without_an_envelope_takes_its_tenant_from_the_message_attribute(world, named, by_decoder, tenant):
+def test_the_tenant_comes_from_a_message_attribute_when_a_rejected_message_has_no_envelope(
+    world, named, by_decoder, tenant
+):
     reject(world, by_decoder=by_decoder, attributes=strings(**{ATTRIBUTE_TENANT_ID: named}))
     assert world.table.rows[KEY].tenant_id == tenant
 
@@ -242,9 +244,7 @@ def test_a_rejection_without_an_envelope_takes_its_tenant_from_the_message_attri
         ({"last_code": ERASED, "message": None}, True, 1),
     ],
 )
-def test_rejecting_a_skipped_message_again_saves_its_body_only_if_the_row_lacks_it(
-    world, before, keep_messages, writes
-):
+def test_a_redelivered_skipped_message_is_saved_only_when_the_inbox_has_no_copy(world, before, keep_messages, writes):
     world.table.rows[KEY] = row_of("COMPLETED", key=KEY, **before)
     assert reject(world, keep_messages=keep_messages) is True
     assert (world.faults.count("replace"), copy_in(world.table.rows[KEY]) is not None) == (writes, writes == 2)
@@ -255,7 +255,7 @@ def test_a_rejection_row_written_by_a_newer_release_is_left_unchanged(world):
     assert (reject(world), world.table.rows[KEY]) == (False, row)
 
 
-def test_the_record_of_a_rejected_message_can_be_withdrawn_until_an_operator_skips_the_message(world):
+def test_the_consumer_can_clear_a_recorded_rejection_unless_an_operator_skipped_the_message(world):
     inbox, delivery = blocking_inbox(world), delivery_of(world.envelope())
     reject(world)
     assert [inbox.rejections.withdraw(delivery) for _ in range(2)] == [False, False]

@@ -57,7 +57,7 @@ def test_load_progress_round_trips_through_a_suffix_of_the_fingerprint_field(pos
     assert row_of(fingerprint=stored).position == position
 
 
-def test_a_rejection_row_maps_to_an_event_key_only_with_a_tenant_and_fingerprint():
+def test_the_event_key_of_a_rejected_message_is_built_from_its_tenant_and_fingerprint():
     rejection = row_of(key=REJECTION_KEY)
     assert rows.event_key(rejection) == f"documents#t-1#{rejection.fingerprint}"
     for changes in ({"key": "documents#t-1#own"}, {"tenant_id": None}, {"fingerprint": ""}):

@@ -191,7 +191,7 @@ def test_a_transition_raises_lost_lease_if_the_row_is_gone_or_has_another_owner(
     [{"state": "COMPLETED"}, {"fingerprint": "f"}, {"message_id": "m-1"}, {"lease_until": START + 1}],
     ids=["completed", "no load", "no file", "leased"],
 )
-def test_mark_deleted_ignores_a_row_that_is_completed_leased_or_not_for_a_partly_loaded_file(world, changes):
+def test_an_inbox_row_is_not_marked_deleted_unless_it_tracks_an_idle_partly_loaded_file(world, changes):
     row = store(world, replace(TRANSITIONS["delete one that SQS has moved"].before, **changes))
     mark_deleted(world.inbox(), row)
     assert world.table.rows == {row.key: row}
@@ -251,7 +251,7 @@ def test_erasing_a_row_written_by_a_newer_release_raises(world):
 # --- A held lease -----------------------------------------------------------------------------------------------------
 
 
-def test_lease_extensions_are_ignored_after_close_until_a_load_commits_more_progress(world):
+def test_a_closed_lease_cannot_be_extended_until_a_load_commits_another_batch(world):
     row = store(world, row_of())
     held = HeldLease(world.inbox(), lease_of(row))
     held.extend(100)
@@ -265,7 +265,7 @@ def test_lease_extensions_are_ignored_after_close_until_a_load_commits_more_prog
     assert world.table.rows[row.key].state == "FAILED"
 
 
-def test_a_held_lease_is_unchanged_after_a_rejected_write_or_a_finished_attempt(world):
+def test_a_rejected_commit_or_a_late_extension_leaves_the_in_memory_lease_unchanged(world):
     row = row_of()
     held = HeldLease(world.inbox(), lease_of(store(world, row)))
     world.table.refuse_write = 0
@@ -337,7 +337,7 @@ def test_the_gate_retries_a_brief_outage_for_a_message_with_a_high_receive_count
 
 
 @pytest.mark.parametrize("state, verdict", [("COMPLETED", Verdict.DUPLICATE), ("FAILED", Verdict.CONFLICT)])
-def test_a_replaced_payload_is_a_duplicate_once_its_replacement_is_completed(world, state, verdict):
+def test_the_gate_treats_the_original_payload_as_a_duplicate_after_a_replacement_succeeds(world, state, verdict):
     envelope = world.envelope()
     row = store(world, row_of(state, key=world.key(envelope), fingerprint="of the replacement"))
     world.inbox().record_replaced(replace(row, fingerprint=envelope.fingerprint))
@@ -420,7 +420,7 @@ def test_dead_lettering_an_unidentified_message_creates_its_row_in_one_write(wor
 
 
 @pytest.mark.parametrize("key", [tables.dead_letter_key("sqs-2"), tables.former_dead_letter_key("sqs-2")])
-def test_dead_lettering_of_a_message_without_an_event_id_resumes_on_redelivery_if_unfinished(world, key):
+def test_interrupted_dead_lettering_resumes_for_a_message_without_an_event_id(world, key):
     store(world, row_of("DEAD_LETTERING", key=key))
     row = dead_letter_unclaimed(world)
     assert world.table.rows == {key: row}
