@@ -1,12 +1,14 @@
 """Decides how to handle a repeated upload, when ``load_from`` has ``once_per="name"`` or ``"content"``.
 
-The inbox row is read before the bucket, and updated only if the row hasn't changed since. So a slow consumer never
-replaces newer content with older content.
+The consumer first reads the file's inbox row, and then checks the object in S3. It updates the row only if the row
+hasn't changed in the meantime. So a slow consumer never replaces newer content with older content.
 
 Notifications arrive in any order, so with ``once_per="name"`` the consumer asks S3 which upload is the latest. A
-notification for overwritten content is acknowledged, because the newer upload has its own notification. If the uploaded
-version has been deleted, an older version becomes current again, and S3 sends no notification for that version. So the
-consumer processes the older version instead, provided that the inbox shows that a load has already begun.
+notification for overwritten content is acknowledged, because the newer upload has its own notification.
+
+If the uploaded version has been deleted, an older version becomes current again, and S3 sends no notification for that
+version. If the inbox shows that a load of the file has begun, the consumer processes the older version instead.
+Otherwise it only logs a warning, because the older version may have been loaded long ago.
 """
 
 from __future__ import annotations
@@ -84,10 +86,10 @@ _DUPLICATE: Final = Outcome(Metric.DUPLICATE, acknowledged=True)
 
 
 def why_not_replaced(row: InboxRow) -> str | None:
-    """Return the reason that a new upload can't replace the different content that an inbox row was created for.
+    """Return the reason that a file's inbox row can't be reused for a new upload with different content.
 
-    Return None if the row allows the replacement. The caller must still check that the new upload is the object's
-    current version.
+    Return None if the row can be reused. The caller must still check that the new upload is the S3 object's current
+    version.
     """
     if row.state == "COMPLETED":
         return COMPLETED
@@ -95,9 +97,13 @@ def why_not_replaced(row: InboxRow) -> str | None:
 
 
 def _is_for_the_gate(file: KnownFile, delivery: Delivery) -> bool:
-    """Return whether a message can go straight to the gate, without checking the bucket first.
+    """Return whether the S3 notification for an uploaded file can go to the gate without first checking the bucket.
 
-    This is true for a duplicate, for a rerun, and if the file's row was written by a newer release.
+    It can in three cases:
+
+    - The notification is a duplicate for a file that is already loaded.
+    - The notification is an operator's rerun of the same content.
+    - A newer release of this library wrote the file's inbox row.
     """
     row = file.row
     if row is None or unknown_state_of(row):
@@ -149,7 +155,11 @@ class _Busy(Exception):
 
 
 class RepeatedUploads:
-    """Checks a file's message before it reaches the gate, and prepares the file's inbox row."""
+    """Checks whether an uploaded file duplicates, replaces, or conflicts with an earlier upload.
+
+    The check runs before the file's S3 notification reaches the gate. It also updates the file's inbox row if the new
+    upload takes over from an earlier upload.
+    """
 
     def __init__(
         self,
@@ -169,10 +179,11 @@ class RepeatedUploads:
         self._earlier = EarlierUploads(settings.consumer, inbox, reader, objects, runtime)
 
     def judge(self, reading: Reading[Envelope], event: Envelope) -> Reading[Envelope] | Outcome:
-        """Decide what to do with a file's message.
+        """Decide whether to process, reject, acknowledge, or postpone the SQS message that announces an uploaded file.
 
-        Return a `Reading`, with the event ID that the inbox uses, if the message should be processed or rejected.
-        Return an `Outcome` if the message needs no processing now.
+        Return a `Reading` (the parsed message) if the message should be processed or rejected. The `Reading` has the
+        event ID that the inbox uses for the file. Return an `Outcome` if the message should be acknowledged or
+        postponed.
         """
         delivery = reading.delivery
         log = MessageLog(self._runtime.telemetry, delivery, event)
@@ -247,10 +258,10 @@ class RepeatedUploads:
         return reading
 
     def _after_adoption(self, file: KnownFile, notified: Envelope) -> KnownFile:
-        """Link an uploaded file to the inbox row that it got before ``once_per`` was set, if there is such a row.
+        """Link an uploaded file to its old inbox row, if the file was also uploaded before ``once_per`` was set.
 
-        The link lets the file keep its event ID and its load progress. Return the file with the inbox row that it has
-        afterward.
+        The link lets the file keep its event ID and its load progress. Return the file with the linked row, or return
+        ``file`` unchanged if there is no row to link.
         """
         history = history_of(file, notified)
         found = None
@@ -268,11 +279,16 @@ class RepeatedUploads:
     def _denied(
         self, reading: Reading[Envelope], file: KnownFile, error: AccessDenied, log: MessageLog
     ) -> Reading[Envelope] | Outcome:
-        """Fail an uploaded file's message, because access was denied while looking for other uploads of the file.
+        """Retry or dead-letter an S3 notification, because access was denied while checking for earlier uploads.
 
-        The handler must not run, because the file may already be loaded. Attempts are normally counted in the file's
-        inbox row. The SQS receive count is used instead in two cases: the row was created for different content, or the
-        row tracks a partial load whose message an operator has deleted.
+        The handler must not run, because the uploaded file may already be loaded. The message is retried until its
+        attempts run out, and is then dead-lettered.
+
+        The attempts are normally counted in the file's inbox row. In two cases that row must stay unchanged, so the SQS
+        receive count is used instead:
+
+        - The row belongs to an upload with different content.
+        - The row tracks a partial load, and an operator has deleted that load's message.
         """
         row = file.row
         if row is None or not (file.has_other_content or is_abandoned_load(row)):
@@ -285,7 +301,10 @@ class RepeatedUploads:
         return retried_after_backoff(delivery.receive_count, self._runtime.random())
 
     def _standing_of(self, file: KnownFile) -> tuple[_Standing, StoredObject | None]:
-        """Return an upload's status in the bucket, and the object that currently has its key."""
+        """Return whether an upload is current, overwritten, or deleted, along with the S3 object now at the same key.
+
+        The object is None if it doesn't exist, or if there was no need to check S3.
+        """
         claim = file.claim
         is_empty = claim.content_length == 0
         if not (is_empty or self._is_by_name(file)):

@@ -84,10 +84,10 @@ class _Step:
 
     @property
     def result_if_gone(self) -> str | None:
-        """The metric to report if the S3 object has disappeared, or None if the event should be tried again.
+        """The result of this attempt if the S3 object turns out to be gone: a metric name, or None to try again.
 
-        If this attempt was processing the version that the S3 event names, the event counts as superseded. If this
-        attempt was processing whichever version was current in the bucket, the event is tried again.
+        If ``exact`` is true, the version named in the S3 event is gone, so the event counts as superseded. Otherwise,
+        the object changed just after this attempt looked it up, so the event is tried again.
         """
         return Metric.INGEST_SUPERSEDED if self.exact else None
 
@@ -175,7 +175,11 @@ class Applier:
         return self._delete(step)
 
     def _apply_bucket_state(self, step: _Step) -> str | None:
-        """Apply the object's current state in the bucket."""
+        """Look up the object in S3, and call the put handler if the object exists or the delete handler if it doesn't.
+
+        No handler is called if the object contradicts the event, or if the ledger already records the object's state.
+        Return the name of the metric that counts the result, or None if the event should be tried again.
+        """
         event = step.event
         stored = self._objects.head(bucket=event.bucket, key=event.key.text)
         current = None if stored is None else ObjectState.of(stored)
@@ -191,7 +195,11 @@ class Applier:
         return self._put(step, current)
 
     def _is_old_version(self, step: _Step, info: StoredObject) -> bool:
-        """Return whether the event's version is noncurrent, and not certainly newer than the version in the row."""
+        """Return whether to skip the object version that an S3 event names, because the version may be out of date.
+
+        The version is kept if it's the object's current version in S3. It's also kept if it's certainly newer than the
+        state in the object's ledger row. Any other version is skipped.
+        """
         if not step.exact or step.event.version_id is None:  # it was read as the current object
             return False
         state = ObjectState.of(info)
@@ -233,7 +241,10 @@ class Applier:
         return self._commit(step, None, transaction, Metric.INGESTED_DELETES)
 
     def _open(self, step: _Step, wanted: ObjectState) -> OpenedObject | None:
-        """Open the wanted version of the object. Return None if it's gone, or if `_is_old_version` rejects it."""
+        """Open the S3 object version that ``wanted`` describes, for reading.
+
+        Return None if that version no longer exists, or if it may be out of date (see `_is_old_version`).
+        """
         try:
             with fetching(self._runtime):
                 opened = self._objects.open(**_object_to_read(step.event, wanted), checksum=True)
@@ -284,7 +295,11 @@ class Applier:
         return begin(step.deadline)
 
     def _commit(self, step: _Step, current: ObjectState | None, transaction: Transaction, metric: str) -> str | None:
-        """Commit the row and the handler's writes, and return ``metric``. Return None if the row has changed."""
+        """Commit the object's new ledger row together with the handler's writes.
+
+        On success, return ``metric``, which is the name under which the caller counts the result. Return None if
+        another process changed the ledger row first, so that the caller tries again.
+        """
         check_commit(transaction)
         row = row_after(
             step.row,

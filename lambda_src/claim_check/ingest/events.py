@@ -33,7 +33,7 @@ class ObjectKey:
 
     @property
     def hash(self) -> str:
-        """The hash that stands in for the key in logs."""
+        """A hash of the S3 object key, which is logged instead of the key itself."""
         return key_hash(self.text)
 
 

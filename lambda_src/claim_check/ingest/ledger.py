@@ -1,20 +1,20 @@
 """The ledger, which records the last change applied to each object, and the rules that compare an event with it.
 
-S3 orders the events of one key by a value called the *sequencer*. A row stores an event's sequencer and the object's
-state: either its version and ETag, or that it was deleted. That state is at least as new as the event, and is never
-replaced by an older state. If the row's state came from the event itself (`LedgerRow.exact`), a later event can be
-applied as it is. If the row's state was read from the bucket, that state may be newer than any event received so far,
-so the bucket has to be read again.
+S3 orders the events of one key by a value called the *sequencer*. A ledger row stores an event's sequencer and the
+object's state: either its version and ETag, or that it was deleted. A row never goes back to an older state.
+
+The state in a row comes from one of two places:
+
+- The S3 event itself (`LedgerRow.exact`). A later event can then be applied as it is.
+- A read of the bucket. The bucket may be ahead of the events received so far, so the next event needs another read.
+
+The bucket is also read when an event has no sequencer. It's read after a version is deleted, too, because S3 sends no
+event for the older version that becomes current.
 
 In a versioned bucket, an old version can still be read, and its event can have a later sequencer than the current
-version's event. So sequencers alone never decide between two versions: see `is_certainly_newer` and
-`Verdict.PROBABLY_STALE`.
-
-The bucket is also read when an event has no sequencer, and after a version is deleted, because S3 sends no event for
-the older version that becomes current.
-
-The version recorded in a row may not have been current when it was applied, so an event with an earlier sequencer is
-checked against the bucket before it's treated as stale.
+version's event. So sequencers alone never decide between two versions (see `is_certainly_newer`). An event that looks
+stale by its sequencer may be for the current version, so it's checked against the bucket before it's dropped (see
+`Verdict.PROBABLY_STALE`).
 """
 
 from __future__ import annotations
@@ -70,7 +70,7 @@ class LedgerRow:
 
     @property
     def object(self) -> ObjectState | None:
-        """The object's state as it was applied, or None if the last change was a deletion."""
+        """The S3 object's version, ETag, size, and modification time as this row records them, or None if deleted."""
         if self.state == "DELETED":
             return None
         return ObjectState(self.version_id, self.etag, self.size, self.modified_at)
@@ -133,7 +133,7 @@ class LedgerTable(Protocol):
 
 
 class Verdict(Enum):
-    """The decision about how to handle an event."""
+    """What to do with an S3 event, given its object's ledger row: apply it, drop it, or check the bucket first."""
 
     APPLY = "apply"
     """Apply the event, because it's later than everything applied so far."""

@@ -188,7 +188,7 @@ class UnverifiedInline(Inline):
 
 
 class BinaryInline(Inline):
-    """An inline payload from another producer that isn't UTF-8. Its ``body`` is Base64."""
+    """An inline payload whose bytes aren't valid UTF-8, so its ``body`` is Base64. Only other producers send these."""
 
     __slots__ = ()
 
@@ -242,9 +242,10 @@ class PinnedClaim(UnverifiedClaim):
 
 
 class ComparedClaim(PinnedClaim):
-    """A claim for a ``load_from`` file whose drop location sets ``once_per`` to ``name`` or ``content``.
+    """A claim for an uploaded file that is loaded once per name or once per content, rather than once per upload.
 
-    The inbox compares ETags to tell a duplicate upload from a conflict, and the file's inbox row never expires.
+    The ``once_per`` option in the consumer's ``load_from`` setting selects this behavior. The inbox compares ETags to
+    tell a duplicate upload from a conflict, and the file's inbox row never expires.
     """
 
     __slots__ = ()

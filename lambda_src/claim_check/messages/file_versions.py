@@ -16,9 +16,9 @@ _SAMPLE_BYTES: Final = 64 * KIB
 
 
 def file_version(payload: object) -> tuple[int, ...] | None:
-    """Return a value that changes with most writes to a payload's file or buffer, for comparing later.
+    """Return a cheap fingerprint of a payload's file or buffer, so that the caller can later detect a modification.
 
-    Return None if the payload isn't a regular file or a buffer.
+    Most writes change the fingerprint, but not all. Return None if the payload isn't a regular file or a buffer.
     """
     with suppress(OSError, ValueError):  # the file is missing or closed
         if type(payload) is io.BytesIO:

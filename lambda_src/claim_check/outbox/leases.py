@@ -50,7 +50,10 @@ class OutboxItemStore(Protocol):
         """
 
     def settle_head(self, row: OutboxRow, *, group: str, owner: str) -> bool:
-        """Replace the first row of a group and remove it from the group, if ``owner`` has the lease."""
+        """Save ``row``, the first row of a FIFO group, with its send result, and advance the group to its next row.
+
+        Both changes happen only if ``owner`` holds the group's lease. Return True on success.
+        """
 
     def drop_head(self, key: str, *, group: str, owner: str) -> bool:
         """Remove a group's first entry if that entry's row is missing, sent, or discarded.

@@ -198,8 +198,9 @@ class Relay:
     def _is_retried(self, row: OutboxRow, run: Run) -> bool:
         """Return whether an operator has retried this overdue row, or the row that blocked its FIFO group.
 
-        A row is overdue once it's older than ``before_send``. The relay marks overdue rows as failed, so a row that
-        became pending after that limit must have been retried.
+        The ``before_send`` setting is the longest time that a row may wait to be sent. A row that has waited longer is
+        overdue, and the relay marks it as failed. So if a row was set to pending when it was already overdue, an
+        operator must have retried it.
         """
         group = row.group_key or row.key
         if row.last_code is not None and row.updated_at - row.staged_at > self._settings.before_send_seconds:

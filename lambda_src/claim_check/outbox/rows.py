@@ -247,7 +247,7 @@ class Run:
         min_age_seconds: If the table has a DynamoDB stream, rows younger than this are skipped, because the relay that
             the stream triggers is about to send them.
         counts_pending: Whether the store must compute `Leases.pending` and `Leases.oldest`.
-        calls: Runs a round's requests in parallel.
+        calls: Runs the relay's send and lease requests in parallel.
         retried_groups: The FIFO groups that an operator has retried. A row older than the ``before_send`` limit is
             normally marked as failed, but may still be sent if it's in one of these groups. A row for a standard queue
             counts as its own group.

@@ -119,18 +119,19 @@ class Sweep:
     """Publishes all rows that are due, oldest first within each index shard, and measures the outbox's lag."""
 
     def __init__(self, relay: Relay, *, alive: Callable[[], object] | None = None) -> None:
-        """Create a sweep.
+        """Create a sweep, which uses ``relay`` to send every outbox row that is due.
 
-        ``alive`` is called whenever the table has responded. For example, it can touch a file for a health check.
+        ``alive`` is called whenever the outbox table has responded. For example, it can touch a file for a health
+        check.
         """
         self.relay = relay
         self._runtime = relay.runtime
         self._alive = alive or (lambda: None)
 
     def run(self, *, remaining_seconds: float, min_age_seconds: float = YOUNG_SECONDS) -> Swept:
-        """Send the rows that are due until time runs out. The next run sends the rest.
+        """Send the outbox rows that are due. If time runs out, leave the remaining rows for the next run.
 
-        If the store has no stream, keep waiting for new rows until time runs out.
+        If the outbox table has no DynamoDB stream, keep waiting for new rows until time runs out.
 
         Args:
             remaining_seconds: The time that this process has left.

@@ -1,11 +1,12 @@
 """Reads payloads that are stored compressed.
 
-The object's metadata, rather than the claim, determines whether the object is decompressed. So a claim still works if
-an application rebuilt it from only the bucket, key, length, and SHA-256. `Download` compares the result with the claim,
-and reads no more than the claimed length. Objects from other producers have no such metadata, so the claim's
-``compression`` field determines whether they're decompressed.
+The S3 object's metadata, rather than the claim, determines whether the object is decompressed. There are two reasons:
 
-Using the metadata also matters because a retry with a different compression setting reuses the existing object.
+- An application may have rebuilt the claim from only the bucket, key, length, and SHA-256.
+- A producer may publish an event again with a different compression setting. It then reuses the existing object.
+
+`Download` compares the decompressed bytes with the claim, and reads no more than the claimed length. Objects from other
+producers have no such metadata, so the claim's ``compression`` field determines whether they're decompressed.
 
 The claim of a compressed payload has ``uncompressedLength`` instead of ``contentLength``, so that earlier releases
 reject the claim rather than misread it.

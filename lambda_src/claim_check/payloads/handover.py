@@ -85,10 +85,11 @@ def borrowed(payload: Content | Section, *, max_bytes: int) -> Iterator[Section]
 
 
 class Handover:
-    """Protects the payloads of a batch from the caller's generator of events, which may reuse a file after a yield.
+    """Guards a batch's payloads when the caller yields events from a generator, which may reuse a file after a yield.
 
-    Each payload is copied into memory or watched for changes if possible, and stays readable until ``cleanup`` is
-    closed.
+    A file on disk is checked for modification before it's uploaded. Other payloads are copied into memory, unless
+    they're too large. Each payload stays readable until the ``cleanup`` ExitStack, which is passed to the constructor,
+    is closed.
 
     Attributes:
         held_bytes: The size of the payloads that are held in memory.
@@ -104,11 +105,16 @@ class Handover:
         self._watcher = FileWatcher()
 
     def take(self, payload: bytes | Path | BinaryIO) -> bytes | Section | WatchedFile:
-        """Copy or watch the payload of an event that the caller's generator has just yielded.
+        """Capture an event's payload, so that later writes to its file can't silently change what is uploaded.
 
-        This keeps later changes to the payload's file from going unnoticed. A file on disk is watched for changes
-        instead of copied, for two reasons. The generator may not flush the file until after the yield, and watched
-        files of any size can be uploaded concurrently.
+        The application may yield its events from a generator that reuses a file. Call this method right after each
+        yield.
+
+        A file on disk isn't copied. Instead, its state is recorded, so that a modification can be detected later. That
+        lets the generator flush the file after the yield, and lets files of any size be uploaded concurrently.
+
+        Any other file object is copied into memory if it's no larger than `COPIED_BYTES`. For a larger one,
+        ``is_borrowing`` is set. Bytes and ``BytesIO`` buffers of any size are simply held in memory.
         """
         if isinstance(payload, bytes):
             self.held_bytes += len(payload)

@@ -216,7 +216,7 @@ class UploadStore(ObjectReader, Protocol):
         """
 
     def tags(self, *, bucket: str, key: str, version_id: str | None) -> Mapping[str, str]:
-        """Return an object's tags."""
+        """Fetch the tags of an S3 object version, as names and values. A ``version_id`` of None means the latest."""
 
     def replace_tags(self, *, bucket: str, key: str, version_id: str | None, tags: Mapping[str, str]) -> None:
         """Replace all of an object's tags. This is safe to repeat."""

@@ -94,7 +94,10 @@ class Payload:
             return self._read_at_hand(position, size)
 
     def read_from(self, position: int) -> bytes:
-        """Read from an offset to the end. The caller must have reserved the memory."""
+        """Return the payload's bytes from ``position`` to the end.
+
+        The bytes count toward the consumer's memory budget, so the caller should first call `reserve_memory` for them.
+        """
         piece = self.read_at(position, CHUNK_BYTES)
         if position + len(piece) >= self.length:
             return piece

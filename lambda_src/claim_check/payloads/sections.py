@@ -101,7 +101,7 @@ class Section(io.RawIOBase):
         self._file.on_sent = on_sent
 
     def section(self, part: Part, stopped: threading.Event) -> Section:
-        """Return the section for one part of a multipart upload."""
+        """Return a file-like view of the bytes that make up one part of a multipart upload."""
         return Section(self._file, self.start + part.start, part.content_length, stopped=stopped)
 
     def readable(self) -> bool:

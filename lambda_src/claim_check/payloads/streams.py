@@ -1,7 +1,8 @@
 """Copies a caller's stream, which can be read only once, to a temporary file.
 
-If a stream was already read, or its connection broke, it reaches EOF just as a complete stream does. So this module
-remembers which streams the library has read, and checks a download against its announced length.
+Reaching EOF doesn't prove that the copy is complete. The stream may have been read before, or it may be a download
+whose connection broke. So this module remembers which streams the library has read, and checks a download against its
+announced length.
 """
 
 from __future__ import annotations

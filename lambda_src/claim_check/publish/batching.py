@@ -32,7 +32,7 @@ def limits_of(destination: str, max_message_bytes: int) -> Limits:
 
 @dataclass(frozen=True, slots=True)
 class Item:
-    """A message to be packed.
+    """A message that needs a place in a batch request, such as SendMessageBatch.
 
     Attributes:
         size: The message's size in bytes, including the space reserved for a tracer's attributes.

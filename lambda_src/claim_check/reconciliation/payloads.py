@@ -62,13 +62,14 @@ _Row = InboxRow | OutboxRow
 @former("document")
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Finding:
-    """An object that no row points to, or a row whose payload is missing.
+    """An S3 object that no inbox or outbox row points to, or a row whose payload is missing from S3.
 
     Attributes:
-        kind: The object's class (``unknown`` or ``foreign``), or ``dead pointer`` for a row.
-        key: The object's key.
-        consumer: The row's consumer or outbox destination, for a dead pointer.
-        message_id: The ID of the row's event, for a dead pointer.
+        kind: What was found. ``unknown`` is a payload that no row points to. ``foreign`` is an object whose key doesn't
+            have this library's format. ``dead pointer`` is an unfinished row whose payload is missing.
+        key: The object's S3 key.
+        consumer: The row's consumer or outbox destination. Set only for a dead pointer.
+        message_id: The ID of the row's event. Set only for a dead pointer.
     """
 
     kind: Literal["unknown", "foreign", "dead pointer"]

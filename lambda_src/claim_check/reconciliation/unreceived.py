@@ -23,7 +23,11 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class UnreceivedPayload:
-    """The newest payload of an unreceived event. ``message_id`` is None if the object's metadata can't be read."""
+    """A payload in S3 whose event no consumer has received.
+
+    An event that was published more than once can have several payloads, and only the newest is reported.
+    ``message_id`` is None if the object's metadata can't be read.
+    """
 
     key: str = field(repr=False)
     tenant_id: str

@@ -74,8 +74,9 @@ class _Interpretation(NamedTuple):
 
     Attributes:
         value: The parsed value, or None if the cell is invalid.
-        reading: The parsed value as a string to include in a load's digest. It's empty unless the same cell could be
-            parsed differently in another file or format.
+        reading: The parsed value as a string if the cell is ambiguous, such as ``1,250``. Otherwise, it's empty. A
+            resumable load hashes this string, so that on resuming it can detect that the cell is now parsed
+            differently.
     """
 
     value: Any
@@ -109,8 +110,11 @@ class CellReaders:
         """Set up the functions that convert cells to values during one pass over a file.
 
         ``conventions`` maps field names to their number or date convention, such as decimal comma or day first, where
-        that is already known. Other fields use the conventions in ``assumed``. A first pass validates the file.
-        ``checked_by`` is None during that pass, and is the `CellReaders` of that pass afterward.
+        that is already known. Other fields use the conventions in ``assumed``.
+
+        The first pass over a file validates it, and has ``checked_by=None``. For a later pass, set ``checked_by`` to
+        the first pass's `CellReaders`. The later pass can then use faster parsers for the fields that held only simple
+        values.
         """
         self.clues: list[Clue] = []
         self.readings: list[str] = []
@@ -180,7 +184,10 @@ class CellReaders:
         return read
 
     def _with_shortcut(self, field: Field, read: CellReader) -> CellReader:
-        """Add a fast path for plain cells, which Python's own parsers handle several times faster than ``read``."""
+        """Wrap ``read`` with a fast path for cells in a standard form, such as ``42``, ``3.14``, or ``2026-01-31``.
+
+        Python's own parsers handle such cells several times faster than ``read`` does.
+        """
         if field.type in _PLAIN_NUMBER_TYPES:
             return self._with_plain_numbers(field, read)
         if field.type is INTEGER:

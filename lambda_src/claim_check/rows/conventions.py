@@ -71,7 +71,10 @@ class ColumnEvidence:
         return self._field.raw_notation is None and self._notation is not DOTTED_DATES
 
     def add(self, line: int, clue: Clue) -> None:
-        """Count a cell from an accepted row as evidence of the column's decimal mark or day and month order."""
+        """Record what one cell of an accepted row reveals about how its column writes numbers or dates.
+
+        For example, ``13/02/2026`` proves that the day comes first, while ``01/02/2026`` is counted as ambiguous.
+        """
         readings = clue.readings
         if len(readings) == 1:
             [convention] = readings
@@ -135,9 +138,10 @@ class ColumnEvidence:
         return FileFormat(date_format=mark.join([*order, "%Y"]))
 
     def _is_default_unopposed(self) -> bool:
-        """Return whether the column has a default convention that no cell contradicts.
+        """Return whether the column's ambiguous numbers or dates can be read in a default way that no cell contradicts.
 
-        The default is day first for dates written with dots, and a decimal point for numbers in JSON.
+        There are only two defaults. Dates with dots, such as ``01.02.2026``, have the day first. Numbers in JSON have a
+        decimal point.
         """
         if self._notation is DOTTED_DATES:
             return MONTH_FIRST not in self._proofs

@@ -63,9 +63,10 @@ class Table(Protocol):
         """Yield the valid records, possibly out of order. Add malformed rows and non-data rows to ``rejects``."""
 
     def skipped_rows(self, is_valid: Callable[[Any], bool]) -> Iterator[int]:
-        """Yield the line number of each skipped title or footer line that looks like data.
+        """Yield the numbers of any lines that may have been wrongly skipped as a title or footer.
 
-        Call this method only after the file has been validated.
+        The parser skips title lines at the top of a file and footer lines at the bottom. A skipped line is reported
+        here if it looks like a data row. Call this method only after the file has been validated.
         """
 
     def doubtful_header(self) -> int | None:

@@ -43,7 +43,7 @@ def plan_dicts(nulls: Sequence[str], readings: list[str], columns: tuple[str, ..
 
 
 class InstancePlanner:
-    """A `Planner` whose builders create instances of a model."""
+    """Given a file's column names, returns a function that converts each row's cells to an instance of a model."""
 
     def __init__(self, model: Model, file_format: FileFormat, readers: CellReaders, *, is_json: bool) -> None:
         self._model = model

@@ -25,11 +25,13 @@ PLACEHOLDERS: Final = frozenset({"-", "?", "#n/a", "n/a", "na", "nan", "none", "
 
 
 class Notation(NamedTuple):
-    """A kind of value, such as numbers or dates, that can be written in two conventions.
+    """Describes how to parse either numbers or dates, each of which can be written in two ways, called conventions.
+
+    Numbers have a decimal point or a decimal comma. Dates have the day first or the month first.
 
     Attributes:
-        readings: Returns a cell's value under each convention in which it's valid.
-        ambiguity: Explains, for an error message, why the readings can differ.
+        readings: Parses a cell under both conventions, and returns the valid results by convention.
+        ambiguity: Explains, for an error message, why the two results can differ.
     """
 
     readings: Callable[[str], dict[str, Any]]
@@ -148,7 +150,10 @@ def iso_reading(cell: str) -> datetime | None:
 
 
 def date_readings(cell: str) -> dict[str, datetime]:
-    """Return a cell's date and time under each order (day first or month first) in which it's valid."""
+    """Parse a cell as a day-first date and as a month-first date, and return the valid results by convention.
+
+    For example, ``01/02/2026`` gives two results, and ``13/02/2026`` gives only the day-first result.
+    """
     if moment := iso_reading(cell):
         return dict.fromkeys(_EITHER_ORDER, moment)
     readings: dict[str, datetime] = {}
