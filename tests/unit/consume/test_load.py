@@ -70,7 +70,7 @@ def test_slow_items_are_committed_about_once_a_second():
     assert max(sizes_of(100, slow(world, 0.2), world=world)) in {4, 5}
 
 
-def test_batches_still_grow_if_apply_is_equally_slow_at_every_size():
+def test_load_batches_keep_growing_when_every_batch_takes_the_same_time():
     world = Fakes()
 
     def apply(numbers, tx):
@@ -191,7 +191,7 @@ def test_a_shutdown_pauses_the_load_after_the_current_batch():
 
 
 @pytest.mark.parametrize("size", [None, 100])
-def test_testing_run_interrupts_a_load_so_a_total_in_a_local_variable_comes_out_wrong(size):
+def test_the_test_harness_exposes_the_bug_of_keeping_a_load_total_in_a_local_variable(size):
     def handle(_, tx):
         seen = []
         tx.load([1, 2, 3], lambda numbers, _: seen.extend(numbers), size)
@@ -200,7 +200,7 @@ def test_testing_run_interrupts_a_load_so_a_total_in_a_local_variable_comes_out_
     assert run(handle).rows("totals") == [{"id": "all", "n": 0}]
 
 
-def test_testing_run_interrupts_a_load_so_deduplicating_with_a_local_set_loses_rows():
+def test_the_test_harness_exposes_the_bug_of_deduplicating_load_items_with_a_local_set():
     def handle(_, tx):
         seen = set()
 
@@ -408,7 +408,7 @@ def test_a_retry_may_change_items_that_are_not_yet_committed():
     assert_loaded(world.table.applied, 5)
 
 
-def test_the_test_helper_exposes_items_that_differ_between_attempts():
+def test_a_load_fails_in_the_test_harness_when_its_items_differ_between_attempts():
     result = run(lambda _, tx: tx.load([uuid4(), uuid4()], lambda *_: None))
     assert "create IDs and timestamps in apply" in str(result.error)
 
@@ -519,7 +519,7 @@ def test_a_resumed_load_stops_at_an_item_whose_event_is_already_staged(commits):
     assert len(outbox.staged) == 2
 
 
-def test_a_load_writes_every_new_item_even_if_apply_suppresses_the_already_staged_error():
+def test_a_load_writes_every_new_item_even_when_its_callback_ignores_duplicate_event_errors():
     outbox = InMemoryOutbox()
     world = Fakes()
     world.table.applied = outbox.writes

@@ -26,7 +26,7 @@ def after_continuations(count, **settings):
     return world, sent, consumer
 
 
-def test_a_load_continues_without_delay_after_one_lost_lease_response():
+def test_a_load_continues_without_delay_when_the_response_to_a_lease_request_is_lost():
     world, sent, consumer = after_continuations(11)
     before = world.row(sent).position.items
     world.faults.fail("take", Unavailable("no answer"), when="after")

@@ -67,7 +67,7 @@ def test_each_kind_of_item_has_a_fixed_encoding(item, text):
     assert encode([item]).text.decode() == f"{text},"
 
 
-def test_the_encoding_does_not_depend_on_where_batches_begin():
+def test_load_items_encode_to_the_same_text_however_they_are_split_into_batches():
     items = [item for item, _ in ENCODINGS]
     for cut in range(1, len(items)):
         assert encode(items[:cut]).text + encode(items[cut:]).text == encode(items).text
@@ -97,7 +97,7 @@ def test_encoding_stops_with_an_error_at_a_self_referencing_item():
     assert "contains itself" in str(error)
 
 
-def test_the_stored_position_format_is_stable():
+def test_the_inbox_row_stores_load_progress_in_a_stable_format():
     world = Fakes()
     sent = world.send()
     world.faults.fail("complete", Crash(), skip=2)

@@ -18,7 +18,7 @@ REFERENCES = [0, "ann", b"key", range(3), (0, 100), ("ann", "2026"), [0, 1], ("a
 
 
 @pytest.mark.parametrize("item", RECORDS + REFERENCES, ids=repr)
-def test_carries_data_is_true_for_records_and_false_for_keys_and_offsets(item):
+def test_load_items_count_as_data_only_when_they_are_records_rather_than_ids_or_offsets(item):
     assert carries_data(item) == any(item is record for record in RECORDS)
 
 
@@ -38,7 +38,9 @@ def forgiving(rows, tx):
 
 @pytest.mark.parametrize("is_dropped", [False, True], ids=["published", "dropped"])
 @pytest.mark.parametrize("handler", [by_offset, by_key])
-def test_a_load_of_offsets_or_keys_resumes_only_with_the_same_file(tmp_path, handler, is_dropped):
+def test_a_load_resumes_only_with_the_same_file_when_its_items_are_just_row_numbers_or_ids(
+    tmp_path, handler, is_dropped
+):
     world = ReplacementWorld(tmp_path, handler, load_from=LOCATIONS)
     if is_dropped:
         world.send_body(notification(world.drop("acme/orders.csv", BROKEN)))
@@ -55,7 +57,7 @@ def test_a_load_of_offsets_or_keys_resumes_only_with_the_same_file(tmp_path, han
     assert world.written() == dict.fromkeys(range(1, 10), 1)
 
 
-def test_a_replacement_file_is_rejected_if_the_handler_already_loaded_keys_instead_of_records(tmp_path):
+def test_a_replacement_file_is_rejected_when_an_earlier_load_iterated_over_bare_row_ids(tmp_path):
     def two_loads(message, tx):
         by_key(message, tx, forgiving)
         tx.load(message.rows(Row), save)

@@ -177,7 +177,7 @@ def test_content_type_matching_ignores_case_and_parameters(world: Fakes, accepte
     assert world.effects(sent) == 1
 
 
-def test_a_wrong_content_length_in_the_s3_response_is_dead_lettered_unread(world: Fakes) -> None:
+def test_a_message_is_dead_lettered_without_a_download_when_s3_reports_the_wrong_length(world: Fakes) -> None:
     sent = world.send()
     claim: Any = sent.envelope.payload
     world.objects.tamper(BUCKET, claim.key, b"shorter")

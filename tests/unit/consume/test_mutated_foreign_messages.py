@@ -84,7 +84,7 @@ def mutated(rng: random.Random, body: str, attributes: Attributes) -> tuple[str,
 @pytest.mark.parametrize("part", range(PARTS))
 @pytest.mark.parametrize("other_producers", [False, True], ids=["Extended Clients", "other producers"])
 @pytest.mark.parametrize("fifo", [False, True], ids=["standard", "fifo"])
-def test_a_mutated_message_affects_no_other(
+def test_a_fuzzed_message_never_fails_a_valid_message_in_the_same_batch(
     *, fifo: bool, other_producers: bool, part: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(batch, "ThreadPoolExecutor", HereAndNow)

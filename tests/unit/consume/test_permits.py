@@ -123,7 +123,7 @@ def test_zero_remaining_time_defers_the_message(world: Fakes) -> None:
     assert world.calls("take") == []
 
 
-def test_a_message_is_processed_with_the_minimum_remaining_time(world: Fakes) -> None:
+def test_a_message_is_still_processed_when_the_invocation_has_only_two_seconds_left(world: Fakes) -> None:
     sent = world.send()
     assert world.deliver(remaining=2.0) == []
     assert world.effects(sent) == 1
@@ -245,7 +245,7 @@ def test_parsing_an_in_memory_payload_may_exceed_the_memory_budget_without_a_han
     deliver_together(world, handler, 3, payload_access="memory", memory_budget_bytes=6 * MIB)
 
 
-def test_no_handler_waits_for_memory_in_an_sql_transaction(world):
+def test_a_handler_never_keeps_an_sql_transaction_open_while_waiting_for_memory(world):
     has_memory = threading.Event()
     calls = []
 

@@ -115,7 +115,9 @@ def test_bytes_that_the_handler_leaves_unread_are_read_before_the_commit(world: 
 
 
 @pytest.mark.parametrize("handler", [swallowing, wrapping, declaring])
-def test_a_broken_connection_uses_no_attempt_however_the_handler_reacts(world: Fakes, handler: Handler) -> None:
+def test_a_broken_download_does_not_count_as_an_attempt_even_if_the_handler_catches_the_error(
+    world: Fakes, handler: Handler
+) -> None:
     sent, _ = world.send(), world.send_body("{")
     world.objects.break_next_body(10)
     assert world.deliver(world.consumer(handler)) == [sent.sqs_message_id]

@@ -45,7 +45,7 @@ def test_no_interleaving_applies_a_part_of_a_load_twice_or_skips_it(name: str) -
 
 
 @pytest.mark.parametrize("bug", ["part-not-fenced", *(bug for bug in BUGS if bug.endswith("-position"))])
-def test_the_model_checker_finds_data_applied_twice_for_each_injected_resumable_load_bug(bug: str) -> None:
+def test_the_model_checker_detects_a_duplicate_write_when_a_bug_is_injected_into_a_load(bug: str) -> None:
     assert explore(BUGS[bug], bug).problem == "part 1 was applied after part 1"
 
 

@@ -56,11 +56,11 @@ def test_an_errors_own_attempt_limit_overrides_retry_for() -> None:
     assert len(times_of(TwiceError())) == 2
 
 
-def test_max_attempts_are_made_even_after_retry_for_elapses() -> None:
+def test_a_message_gets_all_of_its_attempts_even_after_the_retry_period_ends() -> None:
     assert len(times_of(ValueError(), retry_for_seconds=1, max_attempts=7)) == 7
 
 
-def test_a_retry_after_longer_than_retry_for_is_honored_without_extra_attempts() -> None:
+def test_a_requested_retry_delay_is_honored_even_when_it_exceeds_the_retry_period() -> None:
     assert times_of(RetryLater("429", seconds=3600), max_attempts=2) == [0, 3600]
 
 
@@ -84,7 +84,7 @@ def test_an_attempt_that_starts_before_retry_for_elapses_is_never_the_last() -> 
     assert world.effects(sent) == 1
 
 
-def test_a_crash_detected_only_after_retry_for_elapses_is_still_retried() -> None:
+def test_a_message_is_retried_when_a_crash_is_detected_after_the_retry_period_ends() -> None:
     world = Fakes()
     sent = world.send()
     outage = Outage(world, "dependency", RETRY_FOR)

@@ -343,7 +343,9 @@ def slow(world: DlqWorld) -> None:
         (unreadable, "-"),
     ],
 )
-def test_payload_check_reports_the_state_of_the_payload(make: Callable[[DlqWorld], None], state: str) -> None:
+def test_the_payload_check_reports_whether_a_payload_is_readable_missing_or_denied(
+    make: Callable[[DlqWorld], None], state: str
+) -> None:
     world = DlqWorld()
     make(world)
     message = one(world)

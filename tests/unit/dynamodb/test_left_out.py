@@ -39,7 +39,7 @@ def test_caught_write_errors_are_logged_once_without_keys():
     assert "confidential" not in line
 
 
-def test_the_warning_counts_list_appends_dropped_for_exceeding_the_transaction_size_limit():
+def test_a_warning_reports_how_many_appends_did_not_fit_in_the_transaction():
     def handle(_, tx):
         for _ in range(16):
             with suppress(TransactionLimit):
@@ -53,7 +53,7 @@ def test_a_load_commits_every_write_even_if_the_handler_catches_limit_errors():
     assert len(run(lambda _, tx: tx.load(range(150), put_all)).rows(ROWS)) == 150
 
 
-def test_a_failed_attempt_logs_its_own_error_and_not_the_omitted_writes():
+def test_a_failed_attempt_logs_only_the_handler_error_even_if_the_transaction_overflowed():
     def handle(_, tx):
         put_all(range(150), tx)
         raise KeyError

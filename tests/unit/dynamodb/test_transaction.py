@@ -140,7 +140,7 @@ def test_mutating_an_item_after_put_does_not_change_the_write(tx: Transaction) -
     assert tx.writes[0].item == {"pk": "1", "v": 1}
 
 
-def test_an_unsupported_value_fails_the_attempt_as_handler_failed(world: Fakes) -> None:
+def test_writing_a_value_of_an_unsupported_type_is_recorded_as_a_handler_failure(world: Fakes) -> None:
     def handler(_message: Message, tx: Transaction) -> None:
         tx.put(DOCUMENTS, {"pk": "1", "v": object()})
 
@@ -212,7 +212,7 @@ def test_append_warns_when_given_a_string_bytes_or_a_dict_instead_of_a_list(
 
 
 @pytest.mark.parametrize("limits", [(2, 100), (100, 2)])
-def test_two_appends_to_one_list_use_the_smaller_maximum_length_and_its_if_full_error(tx, limits):
+def test_the_stricter_length_limit_applies_when_two_appends_target_the_same_list(tx, limits):
     for most in limits:
         tx.append(DOCUMENTS, {"pk": "a"}, "names", ["x"], most=most, if_full=PermanentError(f"more than {most}"))
 

@@ -119,7 +119,7 @@ def test_indexing_an_empty_text_writes_one_row_with_an_empty_word_list():
 
 
 @pytest.mark.parametrize("start", ["w", "\U00020000" * 200], ids=["short", "four bytes for each letter"])
-def test_all_words_are_stored_up_to_the_limit(start):
+def test_every_word_is_indexed_when_a_document_is_near_the_character_limit(start):
     words = [f"{start}{number:06d}" for number in range(MAX_CHARACTERS // (len(start) + 7))]
     assert indexed(" ".join(words)) == words
 

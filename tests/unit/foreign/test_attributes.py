@@ -117,7 +117,7 @@ def test_a_field_does_not_hide_an_attribute_with_the_same_name():
     assert world.seen == [CLOUD_EVENT | {"attribute:source": "importer"}]
 
 
-def test_the_tenth_attribute_survives_two_rounds_through_the_dead_letter_queue():
+def test_a_message_with_the_maximum_of_ten_attributes_keeps_them_all_after_two_redrives():
     world = Consumer()
     values = {f"a{number}": str(number) for number in range(10)}
     world.send_body(json.dumps(CLOUD_EVENT), attributes={name: text(value) for name, value in values.items()})
@@ -127,7 +127,7 @@ def test_the_tenth_attribute_survives_two_rounds_through_the_dead_letter_queue()
     assert world.seen == [CLOUD_EVENT | values]
 
 
-def test_a_duplicate_with_other_attribute_values_is_dropped_and_a_rerun_has_every_attribute_name():
+def test_a_duplicate_message_is_dropped_even_when_its_attribute_values_differ():
     world = Consumer()
     for subject in ("first", "second"):
         world.send_body(json.dumps(CLOUD_EVENT | {"subject": subject}))

@@ -51,7 +51,7 @@ def test_file_event_ids_match_those_in_existing_inbox_rows(world):
     ]
 
 
-def test_a_changed_event_type_causes_no_conflict(world):
+def test_a_repeated_notification_is_still_a_duplicate_after_the_event_type_setting_changes(world):
     body = notification(world.drop(KEY))
     world.receive(body)
     world.receive(body, load_from=(DropLocation(bucket=DROPS, tenant_id="acme", event_type="Renamed"),))
@@ -118,7 +118,7 @@ def test_each_record_of_a_notification_has_its_own_outcome(world):
 @pytest.mark.parametrize(
     "bucket, key", [("other", KEY), (DROPS, "acme-2/a.csv"), (DROPS, "globex/a.txt"), (DROPS, "acme/../globex/a.csv")]
 )
-def test_an_object_outside_the_locations_is_never_read(world, bucket, key):
+def test_an_object_is_never_read_when_it_is_outside_the_watched_s3_prefixes(world, bucket, key):
     world.receive(notification(world.drop(key, bucket=bucket)))
     assert (world.reasons(), world.calls("open")) == (["UntrustedReference"], [])
 
@@ -211,7 +211,7 @@ def test_a_second_read_in_one_attempt_never_returns_overwritten_content(world):
         ({"bucket": DROPS}, "CLAIM_CHECK_LOAD_FROM.*tenant_id"),
     ],
 )
-def test_a_wrong_location_is_an_invalid_setting(location, error):
+def test_consumer_settings_reject_a_watched_s3_location_with_an_invalid_bucket_or_tenant(location, error):
     variables = ConsumerSettings.to_environment(
         consumer="c", bucket=BUCKET, queue_url="q", inbox_table="t", inbox_ttl_seconds=1, load_from=[location]
     )

@@ -44,11 +44,11 @@ def known(event, state="COMPLETED", **changes):
     ],
     ids=["no row", "completed", "placeholder", "failed", "partial"],
 )
-def test_has_committed_reflects_the_rows_state_and_progress(file, has_committed):
+def test_a_file_counts_as_committed_only_when_its_inbox_row_shows_loaded_data(file, has_committed):
     assert file.has_committed == has_committed
 
 
-def test_replacement_records_returns_keys_only_if_the_row_and_the_file_differ_in_content():
+def test_a_file_needs_a_replacement_lookup_only_when_its_inbox_row_has_different_content():
     assert not KnownFile(NAME, None).has_other_content
     assert KnownFile(NAME, None).replacement_records() == known(NAME).replacement_records() == []
     by_name, by_upload = known(NAME, fingerprint="other"), known(LINKED, fingerprint="other")
@@ -74,7 +74,7 @@ REPLACED_UPLOAD = row_for(UPLOAD, fingerprint="of the replacement")
     ],
     ids=["none", "name", "link", "upload", "replaced upload", "name before replaced upload"],
 )
-def test_read_files_picks_the_right_row_with_at_most_two_reads(stored, event, index):
+def test_finding_the_inbox_row_of_an_uploaded_file_takes_at_most_two_reads(stored, event, index):
     reads = []
 
     def read(keys):
@@ -126,7 +126,7 @@ FAILED = known(LINKED_TO_OLDER, "FAILED")
         (History.HALF_ADOPTED, ANOTHER, FILE),
     ],
 )
-def test_event_to_adopt_picks_which_earlier_event_to_reuse_for_each_upload_history(history, found, adopted):
+def test_the_upload_history_of_a_file_determines_whether_an_earlier_event_is_reused(history, found, adopted):
     assert event_to_adopt(history, FILE, found) == adopted
 
 

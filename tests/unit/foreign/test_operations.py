@@ -48,7 +48,7 @@ class Shop(DlqWorld):
 @pytest.mark.parametrize(
     "form, decoder", [*((form, decode_shop) for form in DOCUMENTS), ("claim", None), ("CloudEvent", None)]
 )
-def test_a_message_is_listed_redriven_and_rerun(form, decoder, fifo):
+def test_a_dead_letter_from_another_producer_can_be_listed_redriven_and_rerun(form, decoder, fifo):
     world = Shop(DOCUMENTS[form], decoder=decoder, fifo=fifo)
     world.die(handler=broken)
     message = world.dead_message()
@@ -78,7 +78,7 @@ def test_redrive_skips_a_changed_payload_until_it_is_restored():
     assert world.redrive_with(world.handle).outcomes() == {"completed": 1}
 
 
-def test_message_details_hide_the_decoders_recorded_result():
+def test_the_dead_letter_details_view_omits_the_decoded_payload_key_by_default():
     world = Shop(SHOP_MESSAGE)
     world.die(handler=broken)
     shown = str(views.details(world.dead_message(), now=0, retention_seconds=1, reveal=False))
@@ -86,7 +86,7 @@ def test_message_details_hide_the_decoders_recorded_result():
     assert "in/1" not in shown
 
 
-def test_the_archive_keeps_the_decoders_recorded_result():
+def test_an_archived_message_in_a_custom_format_keeps_its_decoded_event_id():
     world = Shop(SHOP_MESSAGE)
     world.die(handler=broken)
     (archived,) = world.archive_all().messages("documents-dlq")
@@ -114,7 +114,7 @@ def test_a_corrected_decoder_takes_effect_with_a_redrive(faulty, error):
     assert (world.payloads, world.dead_ids()) == ([CONTENT], [])
 
 
-def test_a_message_that_sqs_moved_is_redriven():
+def test_a_message_can_be_redriven_after_sqs_itself_moves_it_to_the_dead_letter_queue():
     world = Shop(SHOP_MESSAGE)
     world.queue._move(world.queue._queue(world.queue_url), *world.queued(), world.dlq_url)
     assert world.dead_message().reason == "Untraced"

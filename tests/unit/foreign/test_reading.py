@@ -76,7 +76,7 @@ def test_each_format_is_processed_once_whether_raw_or_wrapped_by_sns(form, fifo)
         "\ufeff" + json.dumps(HAND_WRITTEN, indent=2),
     ],
 )
-def test_claims_with_other_languages_field_names_are_accepted(document):
+def test_a_claim_is_accepted_with_alternative_field_names_and_encodings(document):
     assert Run(document, content_types=("text/csv",)).payloads == [CONTENT]
 
 
@@ -181,7 +181,7 @@ def in_each_format(tenant, **changed):
         (BY_TENANT, TENANT, {"key": "in/t-1/../t-2/1"}),
     ],
 )
-def test_no_format_can_read_a_payload_outside_its_tenants_locations(foreign, tenant, changed):
+def test_a_claim_in_any_format_is_rejected_when_it_points_outside_the_prefixes_of_its_tenant(foreign, tenant, changed):
     run = Run(*in_each_format(tenant, **changed), foreign=foreign, decoder=decode_shop)
     assert run.codes == ["UntrustedReference"] * 5
     assert "open" not in run.world.calls()
@@ -196,7 +196,7 @@ def test_tenant_and_event_type_allowlists_apply_to_every_format(accepted, code):
 
 
 @pytest.mark.parametrize("foreign", [BY_TENANT, replace(SENDER, any_tenant=True)])
-def test_tenants_have_their_own_payloads_and_identities(foreign):
+def test_claims_with_the_same_event_id_are_both_processed_when_their_tenants_differ(foreign):
     keys = {tenant: f"in/{tenant}/1" for tenant in ("t-1", "t-2")}
     run = Run(*(claim(tenant, key=key) for tenant, key in keys.items()), foreign=foreign, keys=keys.values())
     assert [message.tenant_id for message in run.messages] == ["t-1", "t-2"]
@@ -217,11 +217,11 @@ def test_foreign_messages_constructor_rejects_an_invalid_bucket_pattern_or_decod
 
 
 @pytest.mark.parametrize("document", [FORMS["CloudEvent"], FORMS["EventBridge"], claim(bucket="elsewhere")])
-def test_a_plain_body_consumer_does_not_detect_formats_by_default(document):
+def test_a_cloud_event_or_other_json_body_is_passed_on_unchanged_when_format_detection_is_off(document):
     assert Run(document, foreign=FOREIGN).payloads == [json.dumps(document).encode()]
 
 
-def test_a_plain_body_consumer_rejects_claims_unless_detect_formats_is_set():
+def test_a_hand_written_claim_is_rejected_when_format_detection_is_off():
     run = Run(HAND_WRITTEN, foreign=FOREIGN)
     assert (run.payloads, run.codes) == ([], ["InvalidEnvelope"])
     assert "detect_formats=True" in run.log

@@ -46,7 +46,7 @@ def contents(world):
 # --- Once per name --------------------------------------------------------------------------------------------------
 
 
-def test_a_correction_finishes_the_load_under_the_same_id(world):
+def test_uploading_a_corrected_file_finishes_the_failed_load_with_the_original_message_id(world):
     seen = set()
     world.handler = lambda message, tx: (seen.add((message.message_id, message.effect_token)), load(message, tx))
     first = world.upload(BROKEN)
@@ -103,7 +103,7 @@ def test_overwritten_content_is_never_loaded_whatever_the_order_of_notifications
     assert world.reasons() == []
 
 
-def test_a_correction_waits_for_the_attempt_that_has_the_lease(world):
+def test_a_corrected_file_is_not_loaded_while_the_original_upload_holds_the_lease(world):
     def correct_meanwhile(message, tx):
         world.send_body(world.put(CORRECTED))
         world.deliver(world.consumer(load, **world.options))
@@ -207,7 +207,7 @@ def pause_after_five_rows(world):
 
 
 @pytest.mark.parametrize("before", ["name", None])
-def test_a_load_continues_when_the_version_that_overwrote_its_file_is_deleted(tmp_path, before):
+def test_a_paused_load_resumes_after_an_overwrite_of_its_file_is_undone(tmp_path, before):
     world = PartnerWorld(tmp_path, before, versioned=True)
     pause_after_five_rows(world)
     world.deploy("name")
@@ -220,7 +220,7 @@ def test_a_load_continues_when_the_version_that_overwrote_its_file_is_deleted(tm
     assert (world.reasons(), world.catch_up()) == ([], ["loaded"])
 
 
-def test_after_the_newest_s3_version_is_deleted_the_dead_letter_points_to_the_previous_version(tmp_path):
+def test_the_notification_for_a_deleted_s3_version_is_dead_lettered_with_the_previous_version(tmp_path):
     world = PartnerWorld(tmp_path, versioned=True)
     world.upload(BROKEN)
     wrong = world.put(csv_file(row2=7))
@@ -230,7 +230,7 @@ def test_after_the_newest_s3_version_is_deleted_the_dead_letter_points_to_the_pr
     assert world.reasons() == ["Negative", "Negative"]
 
 
-def test_the_notification_for_a_deleted_s3_version_does_not_load_a_never_seen_older_version(tmp_path):
+def test_deleting_the_newest_s3_version_only_logs_a_warning_when_no_load_has_begun(tmp_path):
     world = PartnerWorld(tmp_path, versioned=True)
     world.put(CORRECTED)
     wrong = world.put(BROKEN)
@@ -240,7 +240,7 @@ def test_the_notification_for_a_deleted_s3_version_does_not_load_a_never_seen_ol
     assert "catch-up" in world.telemetry.events("warning")[-1]
 
 
-def test_deleting_an_s3_version_that_failed_to_load_does_not_load_a_never_seen_older_version(tmp_path):
+def test_an_older_s3_version_stays_unloaded_when_a_failed_upload_is_deleted(tmp_path):
     world = PartnerWorld(tmp_path, versioned=True)
     world.put(CORRECTED)
     wrong = world.upload(csv_file(row1=-1))
@@ -249,7 +249,7 @@ def test_deleting_an_s3_version_that_failed_to_load_does_not_load_a_never_seen_o
     assert world.written() == {}
 
 
-def test_an_s3_version_that_was_waiting_for_a_retry_is_loaded_once_the_newer_version_is_deleted(tmp_path):
+def test_a_postponed_file_is_loaded_after_an_overwrite_of_the_file_is_undone(tmp_path):
     def not_yet(*_):
         raise RetryLater("later", seconds=1)
 
@@ -264,7 +264,7 @@ def test_an_s3_version_that_was_waiting_for_a_retry_is_loaded_once_the_newer_ver
     world.assert_loaded()
 
 
-def test_a_restored_version_resumes_the_load_after_a_bad_version_is_deleted(tmp_path):
+def test_deleting_a_bad_s3_version_resumes_the_load_with_the_previous_version(tmp_path):
     world = PartnerWorld(tmp_path, versioned=True)
     pause_after_five_rows(world)
     wrong = world.upload(BROKEN)
@@ -291,7 +291,7 @@ def test_a_file_with_denied_access_is_dead_lettered_and_can_be_redriven(world):
 
 @pytest.mark.parametrize("once_per", ["name", "content"])
 @pytest.mark.parametrize("first", [BROKEN, CORRECTED], ids=["partial", "completed"])
-def test_access_denied_does_not_reload_a_file_uploaded_before_the_once_per_option_was_set(tmp_path, once_per, first):
+def test_a_reuploaded_file_is_not_loaded_twice_when_listing_its_s3_versions_is_denied(tmp_path, once_per, first):
     world = PartnerWorld(tmp_path, None, versioned=True)
     world.upload(first)
     before = world.written()
@@ -307,7 +307,7 @@ def test_access_denied_does_not_reload_a_file_uploaded_before_the_once_per_optio
 
 
 @pytest.mark.parametrize("once_per", ["name", "content"])
-def test_catch_up_still_records_a_file_after_denied_access(tmp_path, once_per):
+def test_the_catch_up_command_prevents_a_later_reload_even_after_an_s3_permission_error(tmp_path, once_per):
     world = PartnerWorld(tmp_path, None, versioned=True)
     world.upload(CORRECTED)
     world.deploy(once_per)
@@ -473,7 +473,7 @@ def test_a_file_fixed_with_dlq_replace_stays_loaded_after_the_once_per_option_is
     assert (world.reasons(), world.catch_up()) == ([], ["loaded"])
 
 
-def test_dlq_replace_finishes_a_load_that_failed_before_and_after_the_once_per_option_was_set(world):
+def test_dlq_replace_finishes_a_load_when_the_deduplication_mode_changed_between_two_failures(world):
     world.deploy(None)
     world.upload(BROKEN)
     world.deploy("name")
@@ -483,14 +483,14 @@ def test_dlq_replace_finishes_a_load_that_failed_before_and_after_the_once_per_o
 
 
 @pytest.mark.parametrize("before, after", [("content", "name"), ("name", "content"), ("name", "upload")])
-def test_catch_up_reloads_nothing_after_once_per_changes_value(world, before, after):
+def test_the_catch_up_command_reloads_nothing_after_the_deduplication_mode_changes(world, before, after):
     world.deploy(before)
     world.upload(CORRECTED)
     world.deploy(after)
     assert world.catch_up() == ["loaded"]
 
 
-def test_a_rerun_loads_a_once_per_name_file_again(world):
+def test_a_rerun_loads_a_file_again_even_when_uploads_are_deduplicated_by_name(world):
     world.handler = keep_file
     world.upload(b"a")
     row = event_row(world)
@@ -514,7 +514,7 @@ def rows_by_size(world):
 
 
 @pytest.mark.parametrize("before", ["name", None])
-def test_a_rerun_reads_its_own_version_whatever_has_been_uploaded_since(tmp_path, before):
+def test_a_rerun_reads_the_original_s3_version_even_after_the_file_is_overwritten(tmp_path, before):
     world = PartnerWorld(tmp_path, before, versioned=True, handler=keep_file)
     first = world.upload(b"a")
     world.deploy("name")
@@ -595,7 +595,7 @@ def test_a_deleted_upload_is_reported_as_deleted_even_if_the_load_was_abandoned(
     assert "was deleted before" in world.telemetry.events("error")[-1]
 
 
-def test_denied_access_leaves_an_abandoned_loads_row_unchanged(world):
+def test_an_s3_permission_error_leaves_the_inbox_row_unchanged_after_an_operator_abandons_a_load(world):
     body = give_up(world)
     row = event_row(world)
     deny(world)
@@ -632,7 +632,7 @@ def test_a_row_written_by_a_newer_release_is_left_unchanged(tmp_path, before):
 
 
 @pytest.mark.parametrize("leased", ["earlier upload", "name"])
-def test_linking_a_reupload_to_its_earlier_inbox_row_waits_for_an_active_lease_to_expire(tmp_path, leased):
+def test_a_reuploaded_file_is_not_processed_while_an_inbox_row_for_the_file_is_leased(tmp_path, leased):
     world = PartnerWorld(tmp_path, None, versioned=True)
     world.upload(BROKEN)
     world.deploy("name")
@@ -678,7 +678,7 @@ def test_switching_once_per_from_content_to_name_does_not_reload_a_file(world):
     world.assert_loaded()
 
 
-def test_the_unfinished_rows_are_read_once_a_minute(world):
+def test_the_consumer_queries_the_inbox_for_unfinished_loads_at_most_once_a_minute(world):
     consumer = world.consumer(load, **world.options)
     for name, seconds in enumerate([0, 0, 61]):
         world.clock.advance(seconds)
@@ -690,7 +690,7 @@ def test_the_unfinished_rows_are_read_once_a_minute(world):
     )
 
 
-def test_access_denied_is_recorded_on_the_inbox_row_created_before_the_once_per_option_was_set(tmp_path):
+def test_an_s3_permission_error_is_recorded_on_the_original_inbox_row_after_a_settings_change(tmp_path):
     world = PartnerWorld(tmp_path, None, versioned=True)
     body = world.upload(BROKEN)
     world.deploy("name")
