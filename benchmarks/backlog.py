@@ -60,7 +60,7 @@ def worker_variables(queue_url: str = QUEUE_URL) -> dict[str, str]:
 
 
 def latencies(slowdown: int) -> str:
-    """Describe the SQS and DynamoDB latencies that `work_off` simulates, for the note on how a result was measured."""
+    """Return text for the benchmark report that states the SQS and DynamoDB latencies that `work_off` simulates."""
     scale = slowdown * 1000
     return f"SQS responds in {SQS_SECONDS * scale:g} ms and DynamoDB in {DYNAMODB_SECONDS * scale:g} ms"
 

@@ -142,7 +142,10 @@ def far_services(
 
 
 def serve(content: bytes, latencies: Iterable[float], tls: Sequence[str]) -> None:
-    """Print the port, and serve requests until standard input closes."""
+    """Run a fake S3, SQS, and DynamoDB server until standard input closes.
+
+    The server prints its port number at startup, so that the parent process can connect.
+    """
     _Answers.content = content
     _Answers.s3_seconds, _Answers.other_seconds, _Answers.sqs_seconds = latencies
     with _Server((_HOST, 0), _Answers) as server:

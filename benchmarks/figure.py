@@ -17,7 +17,10 @@ class BenchmarkError(Exception):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Figure:
-    """One measured result. Missing its limit fails the run, unless `as_goal` or `on_page` has made the limit a goal.
+    """One benchmark result: a measured value and its pass/fail threshold (`limit`).
+
+    By default, a value that misses the threshold fails the benchmark run. For a result returned by `as_goal` or
+    `on_page`, a miss is only reported.
 
     Attributes:
         name: What was measured.
@@ -45,7 +48,7 @@ class Figure:
 
     @classmethod
     def at_most(cls, name: str, value: float, limit: float, *, unit: str, how: str) -> Self:
-        """Create a figure whose value must not exceed ``limit``."""
+        """Create a benchmark result that passes if ``value`` is at most ``limit``."""
         return cls(name=name, value=value, limit=limit, unit=unit, passed=value <= limit, how=how, bound="at most")
 
     @classmethod
@@ -65,7 +68,7 @@ class Figure:
 
     @classmethod
     def unmeasured(cls, name: str, why: str) -> Self:
-        """Create a figure for a measurement that couldn't be taken. It fails the run."""
+        """Create a benchmark result for a measurement that couldn't be taken. Such a result fails the benchmark run."""
         return cls(name=name, value=None, limit=None, unit="", passed=False, how=why)
 
     def as_goal(self) -> Self:
@@ -73,10 +76,12 @@ class Figure:
         return replace(self, is_goal=True)
 
     def on_page(self, topic: Topic, *rows: Row) -> Self:
-        """Return a copy of this benchmark result that is shown in docs/benchmarks.md, under ``topic``.
+        """Mark this benchmark result for publication in docs/benchmarks.md, under the subheading ``topic``.
 
-        The page shows ``rows`` in a table, followed by `how`, the description of the measurement. If the copy misses
-        its pass/fail threshold (`limit`), the miss is reported but doesn't fail the benchmark run.
+        The page shows ``rows`` in a table, followed by `how`, the description of the measurement. A published result
+        doesn't fail the benchmark run by missing its threshold (`limit`). The miss is only reported.
+
+        Results are immutable, so this method returns a new result.
         """
         return replace(self.as_goal(), topic=topic, rows=rows)
 

@@ -78,7 +78,10 @@ class Row:
 
     @property
     def verdict(self) -> Verdict:
-        """Whether this library is better, worse, or about equal, judged by the rounded ratio on the page."""
+        """Whether this library's result is better than, worse than, or about equal to the baseline's result.
+
+        The results are about equal if `ratio`, rounded to two decimals as in docs/benchmarks.md, is from 0.9 to 1.1.
+        """
         if _EQUAL[0] <= round(self.ratio, 2) <= _EQUAL[1]:
             return Verdict.EQUAL
         return Verdict.BETTER if self.advantage > 1 else Verdict.WORSE

@@ -112,7 +112,11 @@ class Pipeline:
         writes: bool = True,
         visibility_seconds: int = 0,
     ) -> Consumer:
-        """Create a consumer that streams each payload and writes one row. Deployments use `VISIBILITY_SECONDS`."""
+        """Create a consumer whose handler streams each payload and writes one row.
+
+        To match a deployed consumer, which knows its queue's visibility timeout, pass
+        ``visibility_seconds=VISIBILITY_SECONDS``.
+        """
         settings = ConsumerSettings(
             consumer="bench",
             bucket=self.bucket,

@@ -1,4 +1,7 @@
-"""The sales file that the guide's PostgreSQL handler loads, and the handwritten loops that it's compared with."""
+"""Sample sales files and handwritten parsers, for benchmarking the PostgreSQL handler in the large-loads guide.
+
+The handwritten parsers are the baseline that the handler is compared with.
+"""
 
 from __future__ import annotations
 

@@ -1,1 +1,5 @@
-"""One module for each group of figures. Its ``measure`` function takes a `benchmarks.stand.Stand`."""
+"""The benchmarks, with one module for each group of related measurements.
+
+Each module has a ``measure`` function, which takes the benchmark environment (a `benchmarks.stand.Stand`) and yields
+the results.
+"""

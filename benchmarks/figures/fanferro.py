@@ -27,7 +27,7 @@ POLLERS: Final = 3
 
 
 def measure(stand: Stand) -> Iterator[Figure]:
-    """Compare the message rate and the CPU time per message."""
+    """Benchmark this library's worker against the fanferro SQS library, on message rate and CPU time per message."""
     consumer = [install(stand), "-m", "benchmarks.fanferro_consumer"]
     stand.say("the worker and fanferro")
     ours = work_off(stand, WORKER, MESSAGES, slowdown=SLOWDOWN)

@@ -65,7 +65,10 @@ def _read_for_each_row(database: Database, rows: int) -> dict[str, float]:
 
 
 def archive_requests() -> list[int]:
-    """Read a sample as `dlq list` does, and return the number of S3 requests for each archive size."""
+    """Count the S3 requests that `dlq list` needs to sample the messages in a dead-letter archive.
+
+    Return one count for each archive size in `SIZES`.
+    """
     pipeline = Pipeline.make(shared(), "growth")
     settings = ConsumerSettings(
         consumer="bench",

@@ -47,7 +47,7 @@ _QUEUE: Final = "https://sqs.us-east-1.amazonaws.com/000000000000/bench"
 
 
 def measure(stand: Stand) -> Iterator[Figure]:
-    """Measure the relay's rates, and then PostgreSQL's CPU time."""
+    """Measure how many events per second the outbox relay sends, and how much CPU time PostgreSQL uses per event."""
     url = large_tables.url_of(stand.postgres.url, "outbox")
     large_tables.new_database(stand.postgres.url, "outbox").close()
     environment = stand.bare_environment()

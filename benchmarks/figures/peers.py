@@ -193,7 +193,11 @@ def _row(label: str, seconds: list[float]) -> Row:
 
 
 def start(name: str, records: Records) -> float:
-    """Return the CPU seconds from a new process's first import until it has committed a batch of claims."""
+    """Return the CPU seconds of a cold start: importing the consumer, creating it, and processing one SQS batch.
+
+    Call this function in a new process. ``name`` is ``"ours"`` for this library's consumer. Any other name selects
+    Powertools.
+    """
     sys.modules["awscrt"] = None  # type: ignore[assignment]  # Lambda lacks awscrt, so botocore must not import it
     began = time.process_time()
     entry = ours() if name == "ours" else powertools(has_claims=True)
@@ -226,7 +230,10 @@ def batches(*, size: int, receive_count: int) -> list[list[float]]:
 
 
 def cpu_on_one_core() -> list[float] | None:
-    """Return the CPU times for a batch of ten with this process pinned to one core, or None if it can't be pinned."""
+    """Return the CPU time that this library and Powertools each need for a batch of ten SQS messages on one core.
+
+    Return None if this process can't be pinned to one core.
+    """
     try:
         os.sched_setaffinity(0, {min(os.sched_getaffinity(0))})
     except (AttributeError, OSError):

@@ -1,4 +1,7 @@
-"""Measures the log volume of publishing small events, and compares its CPU time with fanferro's."""
+"""Measures the log volume and the CPU time of publishing small events.
+
+The CPU time is compared with that of fanferro, a third-party SQS library.
+"""
 
 from __future__ import annotations
 

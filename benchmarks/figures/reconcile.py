@@ -35,7 +35,10 @@ HOW: Final = "one consumer, every row completed; the real adapters on made-up cl
 
 
 def measure(stand: Stand) -> Iterator[Figure]:
-    """Measure the growth in peak memory with ten times as many payloads, and count the delete requests."""
+    """Measure the peak memory and the S3 delete requests needed to reconcile and delete 200,000 payloads.
+
+    Memory is reported as the increase over the peak for 20,000 payloads.
+    """
     stand.say(f"reconciling {MANY:,} payloads")
     added, deletions = child.run(f"{__name__}:reconcile", environment=stand.bare_environment())
     how = f"peak resident memory, less that after {FEW:,} payloads; {HOW}"

@@ -17,7 +17,8 @@ class Argument:
     Attributes:
         advice: What to use instead, for the warning.
         shim: The name of the function in ``shims.arguments`` that implements the argument.
-        target: The current name of the argument, or of the retention term that it sets.
+        target: The current name of the argument. If the argument sets one of the durations in a `RetentionPlan`, this
+            is the name of that duration's field.
         applies_to: A function that returns whether a given value is deprecated. It's for arguments that still exist,
             but whose accepted values have changed.
     """

@@ -29,10 +29,13 @@ _LOGICAL_ID_CHARACTERS: Final = 20
 class ObjectRules(Construct):
     """A set of EventBridge rules with one target. Filters that are too complex for one rule are spread over several.
 
-    A deployment can move a filter to a later rule, for example when you insert another filter before it. No event is
-    lost during the move, because CloudFormation updates the target's permissions first, and then the rules from last to
-    first. Because of that order, the permissions can't reference the rules. If there are several rules, the permissions
-    identify them by a name pattern instead.
+    A deployment can move a filter to a later rule, for example when you insert another filter before it. CloudFormation
+    updates the rules from last to first, so the later rule gains the filter before the earlier rule drops it. No event
+    is lost, because one of the rules always matches.
+
+    The target's permissions are updated before any rule, so that a new rule can deliver events right away. The rules
+    therefore depend on the permissions, and a reference back to the rules would be a circular dependency. So if there
+    are several rules, the permissions identify the rules by a name pattern.
     """
 
     def __init__(

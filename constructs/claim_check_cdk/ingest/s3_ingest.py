@@ -354,9 +354,9 @@ class S3Ingest(Construct):
     def _with_delivery(self, terms: RetentionTerms) -> RetentionTerms:
         """Return ``terms``, the durations that determine how long data is kept, adjusted for EventBridge.
 
-        ``terms.delivery`` is the longest time that an event can take to reach the queue. If events arrive through
-        EventBridge and that time isn't set, it becomes EventBridge's retry period plus the retention of the
-        ``undelivered`` queue.
+        ``terms.delivery`` is the longest time that an event can take to reach the queue. With EventBridge, this method
+        replaces a ``delivery`` of zero with EventBridge's retry period plus the retention of the ``undelivered`` queue.
+        In all other cases, ``terms`` is returned unchanged.
         """
         if not self._eventbridge or terms.delivery.to_seconds() > 0:
             return terms

@@ -128,13 +128,16 @@ def table_metrics(table: dynamodb.ITable, *, index: str | None = None) -> Metric
 
 @dataclass(frozen=True, slots=True)
 class Window:
-    """An evaluation window that is long enough to keep an alarm in ALARM while a failure keeps recurring.
+    """A longer evaluation window for a CloudWatch alarm, which keeps the alarm in ALARM while a failure recurs.
+
+    An alarm's `Rule` defines a default window. This window replaces the default if the ``extended-alarms`` feature flag
+    is on.
 
     Attributes:
         datapoints: How many minutes must breach the threshold.
         gap_minutes: The longest expected time between two breaching minutes.
-        what_to_do: The alarm description to use with this window. Set it if the rule's own description mentions the
-            length of the rule's shorter window.
+        what_to_do: A replacement for the alarm's description. Set it if the default description mentions the length of
+            the default window.
     """
 
     datapoints: int

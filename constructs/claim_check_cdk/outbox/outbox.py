@@ -309,10 +309,12 @@ class Outbox(Construct):
     # --- Making -----------------------------------------------------------------------------------------------------
 
     def _late_seconds(self) -> int:
-        """Return how many seconds after ``before_send`` has passed an operator can still retry a row.
+        """Return the extra time, in seconds, that an operator has to retry a failed outbox row.
 
-        Each receiving pipeline keeps payloads for a limited time. That time must cover ``before_send``, the delay of
-        the retry, and one pass of the message through the queue and the DLQ. The result is the longest delay that all
+        A row must normally be sent within ``before_send``. The extra time starts at that deadline.
+
+        Each receiving pipeline keeps payloads for a limited time. That time must cover ``before_send``, the extra time,
+        and one pass of the message through the queue and the DLQ. The result is the longest extra time that all
         receiving pipelines allow.
         """
         receivers: list[Any] = list(self._destinations.values())

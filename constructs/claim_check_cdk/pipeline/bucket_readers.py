@@ -47,9 +47,9 @@ class BucketReaders:
 
         A consumer that isn't in the result may receive any payload.
 
-        ``deletes`` says whether the reconciler deletes payloads. A reconciler that deletes always gets the JSON. Any
-        other reconciler only previews deletions, and can work without the patterns. For such a reconciler, the result
-        is None if no subscriber has a filter, or if the JSON is too long.
+        ``deletes`` says whether the reconciler deletes payloads. If ``deletes`` is true, the JSON is always returned.
+        If it's false, the reconciler only previews deletions, so the patterns are optional. In that case, the result is
+        None if no subscriber has a filter, or if the JSON is too long.
         """
         patterns: dict[str, list[str]] = {}
         for reader in self.listed:
@@ -102,11 +102,12 @@ class BucketReaders:
         return any(is_same_resource(one.topic, topic) for one in self._subscriptions_of(queue) for topic in topics)
 
     def _forgotten_queues(self) -> list[PlannedQueue]:
-        """Return the queues that the bucket keeps payloads for, but whose consumers weren't passed to the reconciler.
+        """Return the queues that use this bucket's payloads and are missing from the reconciler's list of consumers.
 
-        A consumer can be passed to the reconciler by name, without a queue. Such a consumer is assumed to read the
-        queue of the pipeline that has the same consumer name. If there is no such pipeline, the consumer is assumed to
-        read one of the queues that have no pipeline in this app.
+        The list can give a consumer by name only, without its queue. Such a consumer is matched to a queue as follows:
+
+        - If a pipeline has the same consumer name, the consumer is assumed to read that pipeline's queue.
+        - Otherwise, the consumer is assumed to read one of the queues that have no pipeline in this app.
         """
         without_queue = {reader.name for reader in self.listed if reader.queue is None}
         seen = [reader.queue for reader in self.listed]

@@ -538,13 +538,14 @@ class ClaimCheckPipeline(PipelineMetrics):
         CfnOutput(self, WORKER_OUTPUT, value=Stack.of(self).to_json_string({**self._own_environment(), **more}))
 
     def _own_environment(self) -> dict[str, str]:
-        """Return the result of `consumer_environment`, without recording that the app has read the variables.
+        """Return the consumer's environment variables, without preventing later calls to `load_from`.
 
-        `load_from` changes the variables. It fails once the app has called `consumer_environment`, because it can't
-        update the app's copy. This method doesn't trigger that failure, so use it only where the pipeline can still
-        update the variables later.
+        The public `consumer_environment` method sets a flag to record that the app has a copy of the variables.
+        `load_from` raises an error if that flag is set, because `load_from` changes the variables and can't update the
+        app's copy. This method leaves the flag as it was. Use this method only for a copy that the pipeline can update
+        later.
 
-        This method goes through `consumer_environment` because a subclass can override that method.
+        This method still calls `consumer_environment`, because a subclass may have overridden it.
         """
         was_copied = self._environment_was_copied
         variables = self.consumer_environment()
@@ -1000,8 +1001,8 @@ class ClaimCheckPipeline(PipelineMetrics):
         Args:
             table: The table that your code reads or writes.
             actions: The ``tx`` methods that your handler calls: ``get``, ``put``, ``update``, ``delete``, or ``check``.
-                Because the commit verifies what you read, ``get`` also grants ``check``, and ``get`` with ``put`` also
-                grants ``update``.
+                ``get`` also grants ``check``, because the commit verifies the items that you read. Listing both ``get``
+                and ``put`` also grants ``update``, because a put of an item that you have read is sent as an update.
 
         Raises:
             InvalidSettingsError: ``actions`` is empty or contains an unknown action, or the pipeline has no consumer

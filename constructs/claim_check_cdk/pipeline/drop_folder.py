@@ -51,8 +51,9 @@ class DropFolder(SenderBucket):
     ) -> None:
         """Define a drop location (an S3 prefix that is watched for uploads), and warn if ``once_per`` is missing.
 
-        ``seen`` is the same bucket as ``bucket``, and supplies the bucket's name and ARN for the template. If importing
-        the bucket by name avoids a cross-stack reference, ``seen`` is that import.
+        The template takes the bucket's name and ARN from ``seen``. Usually, ``seen`` is simply ``bucket``. To avoid a
+        cross-stack reference, the caller can instead import the same bucket by name, and pass the imported bucket as
+        ``seen``.
         """
         super().__init__(
             scope, construct_id, bucket=bucket, prefix=prefix, suffix=suffix, named_by="bucket", fails_by_default=False

@@ -41,7 +41,10 @@ class HandlerGrants:
             self._extend(granted, consumer)
 
     def add_table(self, table: dynamodb.ITable, actions: Collection[TableAction]) -> iam.Grant:
-        """Add a table, and return the grant for the consumers added so far."""
+        """Grant all of the pipeline's consumers the given actions on a DynamoDB table.
+
+        Consumers that are added later get the same access. The returned `iam.Grant` covers only the current consumers.
+        """
         where = f"{describe(self.pipeline)} grant_handler_table()"
         mistakes = Mistakes(where)
         if not self.consumers:

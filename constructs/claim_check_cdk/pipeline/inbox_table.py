@@ -92,9 +92,10 @@ class InboxTable(RetainedTable):
     def _conflicts(self) -> Iterator[str]:
         """Yield warnings about retention settings that conflict.
 
-        A pipeline that is passed a PostgreSQL ``store``, rather than this `InboxTable`, computes its own TTL, because
-        unrelated pipelines can share a database. In addition to the base class's warnings, this method warns if such a
-        pipeline uses this inbox's database and its TTL is shorter than this inbox's ``time_to_live``.
+        This method adds one warning to those of the base class. A pipeline can be passed this inbox's PostgreSQL
+        ``store`` instead of the `InboxTable` itself. That pipeline then computes its own TTL, because unrelated
+        pipelines can share a database. The warning appears if the pipeline's TTL is shorter than this inbox's
+        ``time_to_live``.
         """
         yield from super()._conflicts()
         if self._given is None:

@@ -463,7 +463,8 @@ def _blocks(fifo: FifoOptions | None) -> bool:
 def _blocking_options_of(queue: sqs.IQueue | None) -> FifoOptions | None:
     """Return the FIFO options if another `MessageQueue` has set up this queue with ``on_poison="block"``, or None.
 
-    Those options explain why the queue has no DLQ.
+    Such a queue deliberately has no DLQ. A second `MessageQueue` that wraps the queue reuses the options, so that it
+    doesn't treat the missing DLQ as a problem.
     """
     if queue is None or is_imported(queue) or getattr(queue, "dead_letter_queue", None) is not None:
         return None

@@ -126,10 +126,11 @@ class RetainedForQueues(Construct):
     Each queue has a retention plan, which calculates that time. By default, the data is kept for the longest time that
     any queue needs. That time is computed at synthesis, from everything that the app knows about the resources.
 
-    An explicit retention that is too short for a queue passed to `retain_for` is an error. Other constructs can
-    increase the time that is needed. For example, two `MessageQueue` constructs can wrap the same SQS queue, and the
-    other construct can have a dead-letter archive. If the retention is too short only because of such an increase,
-    synthesis just warns, because earlier releases accepted such apps.
+    An explicit retention that is too short for a queue passed to `retain_for` is an error.
+
+    Constructs elsewhere in the app can increase the time that is needed. For example, a second `MessageQueue` that
+    wraps the same SQS queue can add a dead-letter archive. If the retention is too short only because of such an
+    increase, synthesis just warns, because earlier releases accepted such apps.
     """
 
     def __init__(self, scope: Construct, construct_id: str, *, argument: str, given: Duration | None) -> None:
@@ -183,7 +184,10 @@ class RetainedForQueues(Construct):
         return longest(plan for peer in self._peers() for _, plan in peer._plans())  # noqa: SLF001 - same class
 
     def _peers(self) -> Sequence[RetainedForQueues]:
-        """Return the constructs that determine this data's retention together, including this one."""
+        """Return this construct and any other constructs that wrap the same S3 payload bucket.
+
+        The bucket's retention is calculated from the queues of all of these constructs.
+        """
         bucket = self._payload_bucket()
         return list(dict.fromkeys([self, *self._registry.wrappers.of(bucket)])) if bucket else [self]
 
@@ -207,11 +211,11 @@ class RetainedForQueues(Construct):
             yield queue, replace(plan, archive=max([plan.archive, *archives]))
 
     def _direct_plan(self) -> RetentionPlan | None:
-        """Return the calculation of how long data must be kept, counting only the queues passed to `retain_for`.
+        """Return the longest `RetentionPlan` among the queues passed to `retain_for`, or None if there are no queues.
 
-        With several queues, the longest result is returned. Time that other constructs add, such as a subscription's
-        delivery retries, is left out. An explicit retention that is shorter than this result is an error rather than a
-        warning.
+        A `RetentionPlan` calculates how long data must be kept. This plan leaves out time that other constructs add,
+        such as a subscription's delivery retries. If the user sets a retention that is shorter than this plan,
+        synthesis fails instead of just warning.
         """
         return longest(queue.retention_plan(terms) for queue, terms in self._queues)
 
@@ -294,8 +298,8 @@ def queues_retained_by(keeper: object, *, all_wrappers: bool = True) -> list[Pla
     """Return the queues that were passed to `retain_for` on ``keeper``, which is a bucket or table construct.
 
     If ``keeper`` wraps an S3 bucket, the result also includes the queues of other constructs that wrap that bucket.
-    With ``all_wrappers=False``, another construct is included only if it and ``keeper`` were passed the same plain
-    ``s3.Bucket``.
+    ``all_wrappers=False`` limits those other constructs to the ones that hold the very same ``s3.Bucket`` object. It
+    excludes all of them if the bucket is imported, or was created by a `RetainedForQueues` construct.
     """
     if not isinstance(keeper, RetainedForQueues):
         return list(getattr(keeper, "queues", ()))

@@ -27,7 +27,9 @@ class RetainedTable(RetainedForQueues):
     table: dynamodb.ITable | PostgresStore
 
     def __init__(self, scope: Construct, construct_id: str, *, argument: str, given: Duration | None) -> None:
-        """Set up the table's row retention, and register the template checks for the code that uses the library.
+        """Set up the table's row retention, and register synthesis-time checks of the CloudFormation template.
+
+        The checks validate the settings and permissions of the Lambda functions and workers that run this library.
 
         ``argument`` is the name of the subclass's retention argument, for error messages. ``given`` is that argument's
         value, or None to compute the retention from the queues that are later passed to `retain_for`.

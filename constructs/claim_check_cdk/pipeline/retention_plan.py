@@ -1,9 +1,14 @@
-"""Calculates how long a payload must be kept, from the queue retention that `message_queue.py` sets.
+"""Calculates how long a payload must be kept in S3 to outlive every message that refers to it.
 
     before_send + (1 + redrive_rounds) x (delivery + source + dlq + processing)
                 + triage + redrive_rounds x archive + audit
 
-All terms are in seconds. S3 expires objects by whole days, so `RetentionPlan.days` is rounded up.
+``before_send`` is the time from the start of the upload until the message is sent. The message then makes one trip
+through the queue and the DLQ, plus one trip for each redrive. ``source`` and ``dlq`` are the retention periods of those
+two queues, which `message_queue.py` sets. ``triage`` is time that the message spends outside any queue before a
+redrive, and ``audit`` is extra time to keep the payload at the end. `RetentionPlan` describes every term.
+
+All durations are in seconds. S3 expires objects by whole days, so `RetentionPlan.days` is rounded up.
 """
 
 from __future__ import annotations
@@ -81,7 +86,10 @@ class RetentionPlan:
 
     @property
     def pass_seconds(self) -> int:
-        """The most seconds that a message can spend on one trip through delivery, queue, processing, and DLQ."""
+        """The maximum time, in seconds, for one pass of a message through the queue and the DLQ.
+
+        This includes the time that SNS or EventBridge can take to deliver the message, and the time to process it.
+        """
         return self.delivery + self.source + self.dlq + self.processing
 
     @property

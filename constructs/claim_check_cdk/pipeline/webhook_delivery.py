@@ -118,7 +118,8 @@ class WebhookDelivery(Construct):
 
     Attributes:
         pipeline: The pipeline to publish your events to.
-        endpoints: The table that stores the endpoints, and their responses to failed deliveries.
+        endpoints: The table of registered endpoints. It also records the status code or error of failed delivery
+            attempts.
         secret: The secret from which each endpoint's signing secret is derived.
     """
 

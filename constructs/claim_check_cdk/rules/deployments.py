@@ -57,7 +57,7 @@ class Deployment:
 
     @property
     def queue(self) -> Resource | None:
-        """The queue that the deployment reads, or None if it reads no queue or an imported one."""
+        """The queue that the deployment reads. None if the queue is imported, or if the deployment reads no queue."""
         kind = self.consumes
         return None if kind is None else self.resource(kind, "queue_url", QUEUE)
 

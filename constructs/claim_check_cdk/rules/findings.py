@@ -86,10 +86,14 @@ def rule(find: Callable[_P, Iterable[Finding]]) -> Callable[_P, Iterator[Finding
 
 
 def errors_if_declared(findings: Iterable[Finding], declared: Iterable[Finding]) -> Iterator[Finding]:
-    """Promote findings to `Severity.ERROR_BY_DEFAULT` if the same check also fails when overrides are ignored.
+    """Promote a finding to `Severity.ERROR_BY_DEFAULT` if the problem exists even without CDK property overrides.
 
-    ``declared`` holds the check's findings for the resource without its overrides. It's iterated only if ``findings``
-    isn't empty. See docs/internals/decisions.md#some-template-findings-are-errors-without-the-flag.
+    The caller runs one check twice. ``findings`` is the result for the resource in the final template. ``declared`` is
+    the result for the resource as its construct declared it, without overrides such as ``add_property_override``. A
+    finding is promoted if ``declared`` has a finding for the same rule.
+
+    ``declared`` is iterated only if ``findings`` isn't empty. See
+    docs/internals/decisions.md#some-template-findings-are-errors-without-the-flag.
     """
     found = list(findings)
     broken_rules = {finding.rule for finding in declared} - {_UNVERIFIED} if found else set()

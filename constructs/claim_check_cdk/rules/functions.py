@@ -42,8 +42,8 @@ _FIRST_STAND_IN: Final = 900_000_001
 def check_settings(function: Resource, kinds: Collection[type[Settings]], *, is_configured: bool) -> Iterator[Finding]:
     """Check that a function's environment variables are valid for the settings classes that it loads.
 
-    A function that has none of the library's variables normally passes. ``is_configured`` means that a construct set
-    the variables. If they're missing anyway, an override has removed them, and the function is still checked.
+    If ``is_configured`` is false, the check skips a function that has none of the library's variables. Pass true if a
+    construct has set the variables. The check then always runs, so it can catch a CDK override that removed them all.
     """
     stand_ins: dict[str, str] = {}
 

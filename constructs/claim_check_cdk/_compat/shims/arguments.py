@@ -174,7 +174,7 @@ def backoff(call: Call, _argument: Argument, delays: Backoff) -> None:
 
 
 def max_message_size(call: Call, _argument: Argument, size: Size) -> None:
-    """Set the maximum message size on the queue and the DLQ that an ingest creates."""
+    """Set the maximum message size on the queue and the DLQ that `S3Ingest` creates."""
     accept(size, Size)
     largest = int(size.to_bytes())
     if call.arguments.get("queue") is not None:
@@ -208,7 +208,11 @@ class _StatedQueue:
 
 
 def state_term(call: Call, argument: Argument, duration: Duration) -> None:
-    """Use a duration that was passed to ``retain_for`` as one term of the queue's retention plan."""
+    """Implement a deprecated duration argument of ``retain_for``.
+
+    The duration is used to calculate how long payloads must be kept for the queue. ``argument.target`` names the
+    `RetentionPlan` field that the duration sets.
+    """
     accept(duration, Duration, token_unit="seconds")  # noqa: S106 - a unit of time, not a password
     queue = call.arguments["queue"]
     if not isinstance(queue, _StatedQueue):
