@@ -361,7 +361,7 @@ def test_the_library_and_the_constructs_import_nothing_that_windows_lacks(
     assert done.returncode == 0, done.stderr
 
 
-def test_a_new_project_runs_on_this_machine_with_a_compiled_package(
+def test_a_new_project_runs_locally_when_its_handler_imports_a_native_extension(
     environment: Environment, new_project: Path, tmp_path: Path
 ) -> None:
     """What its README says, after the handler began to use pydantic-core."""
@@ -438,7 +438,7 @@ def make_fork(environment: Environment, folder: Path) -> Path:
     return project
 
 
-def test_a_forked_construct_synthesizes_with_the_others(pipeline_project: Path) -> None:
+def test_a_modified_copy_of_a_construct_synthesizes_with_the_library_constructs(pipeline_project: Path) -> None:
     template = json.loads((pipeline_project / "cdk.out" / "Strange.template.json").read_text())
     retentions = {
         resource["Properties"]["MessageRetentionPeriod"]
@@ -448,7 +448,9 @@ def test_a_forked_construct_synthesizes_with_the_others(pipeline_project: Path) 
     assert retentions == {86_400, 14 * 86_400}
 
 
-def test_a_forked_construct_type_checks_against_the_others(environment: Environment, tmp_path: Path) -> None:
+def test_a_modified_copy_of_a_construct_type_checks_with_the_library_constructs(
+    environment: Environment, tmp_path: Path
+) -> None:
     fork = make_fork(environment, tmp_path)
     with _mypy_cache(fork) as cache:
         (fork / "wrong.py").write_text(FORK_APP.replace("queue=queue", "queue=cdk.Duration.days(1)"))

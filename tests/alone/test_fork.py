@@ -40,7 +40,7 @@ def fork(target):
     return subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False)  # noqa: S603 - our own
 
 
-def test_forked_constructs_synthesize_the_same_template_without_claim_check_installed(tmp_path):
+def test_a_vendored_copy_of_the_constructs_synthesizes_the_same_template_without_the_library(tmp_path):
     assert fork(tmp_path / "claims").returncode == 0
     assert len(list(tmp_path.rglob("*.py"))) < 45
     program = NOT_INSTALLED + APP.format(package="claims", output="copy")

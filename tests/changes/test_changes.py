@@ -57,7 +57,7 @@ def test_a_renamed_consumer_applies_repeated_events_and_files_twice(aws):
     assert "applied 2 times: First partner-0/1.csv" in str(failure.value)
 
 
-def test_removing_the_first_of_12_partners_interrupts_another_partners_route():
+def test_the_upgrade_check_detects_a_delivery_gap_when_the_first_of_12_s3_prefixes_is_removed():
     with pytest.raises(DrillFailed, match=r"no rule may deliver .*partner-9/"):
         check_grants(CASES["remove-first-of-12-partners"].versions)
 

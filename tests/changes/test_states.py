@@ -15,7 +15,7 @@ def template(version, **needs):
     return {"Resources": resources}
 
 
-def test_independent_resources_are_updated_in_both_orders():
+def test_the_simulated_stack_update_tries_both_orders_for_each_pair_of_independent_resources():
     update = Update(template(1, A=[], B=[], C=[]), template(2, A=[], B=[], C=[]))
     states = {state for order in update.orders() for state in states_of(order)}
     assert all({first} in states and {first, second} in states for first, second in permutations("ABC", 2))

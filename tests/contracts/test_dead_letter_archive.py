@@ -129,7 +129,7 @@ def test_remove_deletes_messages_and_is_idempotent(case: Case) -> None:
     assert list(case.archive.remove([])) == []
 
 
-def test_listing_returns_more_messages_than_are_read_in_parallel(case: Case) -> None:
+def test_the_archive_lists_all_messages_in_order_when_they_exceed_the_parallel_read_limit(case: Case) -> None:
     for number in range(40):
         case.archive.put(message(f"{number}", sent=number))
     assert bodies(case) == [f"{number}" for number in range(40)]

@@ -245,7 +245,7 @@ def test_a_models_default_does_not_overwrite_a_concurrently_added_attribute(bank
     assert bank.run(visit, lambda: bank.put(A, balance=1000, visits=1))[0]["visits"] == 2
 
 
-def test_a_put_keeps_concurrently_added_attributes_and_removes_omitted_ones(bank):
+def test_a_put_replaces_the_item_without_losing_an_attribute_added_by_a_concurrent_writer(bank):
     bank.put(A, balance=1000, old="x")
 
     def rewrite(_message, tx):
@@ -373,7 +373,7 @@ def test_a_condition_that_is_false_fails_the_attempt(bank, condition, declared, 
     assert (rows, bank.result.attempts, bank.result.dead_lettered) == ([{**A, "balance": 1000}], calls, code)
 
 
-def test_a_load_reads_the_writes_of_earlier_items_and_survives_races(bank):
+def test_a_resumable_load_reads_its_own_writes_and_loses_no_concurrent_update(bank):
     deposits = [100, 100, 100]
 
     def book(amounts, tx):
@@ -458,7 +458,7 @@ def test_a_read_by_another_thread_does_not_let_a_stale_put_through(bank):
     assert (bank.run(withdraw_twice), bank.result.dead_lettered) == ([{**A, "balance": 1000}], "HandlerFailed")
 
 
-def test_load_loses_no_update_if_the_handler_rereads_an_item_but_uses_the_stale_value(bank):
+def test_a_resumable_load_loses_no_update_when_the_handler_ignores_the_result_of_a_second_get(bank):
     def withdraw_each(amounts, tx):
         account = tx.get(bank.table, A)
         for index, amount in enumerate(amounts):
@@ -477,7 +477,7 @@ def test_a_read_after_deleting_a_previously_read_item_returns_none(bank):
     assert bank.run(recreate) == [{**A, "was_there": False}]
 
 
-def test_second_put_from_a_stale_read_fails_in_a_handler_but_loses_no_update_in_a_load(bank):
+def test_two_puts_based_on_one_get_are_rejected_unless_they_are_in_a_resumable_load(bank):
     def withdraw_each(amounts, tx):
         account = tx.get(bank.table, A)
         for amount in amounts:
@@ -552,7 +552,7 @@ def test_run_without_a_client_warns_about_unevaluated_conditions_and_updates():
         result.rows("rows")
 
 
-def test_a_rerun_handler_does_not_see_its_earlier_changes_to_the_message(bank):
+def test_the_handler_gets_an_unmodified_message_when_it_is_retried_after_a_write_conflict(bank):
     def charge(message, tx):
         account = tx.get(bank.table, A)
         tx.put(bank.table, {**account, "balance": account["balance"] - message.domain_ref.pop("fee", 0)})

@@ -235,7 +235,7 @@ def test_unprocessed_keys_are_requested_again(answers: Answers) -> None:
     assert answers.pauses == [0.1, 0.2]  # the second brought nothing
 
 
-def test_keys_that_stay_unprocessed_raise_unavailable(answers: Answers) -> None:
+def test_the_reader_raises_unavailable_when_dynamodb_keeps_returning_unprocessed_keys(answers: Answers) -> None:
     for _ in range(8):
         answers.batch(["k0"], [], ["k0"])
     with pytest.raises(Unavailable, match="left unprocessed"):
@@ -244,7 +244,7 @@ def test_keys_that_stay_unprocessed_raise_unavailable(answers: Answers) -> None:
     assert max(answers.pauses) == 5
 
 
-def test_rows_keeps_reading_while_each_response_makes_progress(answers: Answers) -> None:
+def test_the_reader_fetches_all_rows_when_dynamodb_returns_only_one_row_per_request(answers: Answers) -> None:
     rows = [row_of(key=f"k{number:02}") for number in range(20)]
     keys = [row.key for row in rows]
     for number, row in enumerate(rows):

@@ -157,7 +157,7 @@ def test_a_row_can_hold_a_message_copy_of_the_maximum_size(case: Case) -> None:
 
 
 @pytest.mark.parametrize("state", STATES)
-def test_the_gate_agrees_with_may_take_in_every_edge_case(case: Case, state: InboxState) -> None:
+def test_the_table_grants_a_lease_exactly_when_the_reference_implementation_does(case: Case, state: InboxState) -> None:
     corners = list(itertools.product(LEASES, (0, 4, 5, 6), (True, False)))
     cases = [*itertools.product(corners, [True]), *itertools.product(sampled(corners, every=3), [False])]
     for (lease_until, attempts, same_life), same_content in cases:
@@ -172,7 +172,9 @@ def test_the_gate_agrees_with_may_take_in_every_edge_case(case: Case, state: Inb
 
 
 @pytest.mark.parametrize("before, wanted, after", [(0, 0, 0), (0, 1, 1), (1, 0, 1), (1, 2, 2)])
-def test_a_row_stays_marked_as_redriven(case: Case, before: int, wanted: int, after: int) -> None:
+def test_taking_a_lease_does_not_clear_the_redriven_marker_of_a_row(
+    case: Case, before: int, wanted: int, after: int
+) -> None:
     """Rows of an older version have no such attribute."""
     present = case.seed(state="FAILED", attempts=1, redriven=before)
     reply = case.table.take(row_of(key=present.key, redriven=wanted), now=NOW, max_attempts=5)
@@ -234,7 +236,7 @@ def test_an_expired_row_that_is_not_yet_deleted_still_blocks_the_gate(case: Case
     assert case.table.take(wanted, now=NOW, max_attempts=5) == Refused(before)
 
 
-def test_only_one_of_several_concurrent_gates_gets_the_lease(case: Case) -> None:
+def test_only_one_of_several_concurrent_lease_requests_succeeds(case: Case) -> None:
     wanted = [row_of(attempts=0) for _ in range(8)]
     wanted = [replace(one, key=wanted[0].key) for one in wanted]
     with ThreadPoolExecutor(len(wanted)) as pool:
@@ -283,9 +285,7 @@ def test_a_guarded_write_requires_the_same_owner_state_and_lease(
 
 
 @pytest.mark.parametrize("position", [Position(1, 5), Position(1, 5, "digest")], ids=["loop", "load"])
-def test_gate_keeps_a_loads_saved_position_and_rejects_writes_that_expect_no_position(
-    case: Case, position: Position
-) -> None:
+def test_taking_a_lease_preserves_the_checkpoint_of_a_resumable_load(case: Case, position: Position) -> None:
     first = row_of()
     case.seed(key=first.key, state="FAILED", fingerprint=first.fingerprint_at(position))
     row = case.table.take(first, now=first.updated_at, max_attempts=5).row

@@ -45,7 +45,7 @@ def case(request: pytest.FixtureRequest) -> Case:
     )
 
 
-def test_an_empty_bucket_has_no_page(case: Case) -> None:
+def test_listing_an_empty_bucket_yields_no_pages(case: Case) -> None:
     assert list(case.listing.pages(bucket=case.bucket)) == []
 
 

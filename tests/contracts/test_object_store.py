@@ -256,7 +256,7 @@ def test_a_put_does_not_overwrite_a_completed_upload(case: Case) -> None:
     assert case.read("k") == b"in parts"
 
 
-def test_only_one_of_several_concurrent_completions_succeeds(case: Case) -> None:
+def test_only_one_of_several_concurrent_multipart_uploads_to_the_same_key_succeeds(case: Case) -> None:
     contents = [f"writer {number}".encode() for number in range(4)]
     uploads = [case.start("k") for _ in contents]
     parts = [case.part("k", upload_id, 1, content) for upload_id, content in zip(uploads, contents, strict=True)]

@@ -449,7 +449,7 @@ def test_ending_a_backoff_does_not_take_a_leased_row_from_its_relay(case: Case, 
 
 
 @pytest.mark.parametrize("on_poison", ["block", "continue"])
-def test_retrying_a_failed_row_returns_it_to_its_group_once(case: Case, on_poison: OnPoison) -> None:
+def test_retrying_a_failed_row_twice_adds_the_row_to_its_fifo_group_only_once(case: Case, on_poison: OnPoison) -> None:
     first, second = rows = two()
     case.stage(*rows)
     run = Hand(case, *rows, on_poison=on_poison)

@@ -141,7 +141,7 @@ def shop(django_order, database):
     database.execute(b"DROP TABLE billing_handled, billing_invoice")
 
 
-def test_django_can_stage_a_database_generated_key_in_an_in_memory_outbox(shop, url, address):
+def test_django_can_stage_an_event_in_an_in_memory_outbox_using_a_database_generated_id(shop, url, address):
     place = load("outbox/place_django.py").place
     invoices = [shop.Invoice(cents=5), shop.Invoice(cents=6)]
     outbox = InMemoryOutbox(database=url)
@@ -410,7 +410,7 @@ def test_asynchronous_transactions_and_savepoints_are_rolled_back(any_world, add
 
 
 @pytest.mark.parametrize("kind", ASYNCHRONOUS)
-def test_async_connections_are_rejected_in_autocommit_mode_and_by_the_sync_stage(world, address, kind):
+def test_staging_on_an_async_connection_requires_a_transaction_and_the_async_method(world, address, kind):
     async def main():
         async with connected(kind, address, autocommit=True) as (tx, _):
             with pytest.raises(InvalidEvent, match="has no transaction"):
@@ -423,7 +423,7 @@ def test_async_connections_are_rejected_in_autocommit_mode_and_by_the_sync_stage
 
 
 @pytest.mark.parametrize("kind", ["psycopg", "session+asyncpg"])
-def test_an_event_that_is_committed_during_the_upload_is_a_duplicate(world, address, kind):
+def test_staging_fails_when_another_transaction_stages_the_same_event_during_the_payload_upload(world, address, kind):
     world.faults.on("put_if_absent", lambda: world_stages(world, "o-1"))
 
     async def main():

@@ -110,7 +110,7 @@ def test_a_relay_skips_rows_locked_by_another_and_sends_the_rest(database: Datab
         assert world.process().run(remaining_seconds=60).sent == 20
 
 
-def test_retries_do_not_wait_for_newer_rows(database: Database) -> None:
+def test_the_relay_sends_overdue_retries_before_new_outbox_rows(database: Database) -> None:
     world = SqlWorld(database)
     fill_outbox(database, 100, due_in=-1)
     fill_outbox(database, 200)

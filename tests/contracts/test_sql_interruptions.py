@@ -159,7 +159,7 @@ def catching_everything(tx, code):
         catching_everything,
     ],
 )
-def test_the_transaction_is_repeated_however_the_error_is_caught(database, url, write, code):
+def test_a_transaction_is_retried_even_if_the_handler_catches_a_transient_database_error(database, url, write, code):
     result = run(lambda _, tx: write(tx, code), database=url, max_attempts=1)
     assert (result.dead_lettered, result.attempts, written(database)) == (None, 2, [1])
 

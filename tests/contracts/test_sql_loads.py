@@ -242,7 +242,7 @@ def test_a_temporary_table_is_dropped_before_the_next_batch(database, url, creat
     assert written(database) == list(range(30))
 
 
-def test_a_batch_that_has_committed_by_itself_is_not_repeated(database, url):
+def test_a_batch_is_not_repeated_after_the_handler_executes_its_own_commit_statement(database, url):
     def apply(numbers, tx):
         save(numbers, tx)
         psycopg.Cursor(tx.connection).execute("COMMIT")
@@ -251,7 +251,7 @@ def test_a_batch_that_has_committed_by_itself_is_not_repeated(database, url):
     assert (result.dead_lettered, written(database)) == ("CommitFailed", [0, 1, 2, 3])
 
 
-def test_two_loads_that_deadlock_repeat_only_a_batch_and_keep_their_heartbeats(database, url, leases):
+def test_a_deadlock_between_two_resumable_loads_retries_a_batch_without_ending_either_lease(database, url, leases):
     database.execute(b"CREATE TABLE total AS SELECT id, 0 AS n FROM generate_series(0, 1) AS id")
     both_have_a_lock = Barrier(2, timeout=30)
     waited = set()

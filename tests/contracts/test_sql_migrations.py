@@ -71,7 +71,7 @@ def test_several_processes_create_the_tables_at_once(empty: Connect) -> None:
     use(empty())
 
 
-def test_migration_waits_for_a_starting_server_but_fails_before_its_time_limit(empty: Connect) -> None:
+def test_a_migration_waits_up_to_its_timeout_for_the_database_to_start(empty: Connect) -> None:
     runtime = Fakes().clock.runtime()
     began = runtime.monotonic()
 

@@ -106,7 +106,7 @@ def test_staging_needs_no_second_connection(world: SqlWorld) -> None:
     assert world.states() == ["PENDING", "PENDING"]
 
 
-def test_only_one_of_several_concurrent_stages_of_an_event_succeeds(world: SqlWorld) -> None:
+def test_only_one_transaction_succeeds_when_several_try_to_stage_the_same_event(world: SqlWorld) -> None:
     """The second one waits for the first one's commit."""
     outbox = world.outbox()
 
@@ -173,7 +173,7 @@ def test_groups_keep_the_order_of_commits_with_several_writers_and_relays(
         database.close()
 
 
-def test_a_relay_that_is_stopped_leaves_its_rows_to_the_others(world: SqlWorld) -> None:
+def test_a_second_relay_sends_the_remaining_rows_after_the_first_relay_is_stopped(world: SqlWorld) -> None:
     outbox = world.outbox()
     with outbox.transaction() as tx:
         for number in range(15):

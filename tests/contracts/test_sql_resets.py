@@ -258,7 +258,7 @@ def test_custom_settings_made_by_the_applications_connect_function_are_preserved
     assert seen_by_a_handler(pool, "SHOW app.region") == [("eu",)]
 
 
-def test_a_reset_does_not_discard_cached_sequence_values(open_pool, database):
+def test_resetting_a_pooled_connection_keeps_its_cached_sequence_values(open_pool, database):
     database.execute(b"CREATE SEQUENCE ids CACHE 1000")
     pool = open_pool()
     assert [seen_by_a_handler(pool, "SELECT nextval('ids')") for _ in range(2)] == [[(1,)], [(2,)]]
@@ -288,7 +288,7 @@ def test_a_reset_adds_no_round_trip(open_pool, url):
     assert far.round_trips - before == 1
 
 
-def test_a_rejected_commit_logs_nothing_about_the_skipped_reset(open_pool, database, caplog):
+def test_the_connection_pool_logs_nothing_when_a_commit_violates_a_deferred_constraint(open_pool, database, caplog):
     database.execute(b"ALTER TABLE written ADD UNIQUE (number) INITIALLY DEFERRED")
     pool = open_pool()
     for _ in range(20):  # the error must arrive before the reset is sent

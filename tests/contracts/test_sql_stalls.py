@@ -157,7 +157,7 @@ def test_a_handler_past_its_deadline_cannot_run_statements_to_keep_its_locks(wor
     assert row_of(world, database, sent).last_code == ErrorCode.DEADLINE_EXCEEDED
 
 
-def test_forty_handlers_have_forty_transactions_at_once(world, database):
+def test_a_worker_can_hold_forty_database_transactions_open_concurrently(world, database):
     together = threading.Barrier(40)
 
     def handle(_, tx):

@@ -141,7 +141,7 @@ def test_a_violated_deferred_constraint_is_a_failed_commit(pipeline: Pipeline) -
     assert pipeline.row == ("FAILED", 1, ErrorCode.COMMIT_FAILED)
 
 
-def test_a_role_that_may_not_commit_is_reported_with_its_fix(pipeline: Pipeline) -> None:
+def test_the_log_suggests_a_fix_when_the_handler_switches_to_a_role_without_inbox_access(pipeline: Pipeline) -> None:
     def restrict(message: Message, tx: Transaction) -> None:
         insert(message, tx)
         tx.connection.execute("SET LOCAL ROLE pg_monitor")
@@ -292,7 +292,7 @@ def test_an_unfinished_result_stream_does_not_block_recording_the_failure(pipeli
     assert pipeline.row == ("FAILED", 1, ErrorCode.HANDLER_FAILED)
 
 
-def test_a_repeatable_read_transaction_commits_despite_its_own_heartbeat(
+def test_a_repeatable_read_transaction_is_retried_when_a_heartbeat_updates_its_inbox_row(
     pipeline: Pipeline, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     held: list[HeldLease] = []
@@ -462,7 +462,7 @@ def test_a_denied_statement_names_its_table(pipeline: Pipeline, statement: str, 
     assert re.fullmatch(f"InsufficientPrivilege at test_sql_transactions.py{ending}", cause.error)
 
 
-def test_waiting_on_an_idle_transactions_lock_costs_no_attempt_and_the_blocking_pid_is_reported(
+def test_no_attempt_is_counted_when_a_handler_times_out_waiting_for_a_database_lock(
     world: Fakes, database: Database, postgres_server: EmbeddedPostgres, request: pytest.FixtureRequest
 ) -> None:
     ((name,),) = database.execute(b"SELECT current_database()")

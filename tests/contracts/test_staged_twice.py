@@ -90,7 +90,7 @@ def test_a_duplicate_with_no_other_writes_completes_with_a_warning(store):
 
 
 @pytest.mark.parametrize("other", ["write before", "write after", "event", "load before", "load after"])
-def test_a_duplicate_with_any_other_write_is_dead_lettered(store, other):
+def test_a_message_is_dead_lettered_when_its_handler_stages_a_duplicate_event_and_writes_data(store, other):
     def load(tx):
         tx.load(["loaded"], lambda names, batch: store.write(batch, *names))
 
@@ -177,7 +177,7 @@ def test_load_commits_no_row_for_an_item_whose_outbox_event_is_a_duplicate(store
 
 
 @pytest.mark.parametrize("catches", [False, True])
-def test_second_load_of_the_same_events_commits_its_final_write_only_if_duplicates_are_caught(store, catches):
+def test_a_write_after_a_repeated_load_commits_only_if_the_handler_catches_duplicate_event_errors(store, catches):
     def announce(numbers, tx):
         for number in numbers:
             with suppress(AlreadyStaged) if catches else nullcontext():
@@ -203,7 +203,7 @@ def announcing(store, *, catches=False):
     return announce
 
 
-def test_load_that_only_stages_events_tolerates_duplicates_despite_reads_and_skipped_items(store):
+def test_a_resumable_load_ignores_duplicate_events_when_its_other_queries_are_read_only(store):
     def announce(names, tx):
         if isinstance(store, Postgres):
             tx.connection.execute("SELECT count(*) FROM booked")
@@ -214,7 +214,7 @@ def test_load_that_only_stages_events_tolerates_duplicates_despite_reads_and_ski
     assert store.staged() == ["b", "c"]
 
 
-def test_load_that_only_stages_events_tolerates_duplicates_if_an_event_is_staged_afterward(store):
+def test_a_resumable_load_ignores_duplicate_events_when_the_handler_stages_an_event_after_the_load(store):
     def handle(_, tx):
         tx.load(list("aab"), announcing(store))
         store.outbox.stage(event("done"), tx)
@@ -281,7 +281,7 @@ def test_redriven_load_completes_only_if_the_handler_now_catches_the_duplicate_e
 
 
 @pytest.mark.parametrize("change", ["catches one type", "no longer stages it"])
-def test_redriven_load_is_dead_lettered_again_while_any_duplicate_event_error_is_not_caught(store, change):
+def test_a_redriven_load_fails_again_unless_the_handler_catches_every_duplicate_event_error(store, change):
     def redrive(*, is_changed):
         def announce(names, tx):
             for name in names:
@@ -304,7 +304,7 @@ def test_redriven_load_is_dead_lettered_again_while_any_duplicate_event_error_is
 
 @pytest.mark.integration
 @pytest.mark.parametrize("statement", ["INSERT INTO claim_check.own VALUES (1)", "SELECT * FROM booking"])
-def test_duplicate_event_plus_a_write_through_a_view_or_in_the_library_schema_is_dead_lettered(database, statement):
+def test_a_duplicate_event_fails_the_load_when_the_handler_also_makes_a_hard_to_detect_sql_write(database, statement):
     store = Postgres(database)
     database.execute(b"""
         CREATE TABLE IF NOT EXISTS claim_check.own (id int);
@@ -379,7 +379,7 @@ def test_an_event_committed_elsewhere_during_its_upload_is_a_duplicate(database)
 
 
 @pytest.mark.parametrize("writes", [False, True])
-def test_s3_ingest_dead_letters_on_a_duplicate_outbox_event_only_if_the_handler_also_writes(writes):
+def test_a_duplicate_outbox_event_fails_an_s3_ingest_handler_only_if_it_also_writes_to_a_table(writes):
     outbox = InMemoryOutbox()
     with outbox.transaction() as tx:
         outbox.stage(event("shared"), tx)

@@ -74,7 +74,9 @@ class Answers(Clients):
     ],
     ids=["topic", "bus"],
 )
-def test_each_entry_has_its_own_result(service: str, destination: str, call: str, answer: dict[str, Any]) -> None:
+def test_sending_a_batch_returns_a_separate_result_for_each_message(
+    service: str, destination: str, call: str, answer: dict[str, Any]
+) -> None:
     clients = Answers(service)
     clients.stub.add_response(call, answer)
     refused, sent, later = Destinations(clients).send_batch(destination, [MESSAGE] * 3)
@@ -104,7 +106,7 @@ def test_a_failed_request_maps_to_the_right_error(
         Destinations(clients).send_batch(destination, [MESSAGE])
 
 
-def test_no_response_raises_unavailable() -> None:
+def test_sending_a_batch_raises_unavailable_when_sns_times_out() -> None:
     clients = Answers("sns")
     clients.stub.deactivate()
 

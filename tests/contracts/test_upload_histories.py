@@ -196,7 +196,9 @@ def stores(request):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("versioned", [False, True])
-def test_every_row_is_applied_once_or_the_file_is_reported(tmp_path, stores, versioned):
+def test_random_upload_sequences_apply_each_row_once_or_report_the_file_as_unfinished_or_changed(
+    tmp_path, stores, versioned
+):
     make_store, histories = stores
     endings = Counter()
     for seed in range(histories):

@@ -89,7 +89,7 @@ def test_five_failures_in_a_row_open_the_circuit_breaker_until_one_trial_deliver
     assert items.find(TENANT, TWO.endpoint_id) == TWO
 
 
-def test_the_next_probe_is_reserved_for_the_delivery_with_the_fewest_attempts(items) -> None:
+def test_an_open_circuit_breaker_lets_the_delivery_with_the_fewest_attempts_retry_first(items) -> None:
     due = NOW + OPEN_SECONDS
     items.add(replace(ONE, failures=FAILURES, open_until=due, last_answer="503"))
     slower = breaker(items, NOW, attempt=3)
@@ -101,7 +101,7 @@ def test_the_next_probe_is_reserved_for_the_delivery_with_the_fewest_attempts(it
     assert items.find(TENANT, ONE.endpoint_id).next_rank is None
 
 
-def test_reserved_turn_to_test_a_failing_endpoint_ends_if_unused_or_the_endpoint_recovers(items) -> None:
+def test_a_delivery_loses_its_retry_priority_after_a_timeout_or_when_the_endpoint_recovers(items) -> None:
     due = NOW + OPEN_SECONDS
     items.add(replace(ONE, failures=FAILURES, open_until=due, last_answer="503"))
     assert breaker(items, NOW).pause(NOW) == OPEN_SECONDS
@@ -136,7 +136,7 @@ def test_each_delivery_has_its_own_history(items) -> None:
 
 
 @pytest.mark.integration
-def test_histories_are_not_listed_as_endpoints_and_are_erased_with_their_endpoint(real: DynamoDbEndpoints) -> None:
+def test_erasing_an_endpoint_erases_only_its_own_delivery_history(real: DynamoDbEndpoints) -> None:
     entry = HistoryEntry(attempt=1, at=NOW, answer="503", status=503)
     for name in ("e", "e-2"):
         endpoint = Endpoint(key="erased", endpoint_id=name, url="https://a")

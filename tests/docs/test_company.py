@@ -27,7 +27,7 @@ AGENT = b"PK\5\6" + bytes(18)
 """An empty archive."""
 
 
-def test_the_company_example_processes_a_file_with_existing_resources(
+def test_the_example_stack_for_preexisting_aws_resources_deploys_and_processes_a_file(
     embedded_aws: EmbeddedAws, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("CDK_DEFAULT_ACCOUNT", ACCOUNT_ID)

@@ -31,7 +31,7 @@ def test_the_single_construct_example_creates_a_queue_and_a_dlq_but_no_bucket(tm
     assert "AWS::S3::Bucket" not in made
 
 
-def test_a_pipeline_in_a_vpc_has_your_layer_boundary_and_tags(tmp_path: Path) -> None:
+def test_the_vpc_example_applies_a_lambda_layer_and_a_permissions_boundary_and_tags(tmp_path: Path) -> None:
     template = template_of(EXAMPLES / "network" / "app.py", tmp_path)
     made = {one["Type"]: one["Properties"] for one in template["Resources"].values()}
     function = made["AWS::Lambda::Function"]
@@ -42,7 +42,7 @@ def test_a_pipeline_in_a_vpc_has_your_layer_boundary_and_tags(tmp_path: Path) ->
     assert {"Key": "cost-center", "Value": "4711"} in made["AWS::SQS::Queue"]["Tags"]
 
 
-def test_the_postgres_example_opens_the_database_to_the_pipeline(tmp_path: Path) -> None:
+def test_the_postgres_example_gives_the_pipeline_network_access_to_the_database(tmp_path: Path) -> None:
     made = template_of(EXAMPLES / "postgres" / "app.py", tmp_path)
     assert "AWS::DynamoDB::Table" not in kinds(made)
     assert kinds(made).count("AWS::EC2::SecurityGroupIngress") == 2, "for the consumer and the migration"

@@ -61,7 +61,7 @@ def test_synthesis_fails_if_a_forked_construct_breaks_the_tls_or_retention_rules
     assert rules == {"encryption", "payload-retention", "row-retention"}
 
 
-def test_the_example_pins_the_stateful_resources() -> None:
+def test_the_stateful_resources_in_the_quickstart_keep_their_logical_ids_and_names() -> None:
     load("quickstart/test_stateful_resources.py").test_stateful_resources_keep_their_logical_ids_and_names()
 
 

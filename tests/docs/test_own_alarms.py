@@ -38,7 +38,9 @@ def test_the_traffic_alarm_fires_when_a_daily_file_is_missing(tmp_path: Path) ->
 
 
 @pytest.mark.integration
-def test_status_reports_dead_letters_without_an_alarm(embedded_aws: EmbeddedAws, assembly: Path) -> None:
+def test_the_status_command_reports_dead_letters_when_the_default_alarms_are_disabled(
+    embedded_aws: EmbeddedAws, assembly: Path
+) -> None:
     deploy(embedded_aws, assembly)
     healthy = run_command(embedded_aws, "status")
     assert healthy.returncode == 0, healthy.stdout + healthy.stderr

@@ -163,7 +163,7 @@ def test_python_and_json_code_blocks_parse(block: Block) -> None:
         json.loads(block.text)
 
 
-def test_the_log_line_has_allowed_fields_only() -> None:
+def test_the_sample_log_line_on_the_monitoring_page_has_only_allowed_fields() -> None:
     page = DOCS / "operate" / "monitoring.md"
     examples = (json.loads(block.text) for block in blocks() if block.page == page and block.language == "json")
     (line,) = (example for example in examples if "level" in example)

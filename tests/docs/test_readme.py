@@ -41,7 +41,7 @@ def test_the_fifo_argument_creates_fifo_queues() -> None:
     Template.from_stack(stack).all_resources_properties("AWS::SQS::Queue", {"FifoQueue": True})
 
 
-def test_readme_example_with_a_copied_queue_construct_replaces_the_pipelines_own_queue(
+def test_the_pipeline_creates_no_queue_when_the_readme_example_passes_a_custom_queue_construct(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     (source,) = re.findall(r"copy `(\S+)` to `team_queue.py`", TEXT)

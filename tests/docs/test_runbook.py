@@ -100,7 +100,7 @@ def test_the_links_of_deployed_alarms_work() -> None:
     assert links - anchors(DOCS / "runbook.md") == set()
 
 
-def test_each_extra_alarm_anchor_precedes_the_right_section() -> None:
+def test_each_html_anchor_for_an_alarm_precedes_the_runbook_section_for_that_alarm() -> None:
     headings = dict(re.findall(r'^<a id="alarm-(\w+)"></a>\n\n#+ (.+)$', RUNBOOK, re.MULTILINE))
     assert len(headings) == RUNBOOK.count('<a id="alarm-')
     others = {alarm: heading for alarm, heading in headings.items() if alarm != heading.lower()}
