@@ -86,8 +86,8 @@ def receives_for_retries(seconds: int, *, max_attempts: int, fifo: bool, crash_s
 def retention_for_retries(seconds: int, *, fifo: bool) -> int:
     """Return the minimum message retention, in seconds, that a queue needs for a ``retry_for`` of ``seconds``.
 
-    The result includes time for the message to wait in the queue. On a FIFO queue, it also includes time for retrying
-    nine earlier messages.
+    The result includes time for the message to wait in the queue. In a FIFO queue, the message can be the last in a
+    batch of ten. So the result also includes time to retry each of the nine messages ahead of it.
     """
     return seconds * (SQS_MAX_BATCH_ENTRIES + 1 if fifo else 2)
 

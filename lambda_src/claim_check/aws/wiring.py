@@ -413,7 +413,11 @@ def webhooks(settings: s.WebhookSettings, queue: s.ProducerSettings, *, clients:
 def dead_letter_job(
     settings: s.DeadLetterSettings, *, clients: Clients | None = None, runtime: Runtime | None = None
 ) -> DeadLetterJob:
-    """Create the job that measures and archives one consumer's dead-lettered messages."""
+    """Create the job that monitors one consumer's dead-letter queue.
+
+    The job emits metrics, such as the number of messages and the age of the oldest. If an archive bucket is set, the
+    job also archives the messages that will soon expire.
+    """
     from claim_check.aws.archive import S3DeadLetterArchive
     from claim_check.dead_letters.archive_job import DeadLetterJob
 

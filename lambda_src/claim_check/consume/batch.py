@@ -185,10 +185,11 @@ class Consumer:
     ) -> None:
         """Shorten the visibility timeout to fit this invocation, so that messages return soon after a crash.
 
-        Only one SQS call is made, so a batch that's too large for one call keeps the queue's timeout. The handlers run
-        in a thread pool, and ``running`` holds their futures. Meanwhile, the invocation's main thread makes the SQS
-        call and waits for it. The call therefore finishes before `_hide` sets the retry delays, and before Lambda
-        freezes the process.
+        This takes one SQS call. If the batch has more messages than one call accepts, the timeout is left unchanged.
+
+        The call is made on the main thread, while the handlers run in a thread pool (``running`` holds their futures).
+        The call blocks on purpose. A background call could overwrite the retry delays that `_hide` sets later, or still
+        be unfinished when Lambda freezes the process.
         """
         seconds = math.ceil(max(0.0, remaining_seconds)) + LEASE_SLACK_SECONDS
         if len(deliveries) > SQS_MAX_BATCH_ENTRIES or self._visibility <= MUCH_LONGER * seconds:
@@ -199,10 +200,14 @@ class Consumer:
         self._queue.change_visibility(self.queue_url, changes)
 
     def _may_end_without_call(self, deliveries: Sequence[Delivery]) -> bool:
-        """Return whether the batch is likely to finish so soon that shortening its visibility timeout can wait.
+        """Return whether the batch is likely to finish very quickly.
 
-        That is the case if the previous batch was quick, every message is on its first delivery, and the queue isn't
-        FIFO.
+        The consumer normally shortens a batch's visibility timeout, so that the messages return soon after a crash. A
+        quick batch can do without that SQS call. A batch is expected to be quick if all of these are true:
+
+        - The previous batch was quick.
+        - Every message is on its first delivery.
+        - The queue isn't FIFO.
         """
         first_deliveries = all(delivery.receive_count == 1 and not delivery.sent_back for delivery in deliveries)
         return self._last_batch_was_quick and first_deliveries and not self.fifo
@@ -223,10 +228,12 @@ class Consumer:
     ) -> list[_Group]:
         """Run ordering groups concurrently until they finish or time runs out.
 
-        Return the remainder of each group that stopped at a message that has to run alone.
+        A message that may have crashed an earlier attempt has to run alone, so that another crash won't affect other
+        messages. Unless ``alone`` is true, a group stops when it reaches such a message. Return the unprocessed
+        messages of each stopped group.
 
-        A thread can't be stopped. Instead, the deadline of a late handler is marked as expired, so that the handler
-        can't read its payload or commit.
+        A handler that runs out of time keeps running, because Python can't kill a thread. The handler's deadline is
+        marked as expired, so the handler can no longer read its payload or commit.
         """
         if not groups:
             return []
@@ -306,9 +313,10 @@ class Consumer:
 
 
 def _all_end(running: Sequence[Future[_Group]], *, within: float) -> bool:
-    """Return whether every future finishes all of its messages within ``within`` seconds, without raising.
+    """Wait up to ``within`` seconds, and return whether all the messages in the batch have been processed.
 
-    A future returns unfinished messages if one of them may crash the process, and so must be run later in isolation.
+    Each future in ``running`` processes one group of messages. Return False if a future is still running, has raised an
+    exception, or has returned a list of messages that it left for later.
     """
     done, late = wait(running, timeout=within)
     return not late and not any(future.exception() or future.result() for future in done)
@@ -330,7 +338,11 @@ _UNFINISHED: Final = Outcome(Metric.RETRIED)
 
 
 def give_back(event: Any, queue: MessageQueue, queue_url: str) -> None:
-    """Make a batch that can't be processed visible again after a backoff, instead of the full visibility timeout."""
+    """Schedule the redelivery of all the messages in a Lambda event, after a backoff delay.
+
+    This is used when the consumer fails to start. Otherwise, the messages would stay hidden for the queue's full
+    visibility timeout.
+    """
     deliveries, _ = _records(event)
     seconds = DEFAULT_BACKOFF.delay(max((delivery.receive_count for delivery in deliveries), default=1), fraction=1)
     queue.change_visibility(queue_url, [VisibilityChange(delivery.receipt_handle, seconds) for delivery in deliveries])

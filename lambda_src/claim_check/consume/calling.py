@@ -91,11 +91,12 @@ def functions_of(handler: Callable[..., Any]) -> list[Callable[..., Any]]:
 
 
 def check_before_download(handler: object, envelope: Envelope) -> None:
-    """Check that a message has a route, and that its claim is the one that its handler expects.
+    """Run the checks on a message that don't need its payload.
 
     Raises:
-        UnsupportedVersion: The router has no handler for the message's event type.
-        ClaimMismatch: The application recorded a different claim.
+        UnsupportedVersion: ``handler`` is a router, and has no route for the message's event type.
+        ClaimMismatch: The message's claim differs from the claim in the application's own records. This is checked only
+            if the handler has the `expecting` decorator, which supplies a function to look up that record.
     """
     routes = getattr(handler, ROUTES, None)
     _check_expected(handler, envelope)

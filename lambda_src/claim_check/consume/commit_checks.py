@@ -49,9 +49,10 @@ class Outages:
 
     @contextmanager
     def watching(self, call: str, subject: Hashable, *outages: type[Exception]) -> Iterator[None]:
-        """Mark ``call`` as failed for ``subject`` if the ``with`` block raises one of the ``outages`` exceptions.
+        """Record a failure in this tracker if the ``with`` block raises one of the ``outages`` exceptions.
 
-        Otherwise, clear any earlier failure of the same call and subject.
+        ``call`` names the operation, such as ``"tx.get()"``. ``subject`` identifies what the operation acts on, such as
+        a DynamoDB item. Entering the block clears any earlier failure of the same operation on the same subject.
         """
         self._calls.pop((call, subject), None)
         try:
@@ -96,7 +97,10 @@ class LeftOut:
 
     @contextmanager
     def watching(self, item: Hashable, *, is_write: bool) -> Iterator[None]:
-        """Record that the transaction omits a read or write of ``item``, if the block raises `TransactionLimit`."""
+        """Wrap one read or write of ``item``, and record it as left out if the block raises `TransactionLimit`.
+
+        That error means that the read or write didn't fit in the transaction. The error is raised again.
+        """
         try:
             yield
         except TransactionLimit as error:
@@ -108,7 +112,7 @@ class LeftOut:
             raise
 
     def settle(self, item: Hashable) -> None:
-        """Forget that ``item`` exceeded the transaction's limits, because the handler has now written it."""
+        """Clear any limit error recorded for ``item``. Call this when a later write of the item does fit."""
         if self._errors.pop(item, None) is not None:
             del self._writes[item]
             self._reads.discard(item)

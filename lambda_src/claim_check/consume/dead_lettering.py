@@ -71,16 +71,19 @@ def attribute_choices(
 ) -> list[dict[str, MessageAttribute]]:
     """Return possible sets of attributes for a copy of a message, from the most complete to the smallest.
 
-    The copy keeps the message's attributes, except for an earlier dead-letter reason. It also gains an attribute named
-    ``added``, which holds ``content`` as JSON. If the message already has ten attributes, one of them moves into that
-    JSON: the last in alphabetical order, among those that aren't needed for decoding.
+    The copy keeps the message's attributes, except for an earlier dead-letter reason. The copy also gains a new
+    attribute, which is named by ``added`` and holds ``content`` as JSON.
 
-    The sender doesn't know its queue's size limit, so it tries the choices in turn:
+    SQS allows only ten attributes. If the message already has ten, the attribute whose name sorts last moves into the
+    JSON to make room. Attributes that are needed to decode the message never move.
 
-    1. ``added`` holds all of ``content``.
-    2. ``added`` omits the result of the consumer's custom message decoder, if ``content`` has such a result.
-    3. ``added`` holds only the earlier SQS message IDs, the redrive markers, and the names of removed attributes.
-    4. ``added`` is left out.
+    There are several choices because the destination queue's size limit is unknown. The caller tries them in order:
+
+    1. The new attribute holds all of ``content``.
+    2. The new attribute omits the output of the consumer's custom message decoder, if ``content`` has that output.
+    3. The new attribute holds only the earlier SQS message IDs, the fields that track redrives, and the names of the
+       moved attributes.
+    4. The new attribute is left out.
 
     Choices that exceed ``max_bytes`` are skipped, but the smallest choice is always included.
     """

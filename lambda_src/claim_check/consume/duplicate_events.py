@@ -36,8 +36,8 @@ class DuplicateEvents:
 
     Attributes:
         transaction: The transaction most recently passed to the handler, or to a load's ``apply`` function.
-        has_loaded_nothing: Whether the handler's ``tx.load`` calls have saved progress, although ``apply`` hasn't
-            written anything for any of the items so far.
+        has_loaded_nothing: True if ``tx.load`` has committed at least one batch of input items, and every batch so far
+            was committed without any writes from ``apply``.
     """
 
     def __init__(self, telemetry: Telemetry, log_fields: Mapping[str, str | float | None]) -> None:
@@ -49,7 +49,7 @@ class DuplicateEvents:
 
     @contextmanager
     def watching(self) -> Iterator[None]:
-        """Make this the current tracker for the duration of the block, in which the handler is called."""
+        """Set the ``current_duplicates`` context variable to this object while the ``with`` block runs the handler."""
         token = current_duplicates.set(self)
         try:
             yield

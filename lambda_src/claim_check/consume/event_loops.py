@@ -79,7 +79,7 @@ async def _main(awaitable: Awaitable[object], deadline: Deadline | None) -> obje
 
 
 async def _wait_for_tasks_in(result: object, deadline: Deadline | None) -> None:
-    """Let the tasks that a handler returned finish before their event loop closes."""
+    """Wait for any asyncio tasks in a handler's return value, because closing the event loop would cancel them."""
     while tasks := set(pending_tasks_in(result)) - {asyncio.current_task()}:
         if deadline is not None and deadline.remaining() <= 0:
             deadline.check()
@@ -87,11 +87,14 @@ async def _wait_for_tasks_in(result: object, deadline: Deadline | None) -> None:
 
 
 class _Watch:
-    """Wakes the event loop regularly, and cancels the current task if any task is waiting for a lock at the deadline.
+    """Cancels an async handler that is stuck on an asyncio lock or semaphore after its deadline.
+
+    A timer checks the event loop regularly. The handler may be awaiting a child task that is stuck, so the timer checks
+    every task in the loop. If any task is stuck, the handler's main task is canceled.
 
     Attributes:
-        awaited_at_deadline: ``"Lock"`` or ``"Semaphore"``, depending on what was being waited for. None until the
-            current task is canceled.
+        awaited_at_deadline: The kind of object that the stuck task was waiting for: ``"Lock"`` or ``"Semaphore"``. None
+            until the handler is canceled.
     """
 
     def __init__(self, deadline: Deadline | None) -> None:

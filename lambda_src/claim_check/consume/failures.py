@@ -128,9 +128,10 @@ def is_final(error: Exception, *, attempts: int, max_attempts: int, retry_time: 
 def failures_in_a_row(error: Exception, row: InboxRow, *, receive_count: int) -> int:
     """Return the number of consecutive failures to base the backoff on.
 
-    This is normally the row's attempt count. That count leaves out failures that aren't the message's fault, so for
-    such an error the SQS receive count is used instead. For a load, only the receives since its last commit are
-    counted.
+    This is normally the attempt count in the inbox row. But an error that isn't the message's fault, such as an outage,
+    doesn't add to the attempt count, so the backoff would never grow. If ``error`` is of that kind, the SQS receive
+    count is used instead. If the handler is partway through a resumable load, the receives before the load's last
+    commit are subtracted.
     """
     if not is_refunded(error) or row.attempts == 0:
         return row.attempts
@@ -190,8 +191,11 @@ def code_of_failed_dead_lettering(error: Exception) -> str:
 def after_failed_dead_lettering(error: Exception, *, failures: int, fraction: float) -> Outcome:
     """Return the outcome for a message that couldn't be sent to the dead-letter queue.
 
-    If SQS rejected the send, the problem can last for hours, so the rest of the FIFO group continues. During an outage,
-    the group waits.
+    The outcome decides whether the later messages in the same FIFO group wait for this message:
+
+    - If SQS was unavailable, the later messages wait.
+    - If SQS rejected the request, as it does when a permission is missing, the later messages don't wait, because that
+      kind of problem can last for hours.
     """
     unavailable = isinstance(error, errors.Unavailable)
     outcome = retried_after_backoff(failures, fraction, infrastructure=unavailable)

@@ -155,7 +155,11 @@ class BaseTransaction(ABC):
         """Raise if a library, such as an ORM, is holding writes that it hasn't flushed to this transaction."""
 
     def _capacity(self, items: int) -> int | None:  # noqa: ARG002 - by default, there is no limit
-        """Estimate how many items fit in one transaction, given the writes made for ``items``. None means no limit."""
+        """Estimate how many items of a resumable load would fit in one transaction. None means no limit.
+
+        ``items`` is the number of items that were applied in this transaction. The estimate extrapolates from the
+        writes that those items needed.
+        """
         return None
 
 
@@ -192,9 +196,11 @@ def note_event_without_id(transaction: object) -> None:
 
 
 def note_done_work(transaction: object) -> None:
-    """Record that ``stage`` raised `AlreadyStaged`.
+    """Record on a transaction that ``outbox.stage`` raised `AlreadyStaged`.
 
-    A load needs to know this, because an ``apply`` function that catches the error may skip the rest of its batch.
+    ``tx.load`` checks this record after it passes a batch of items to the application's ``apply`` function. If
+    ``apply`` caught the error, it may have skipped the remaining items. So ``tx.load`` doesn't commit a batch of
+    several items that has this record.
     """
     if isinstance(transaction, BaseTransaction):
         transaction._has_done_work = True  # noqa: SLF001 - same module

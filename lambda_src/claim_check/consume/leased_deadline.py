@@ -26,5 +26,9 @@ class LeasedDeadline(Deadline):
         self.keep_alive: Callable[[], None] = lambda: None
 
     def reset(self) -> None:
-        """Restore the deadline that applied before `shorten`, when a message has to wait for its turn again."""
+        """Undo any call to `shorten`, and restore the original deadline.
+
+        The worker shortens the deadline when it starts to process a message. If the worker then postpones the message,
+        it calls this method, so that the wait doesn't use up the handler's time limit.
+        """
         self._at = self._latest

@@ -116,7 +116,8 @@ def close_django_connections(*, only_pooled: bool = False) -> None:
 def _request_health_checks() -> None:
     """Have Django test a connection before its next query, and replace it if the server has closed it.
 
-    Unlike ``close_old_connections``, this keeps a working connection, which the default settings would close.
+    Django's ``close_old_connections`` isn't used, because with Django's default settings it closes healthy connections
+    too.
     """
     own = _connections_of_this_thread()
     for connection in own:

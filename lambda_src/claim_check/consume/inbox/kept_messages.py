@@ -27,11 +27,13 @@ _NO_ATTRIBUTES: Final = " "
 
 
 def kept_message(envelope: Envelope, row: InboxRow, delivery: Delivery | None = None) -> str | None:
-    """Encode a message for storage in its inbox row. Return None if it's too long, or its payload is unverified.
+    """Encode a message for storage in its inbox row, so that an operator can rerun the event later.
+
+    Return None if the encoded message would exceed `KEPT_MESSAGE_BYTES`, or if the payload is unverified.
 
     Fields that the row already holds are left out, so that the row for an S3 payload fits in one DynamoDB write unit.
-    The attributes of ``delivery`` are included if they fit. Without the attributes, the event can still be rerun by a
-    handler that doesn't read them.
+    The SQS message attributes from ``delivery`` are included only if they fit. A rerun needs those attributes only if
+    the handler reads them.
     """
     payload = envelope.payload
     if not payload.verified or (isinstance(payload, Inline) and payload.content_length > KEPT_MESSAGE_BYTES):
@@ -110,7 +112,7 @@ def why_not_kept(row: InboxRow) -> str:  # noqa: PLR0911 - one return for each r
 
 
 def _known(row: InboxRow) -> tuple[dict[str, Any], dict[str, Any]]:
-    """Return the fields of the envelope and of its claim that the row already holds."""
+    """Return the message fields that can be rebuilt from an inbox row, as two dicts: envelope and claim."""
     envelope = {
         "messageId": row.message_id,
         "idempotencyKey": row.message_id,

@@ -1,10 +1,13 @@
-"""Stores a whole message in the row of an event that blocks its FIFO group, or was dead-lettered or skipped.
+"""Stores a copy of a whole SQS message in an inbox row, for operators to use.
 
-Operators need this copy for two reasons. Receiving a blocking message from SQS would increase its receive count, and
-compete with the consumer for the group. And SQS deletes a dead-lettered message weeks before its payload expires.
+A copy is stored when a message blocks its FIFO group, is dead-lettered, or is skipped. Operators can't always get such
+a message from SQS:
 
-The copy is stored in the same field as the shortened message from `kept_messages`. Version 0.3 treats a copy as an
-unreadable message.
+- Receiving a blocking message would increase its receive count, and compete with the consumer for the group.
+- SQS deletes a dead-lettered message weeks before its payload expires.
+
+The copy goes in `InboxRow.message`. Completed rows use that field for a different encoding (see `kept_messages`).
+Version 0.3 treats a copy as an unreadable message.
 """
 
 from __future__ import annotations
@@ -41,8 +44,8 @@ class MessageCopy:
     """A message as its consumer received it.
 
     Attributes:
-        decoded: The envelope, if the body is in another format. It's stored because operators don't have the consumer's
-            decoder.
+        decoded: The envelope that the consumer's custom decoder produced, if the message body isn't a standard
+            claim-check envelope. The result is stored because operators don't have that decoder.
     """
 
     delivery: Delivery

@@ -56,10 +56,10 @@ See docs/internals/decisions.md#the-position-of-a-load-is-part-of-the-fingerprin
 
 
 class Position(NamedTuple):
-    """How much of a handler's loads has been committed.
+    """The committed progress of a handler's resumable loads. One handler can run several loads in turn.
 
     Attributes:
-        loops: The number of loads that have begun.
+        loops: The number of loads that have begun. Each load is one loop over a sequence of items.
         items: The number of committed items, across all those loads.
         digest: Identifies the committed items. It's empty for ``tx.resumable``.
     """
@@ -73,11 +73,13 @@ class Position(NamedTuple):
 class InboxRow:
     """The inbox's record of one event. Times are in seconds since the epoch.
 
-    Two other kinds of row share the table. A *rejection* stands for a message that can't be matched to an event (see
-    `is_rejection`). A *marker* records a replaced payload, or links one event ID to another (see `is_replaced_record`).
+    Two other kinds of row share the table:
 
-    Six fields have more than one meaning, which keeps the stored format the same across releases. In addition, the
-    ``message_id`` of a link is the ID of the event that it leads to.
+    - A *rejection* stands for a message that can't be matched to an event (see `is_rejection`).
+    - A *marker* records that a payload was replaced, or redirects one event ID to another (see `is_replaced_record`). A
+      marker that redirects is called a *link*, and its ``message_id`` is the ID of the target event.
+
+    Six fields have more than one meaning, which keeps the stored format the same across releases.
 
     ``fingerprint``
         - Normally, `Envelope.fingerprint`, which tells a duplicate from a conflict.
@@ -90,7 +92,8 @@ class InboxRow:
     ``owner``
         - Normally, the random token that the gate stored. A new token is stored when dead-lettering starts, and by
           `Inbox.rerun`, `Inbox.skip`, and `Inbox.erase`.
-        - After a load has committed a batch, the gate's token followed by ``/loops/items``.
+        - After a load has committed a batch, the gate's token followed by the number of loads begun and the number of
+          items committed, as in ``<token>/1/500``.
         - While the row waits for a replacement message, `REPLACING` followed by a token.
         - In a marker, `REPLACING` alone. In a rejection that blocks its group, ``rejected``.
 
@@ -106,7 +109,8 @@ class InboxRow:
         - In a marker, always `ERASED`, because a marker contains no event data.
 
     ``message``
-        - In a row that the handler completed, the short form of the message that a rerun needs. See `kept_messages`.
+        - In a row that the handler completed, the message fields that aren't stored elsewhere in the row. A rerun
+          rebuilds the message from them. See `kept_messages`.
         - In a row that blocks its FIFO group, or was dead-lettered or skipped, a compressed copy of the whole message,
           or a note that it was too large. See `message_copies`.
 
@@ -152,7 +156,10 @@ class InboxRow:
 
     @property
     def position(self) -> Position:
-        """How much of the load is committed. A completed row has no position, unless an operator skipped it."""
+        """The committed progress of the event's resumable load.
+
+        The progress is cleared when the handler completes the event, but kept when an operator skips the event.
+        """
         before, _, position = self.fingerprint.partition(POSITION_MARK)
         if not position:
             return Position()
@@ -232,7 +239,8 @@ def is_paused(row: InboxRow) -> bool:
 def awaits_replacement(row: InboxRow) -> bool:
     """Whether an event's payload was replaced, but the message with the new payload hasn't arrived.
 
-    That message may never have been sent.
+    ``dlq replace`` updates the inbox row first, and sends the new message afterward. If the send failed, the row stays
+    in this state even though no message is on its way.
     """
     return row.state == "DEAD_LETTERED" and row.owner.startswith(REPLACING)
 
@@ -249,13 +257,14 @@ def is_replaced_record(row: InboxRow) -> bool:
 def linked_id(row: InboxRow) -> str | None:
     """Return the event ID that a row links to, or None if the row isn't a link.
 
-    A link points to the event of a file that was received before ``once_per`` was set.
+    A link redirects one event ID to another. Links are needed because turning on the ``once_per`` option changes the
+    event IDs of uploaded files. For a file that was received earlier, a link leads from the new ID to the original ID.
     """
     return row.message_id if is_replaced_record(row) else None
 
 
 def is_of_file(row: InboxRow) -> bool:
-    """Whether a row belongs to a file that was uploaded to a drop location."""
+    """Whether a row's event came from a file upload to a watched S3 prefix."""
     return re.fullmatch(f"{FILE_ID_PREFIX}[0-9a-f]{{32}}", row.message_id or "") is not None
 
 

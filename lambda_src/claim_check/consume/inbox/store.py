@@ -37,10 +37,13 @@ class Taken:
 class Guard:
     """The values that the stored row must still have for a write to succeed. A field that is None matches any value.
 
-    Every write after the gate uses a guard. Comparing ``owner`` stops a consumer that has lost its lease, because the
-    next lease has a different token. The token alone isn't enough, because a delayed gate request can put an earlier
-    token back in the row. So the guard also compares ``fingerprint``, which changes whenever a resumable load commits a
-    batch. Once the load has advanced, the earlier owner's writes fail even if its token is back.
+    Every write after the gate uses a guard. Each lease has its own ``owner`` token, so comparing ``owner`` stops a
+    consumer that has lost its lease.
+
+    The token alone isn't enough. Suppose that consumer A's gate request is delayed in the network, and arrives after
+    consumer B has worked on the event. That request can overwrite B's token with A's. So the guard also compares
+    ``fingerprint``, which changes whenever a resumable load commits a batch. If B has committed a batch, A's writes
+    still fail.
     """
 
     owner: str

@@ -146,7 +146,12 @@ class HeldLease:
 
 @dataclass(frozen=True, slots=True)
 class NotTaken:
-    """Why a delivery didn't get the lease, and the row that the gate found."""
+    """The gate's result when a delivery doesn't get the lease.
+
+    Attributes:
+        verdict: The reason that the lease wasn't granted.
+        row: The inbox row that the gate found.
+    """
 
     verdict: Verdict
     row: InboxRow
@@ -304,7 +309,8 @@ class Inbox:
         ``failing_since`` is stored for `claim_check.consume.retry_time`.
 
         Returns:
-            Whether the attempt turns out to have committed after all, because only the response to its commit was lost.
+            True if the inbox row shows that the attempt actually succeeded. That happens when the database applied the
+            commit, but its response was lost.
         """
         attempts = max(0, lease.row.attempts - 1) if refund else lease.row.attempts
         row = self._changed(
@@ -336,10 +342,12 @@ class Inbox:
         raise LostLease("another worker has taken this message over; its lease cannot be extended")
 
     def advance(self, lease: Lease, writes: Any, position: Position, *, receive_count: int = 0) -> Lease | int:
-        """Commit one batch of a load with its position. Return the new lease, or the index of a rejected write.
+        """Commit the writes for one batch of a resumable load, and save the load's new position atomically.
 
-        Because the load has made progress, earlier attempts and receives no longer count as failures. The commit also
-        changes the owner token, so repeating the commit can't apply the batch twice.
+        Return the new lease, or the index of a rejected write.
+
+        The load has made progress, so the commit resets the count of failures. The commit also changes the owner token,
+        so repeating the commit can't apply the batch twice.
         """
         row = self._changed(
             lease.row,
@@ -426,11 +434,13 @@ class Inbox:
         return dead_lettering
 
     def _under_former_key(self, row: InboxRow) -> InboxRow:
-        """Return a copy of ``row`` with its key changed to the format of release 0.1, if the table has a row there.
+        """Return ``row`` with its key in the format of release 0.1, if the table already has a row under that old key.
 
-        Such a row means that release 0.1 began to dead-letter the message. If there's none, return ``row`` unchanged.
-        Like `look`, this checks for the old row by making a write that is always rejected, because no stored row has
-        the new owner token.
+        Such a row means that release 0.1 began to dead-letter the message. Otherwise, return ``row`` unchanged.
+
+        A consumer may not have permission to read the table. So, like `look`, this method makes a conditional write
+        that is sure to fail, and the database returns any stored row with the failure. The condition requires the
+        random token in ``row.owner``, which hasn't been stored yet.
         """
         former = dataclasses.replace(row, key=tables.former_dead_letter_key(row.sqs_message_id))
         refused = self._table.replace(former, guard=_guard(row, row.state))
@@ -470,8 +480,8 @@ class Inbox:
     def skip(self, row: InboxRow, *, note: str) -> None:
         """Complete an unfinished row without running the handler, so that its message is deleted as a duplicate.
 
-        The row keeps its copy of the message, and the position of a load. Without the position, a rerun would apply the
-        committed items again.
+        The row keeps its copy of the message. If the handler was partway through a resumable load, the row also keeps
+        the load's position. A later rerun can then continue the load instead of starting over.
         """
         skipped = self._changed(
             row,
@@ -489,9 +499,10 @@ class Inbox:
         return dataclasses.replace(row, state="DEAD_LETTERED")
 
     def record_replaced(self, row: InboxRow) -> None:
-        """Store a marker row, which records that the row's current payload has been replaced.
+        """Record that the payload of the event in ``row`` is being replaced.
 
-        Once the event is completed, a message with the old payload counts as a duplicate.
+        The record is a separate inbox row, called a marker. A message with the old payload may still arrive after the
+        event is completed. The marker lets the consumer treat that message as a duplicate instead of a conflict.
         """
         record = self._record_of(row, row.event_fingerprint)
         if self._table.replace(record, guard=None) is not None:
@@ -504,8 +515,9 @@ class Inbox:
 
         If a resumable load was under way, the row keeps the load's position and the digest of the committed items.
 
-        The CLI calls this for ``dlq replace``. The consumer also calls it when a file is uploaded again to a watched S3
-        prefix. The consumer already has the new message, so it passes ``state="FAILED"``.
+        The CLI calls this for ``dlq replace``, and the row stays ``DEAD_LETTERED`` until the new message arrives. The
+        consumer calls this when a file is uploaded again to a watched S3 prefix. The consumer is about to process the
+        new upload, so it passes ``state="FAILED"``, a state in which the gate allows a retry.
         """
         replaced = self._changed(
             with_claim_of(row, envelope),
@@ -543,7 +555,10 @@ class Inbox:
             self._table.replace(without_copy(row), guard=_guard(row, row.state))
 
     def erase(self, row: InboxRow) -> None:
-        """Complete a row, even if it changes concurrently, and keep only what's needed to recognize a duplicate.
+        """Erase the event's data from an inbox row, except for the fields that are needed to recognize a duplicate.
+
+        The row is also marked ``COMPLETED``, so that the event isn't processed later. If the row changes concurrently,
+        the write is retried.
 
         Raises:
             UnsupportedVersion: This version doesn't know the row's state. The row is left unchanged.
@@ -602,14 +617,19 @@ class Inbox:
     # --- Helpers ----------------------------------------------------------------------------------------------------
 
     def kept_message(self, envelope: Envelope, row: InboxRow, delivery: Delivery | None = None) -> str | None:
-        """Return what the completed row should keep for a rerun, or None if the message isn't kept."""
+        """Encode a message for storage in its completed inbox row, so that an operator can rerun the event.
+
+        Return None if storing messages is turned off, the message is too long, or its payload is unverified.
+        """
         return kept_message(envelope, row, delivery) if self._keep_messages else None
 
     def _with_copy(self, lease: Lease, envelope: Envelope, delivery: Delivery) -> Lease:
         """Arrange for the row to keep a copy of a message that could block its FIFO group.
 
-        A first attempt stores the copy only if the attempt fails, so success costs nothing extra. A retry stores the
-        copy before the handler runs, because the gate has removed the earlier copy and the attempt might crash.
+        A first attempt stores the copy only if the attempt fails, so success costs nothing extra.
+
+        A retry begins without a copy, because taking the lease overwrites the row's ``message`` field. So a retry
+        stores the copy again before the handler runs, in case the handler crashes.
         """
         if self.max_attempts != UNLIMITED_ATTEMPTS or not self._keep_messages:
             return lease
@@ -622,10 +642,13 @@ class Inbox:
         return dataclasses.replace(lease, row=row, copy=copy)
 
     def _was_replaced(self, row: InboxRow, fingerprint: str) -> bool:
-        """Whether a message is obsolete, because its payload was replaced and its event is now completed.
+        """Whether a message is obsolete, and so can be deleted.
 
-        An obsolete message can be deleted. Before the event is completed, deleting the old message could lose the
-        event, because the replacement message may never have been sent, or may have been deleted.
+        A message is obsolete if both of these are true:
+
+        - The message's payload, which ``fingerprint`` identifies, has been replaced by a new payload.
+        - The event is completed. Until then, the old message may be the event's only message, because the replacement
+          message may never have been sent, or may have been deleted.
         """
         return row.state == "COMPLETED" and self.look(replaced_key(row.key, fingerprint)) is not None
 
@@ -659,7 +682,10 @@ class Inbox:
         return dataclasses.replace(changed, message=message)
 
     def _record_of(self, row: InboxRow, fingerprint: str) -> InboxRow:
-        """Build the marker for a replaced payload. See `replaced_key`."""
+        """Build an extra inbox row, which records that the payload with this ``fingerprint`` was replaced.
+
+        The extra row lets the consumer recognize a late message that still has the old payload. See `replaced_key`.
+        """
         record = InboxRow(
             key=replaced_key(row.key, fingerprint),
             state="COMPLETED",
