@@ -38,7 +38,7 @@ def with_partners(count, *, context=None, suffix=".csv", **options):
 
 
 @pytest.mark.parametrize("context", [STRICT, flags() | STRICT], ids=["without flags", "with flags"])
-def test_the_documented_number_of_load_from_locations_fits(context):
+def test_a_pipeline_with_60_watched_s3_prefixes_synthesizes_without_warnings(context):
     stack = with_partners(60, context=context, once_per="name")
     assert rules_of(stack) == set()
     assert [found for found in findings(stack) if "IAM" in found[0]] == []
@@ -50,7 +50,7 @@ def test_an_event_pattern_over_the_eventbridge_limit_is_reported():
     assert (name, "EventBridge allows 2048" in text) == ("quota", True)
 
 
-def test_too_many_locations_for_lambdas_environment_limit_fail_synthesis():
+def test_synthesis_fails_when_watched_s3_prefixes_overflow_the_lambda_environment():
     with pytest.raises(RuntimeError, match=r"Lambda allows 4096.*pass once_per"):
         Template.from_stack(with_partners(30))
 
@@ -120,7 +120,7 @@ def test_a_bucket_with_an_explicit_name_can_be_in_a_stack_that_depends_on_the_pi
     assert rules_of(data) == set()
 
 
-def test_by_default_the_buckets_stack_deploys_first_and_keeps_its_exports():
+def test_by_default_the_pipeline_stack_depends_on_the_stack_that_exports_the_bucket():
     _, code, data = in_two_stacks()
     assert len(Template.from_stack(data).find_outputs("*")) == 2
     assert code.dependencies == [data]

@@ -195,7 +195,7 @@ def test_fifo_max_receive_count_includes_attempts_at_earlier_messages_in_the_gro
     assert backstop == receive_count_for(Backoff()) + 9 * DEFAULT_MAX_ATTEMPTS == 102
 
 
-def test_a_fifo_queue_that_blocks_has_no_dlq(sample: Sample) -> None:
+def test_a_fifo_queue_has_no_dlq_when_poison_messages_block_their_group(sample: Sample) -> None:
     source = sample.queue(sample.blocking.queue)
     assert sample.blocking.dead_letter_queue is None
     assert "RedrivePolicy" not in source
@@ -324,7 +324,7 @@ def test_invalid_settings_are_rejected(settings: dict[str, Any], argument: str, 
 
 
 @pytest.mark.parametrize("minutes, hours", [(30, 3), (90, 9), (180, 12)])
-def test_the_visibility_timeout_for_a_long_timeout_is_capped_at_the_sqs_limit(minutes: int, hours: int) -> None:
+def test_the_visibility_timeout_grows_with_the_function_timeout_up_to_12_hours(minutes: int, hours: int) -> None:
     queue = MessageQueue(make_stack(), "Queue", function_timeout=cdk.Duration.minutes(minutes))
     assert queue.visibility_timeout.to_hours() == hours
 
@@ -378,7 +378,7 @@ def test_all_invalid_settings_are_reported_together() -> None:
     }
 
 
-def test_retention_plan_rejects_invalid_terms() -> None:
+def test_the_retention_calculation_rejects_negative_redrive_rounds_and_a_zero_duration() -> None:
     queue = MessageQueue(make_stack(), "Queue", fifo=FifoOptions(on_poison="dead-letter"))
     terms = RetentionTerms(redrive_rounds=-1, before_send=cdk.Duration.seconds(0))
     with pytest.raises(InvalidSettingsError) as raised:

@@ -80,14 +80,14 @@ WARNINGS = {
 
 
 @pytest.mark.parametrize("build", WARNINGS)
-def test_a_mismatch_is_a_warning_even_with_the_strict_flag(build):
+def test_conflicting_settings_of_two_constructs_cause_only_a_warning_in_strict_mode(build):
     stack = unbundled_stack()
     build(stack, fixed=False)
     assert len(warnings_of(stack, WARNINGS[build])) == 1
 
 
 @pytest.mark.parametrize("build", WARNINGS)
-def test_following_the_advice_removes_the_warning(build):
+def test_consistent_settings_of_two_constructs_cause_no_mismatch_warning(build):
     stack = unbundled_stack()
     build(stack, fixed=True)
     assert warnings_of(stack, f"({'|'.join(WARNINGS.values())})") == []

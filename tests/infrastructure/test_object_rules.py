@@ -64,7 +64,7 @@ def name_patterns(template):
 
 
 @every_route
-def test_adding_partners_adds_rules_and_leaves_the_first_rule_unchanged(build):
+def test_extra_s3_prefixes_go_into_new_eventbridge_rules_without_changing_the_first_rule(build):
     ((first, nine),) = keys_by_rule(Template.from_stack(build(9))).items()
     stack = build(20)
     template = Template.from_stack(stack)
@@ -77,7 +77,7 @@ def test_adding_partners_adds_rules_and_leaves_the_first_rule_unchanged(build):
 
 
 @every_route
-def test_split_eventbridge_rules_deploy_in_reverse_order_after_their_permissions(build):
+def test_each_eventbridge_rule_for_a_bucket_depends_on_the_next_and_the_last_on_the_permissions(build):
     template = Template.from_stack(build(20))
     first, second, third = keys_by_rule(template)
     permissions = sources_by_permission(template)
@@ -111,7 +111,7 @@ def test_permissions_still_cover_rules_with_explicit_names():
     assert rules_of(stack) == set()
 
 
-def test_overriding_a_rule_name_causes_a_permissions_finding():
+def test_overriding_an_eventbridge_rule_name_causes_a_synthesis_warning_about_permissions():
     stack = with_partners(12, once_per="name")
     rules_in(stack)[0].add_property_override("Name", "company")
     assert rules_of(stack) == {"permissions"}

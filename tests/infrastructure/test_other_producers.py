@@ -29,7 +29,7 @@ def test_with_isolated_tenants_only_the_payload_role_can_read_the_foreign_bucket
 
 
 @pytest.mark.parametrize("prefix, days, refused", [("in/a/", 7, True), ("in/", 90, False), ("tmp/", 7, False)])
-def test_synthesis_fails_if_a_foreign_bucket_expires_payloads_before_their_messages(prefix, days, refused):
+def test_synthesis_fails_when_the_bucket_of_an_external_producer_expires_payloads_too_early(prefix, days, refused):
     stack = make_stack()
     rule = s3.LifecycleRule(prefix=prefix, expiration=cdk.Duration.days(days))
     foreign = ForeignMessages(buckets=[s3.Bucket(stack, "Theirs", lifecycle_rules=[rule])], prefix="in/{tenant}/")
@@ -51,7 +51,7 @@ def test_synthesis_fails_if_a_foreign_bucket_expires_payloads_before_their_messa
         ({"any_tenant": True}, {"isolate_tenants": True}, "isolate_tenants"),
     ],
 )
-def test_invalid_foreign_settings_are_rejected_with_the_argument_name(foreign, pipeline, argument):
+def test_invalid_settings_for_an_external_producer_are_rejected_with_the_argument_name(foreign, pipeline, argument):
     stack = make_stack()
     foreign = ForeignMessages(**{"buckets": [imported(stack)], **foreign})
     with pytest.raises(InvalidSettingsError) as raised:
@@ -59,7 +59,7 @@ def test_invalid_foreign_settings_are_rejected_with_the_argument_name(foreign, p
     assert [mistake.argument for mistake in raised.value.mistakes] == [argument]
 
 
-def test_unused_foreign_options_are_omitted_from_the_settings():
+def test_unused_options_for_an_external_producer_are_omitted_from_the_settings():
     assert ForeignMessages(tenant_id="t-1", event_type="A").settings().keys() == {
         *("tenant_id", "event_type", "event_version", "buckets", "allow_unverified", "plain_bodies")
     }

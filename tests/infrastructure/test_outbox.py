@@ -423,7 +423,7 @@ def _alone() -> cdk.Stack:
     return stack
 
 
-def test_the_subscriber_with_the_least_spare_retention_limits_how_late_a_retry_can_be():
+def test_the_time_limit_for_relay_retries_is_the_shortest_that_any_subscriber_allows():
     stack = make_stack()
     topic = sns.Topic(stack, "Topic")
     orders = ClaimCheckPipeline(stack, "Orders")

@@ -121,7 +121,7 @@ def test_the_dashboard_body_has_only_fields_that_cloudwatch_accepts(sample: Samp
         assert set(widget["properties"]) <= PROPERTIES[widget["type"]]
 
 
-def test_widgets_lie_within_the_columns_and_do_not_overlap(sample: Sample) -> None:
+def test_widgets_fit_within_the_dashboard_width_and_do_not_overlap(sample: Sample) -> None:
     for body in sample.bodies:
         taken: set[tuple[int, int]] = set()
         for widget in body["widgets"]:
@@ -236,7 +236,7 @@ def test_new_and_redriven_messages_are_graphed_separately(sample: Sample) -> Non
     assert set(sample.lines(0, "Messages received").values()) == {Metric.NEW, Metric.REDRIVEN}
 
 
-def test_a_blocking_pipeline_shows_blocked_groups_instead_of_a_dlq(sample: Sample) -> None:
+def test_the_dashboard_omits_the_dlq_when_poison_messages_block_their_fifo_group(sample: Sample) -> None:
     assert list(sample.lines(1, "Blocked").values()) == [Metric.GROUP_BLOCKED]
     assert "dead-letter" not in str(sample.lines(1, "Blocked"))
 
@@ -381,7 +381,7 @@ def test_the_period_argument_applies_to_every_graph(sample: Sample) -> None:
 # --- Of anything else -----------------------------------------------------------------------------------------------
 
 
-def test_a_service_dashboard_shows_the_rows_from_add_measured() -> None:
+def test_a_service_dashboard_graphs_the_metrics_that_the_app_adds() -> None:
     stack = make_stack()
     board = ServiceDashboard(stack, "Board", service="jobs")
     board.add_measured("Work", {"Done": [Metric.PROCESSED], "Lag": [Metric.OUTBOX_LAG, ErrorCode.STALE]})

@@ -91,7 +91,7 @@ def test_an_unknown_name_in_documents_stack_raises_attribute_error() -> None:
         _ = documents_stack.UploadApi
 
 
-def test_the_plain_stack_retains_its_buckets_unless_the_app_applies_a_destroy_policy() -> None:
+def test_the_example_stack_retains_its_buckets_unless_the_app_applies_a_destroy_policy() -> None:
     def policies(*, applies: bool) -> set[str]:
         app = cdk.App(context={"aws:cdk:bundling-stacks": []})
         settings = Settings(environment="development", removal_policy=cdk.RemovalPolicy.DESTROY)

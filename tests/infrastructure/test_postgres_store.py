@@ -369,7 +369,7 @@ def missing_endpoints(stack: Stack) -> list[str]:
 
 
 @pytest.mark.parametrize("home", ["Shop", "Network"])
-def test_vpc_endpoints_added_after_the_function_prevent_the_warning(home: str) -> None:
+def test_a_vpc_endpoint_is_not_reported_missing_when_it_is_added_after_the_function(home: str) -> None:
     app = App(context=flags())
     stack = Stack(app, "Shop")
     vpc = isolated_vpc(stack if home == "Shop" else Stack(app, home))

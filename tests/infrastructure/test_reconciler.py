@@ -337,7 +337,7 @@ def test_an_imported_bucket_is_accepted() -> None:
     assert [one for one in findings(stack) if one[1].startswith(made.node.path)] == []
 
 
-def test_the_settings_list_each_subscribers_payloads_even_without_keep_completed(sample: Sample) -> None:
+def test_the_reconciler_is_configured_with_the_s3_key_patterns_of_each_topic_subscriber(sample: Sample) -> None:
     stack = make_stack()
     pipeline = make_pipeline(stack, event_types={"OrderPlaced": {1}})
     Reconciler(stack, "Reconciler", bucket=pipeline.bucket, consumers=[pipeline])

@@ -218,9 +218,7 @@ def test_a_locked_wheel_is_installed_once_it_is_listed_in_uv_sources(tmp_path) -
 
 
 @pytest.mark.parametrize("reason", ["not needed", "same file", "other platform"])
-def test_lock_file_may_name_a_local_wheel_if_it_is_unused_or_the_index_is_equivalent(
-    tmp_path, wheelhouse, reason
-) -> None:
+def test_bundling_succeeds_when_a_local_wheel_in_the_lock_file_is_not_needed(tmp_path, wheelhouse, reason) -> None:
     name, source = SOURCES[0]
     digest = hashlib.sha256(next(wheelhouse.glob("codec-*")).read_bytes()).hexdigest()
     entries = {
@@ -258,7 +256,9 @@ def test_an_index_that_uv_ignores_is_reported_without_its_password(tmp_path, mon
     assert [text in warning for text in (setting, "UV_DEFAULT_INDEX", "secret")] == [True, True, False]
 
 
-def test_the_error_for_a_missing_package_mentions_an_index_that_uv_ignores(tmp_path, monkeypatch) -> None:
+def test_the_error_for_a_missing_package_mentions_the_pip_index_url_variable_when_it_is_set(
+    tmp_path, monkeypatch
+) -> None:
     monkeypatch.setenv("PIP_INDEX_URL", INDEX)
     with pytest.raises(BundlingError, match="PIP_INDEX_URL"):
         installed(project_with(tmp_path / "project", "requirements.txt", "private"))
@@ -309,7 +309,7 @@ def test_a_version_that_the_library_cannot_use_is_rejected(tmp_path, powertools)
 
 
 @pytest.mark.usefixtures("powertools")
-def test_packages_vendored_in_the_code_folder_replace_the_librarys(tmp_path) -> None:
+def test_the_bundle_uses_the_vendored_powertools_when_the_code_folder_contains_a_copy(tmp_path) -> None:
     files = {"aws_lambda_powertools/__init__.py": "OWN = 1", "aws_lambda_powertools-3.9.dist-info/METADATA": ""}
     root = write_files(tmp_path / "lambda", {**files, "requirements.txt": "aws-lambda-powertools"})
     assert requirements_of(root) is None

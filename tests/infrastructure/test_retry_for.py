@@ -114,7 +114,7 @@ def test_without_retry_for_a_ten_minute_outage_dead_letters_everything() -> None
 
 
 @pytest.mark.parametrize("kind", ["dependency", "retry-after", "inbox", "crash", "inbox after the gate"])
-def test_an_outage_that_needs_more_receives_than_the_default_dead_letters_nothing(kind: str) -> None:
+def test_every_message_is_processed_exactly_once_after_a_12_hour_outage(kind: str) -> None:
     assert effects_after_outage(deployed(12 * 60), kind, 12 * 3600, SHORTEST) == [1, 1, 1]
 
 
@@ -138,7 +138,7 @@ def test_a_fifo_message_behind_nine_poison_messages_still_survives_an_outage() -
 
 
 @pytest.mark.parametrize("minutes, kind", [(10, "dependency"), (10, "retry-after"), (10, "s3"), (12 * 60, "crash")])
-def test_an_ingest_outlasts_an_outage(minutes: int, kind: str) -> None:
+def test_s3_ingest_processes_an_object_after_an_outage_as_long_as_the_retry_period(minutes: int, kind: str) -> None:
     deployment = deployed(minutes, ingest=True)
     world: Any = ingest_world.IngestWorld()
     deployment.create_queue(world, ingest_world.QUEUE, ingest_world.DLQ)
@@ -206,7 +206,7 @@ def test_the_receive_count_that_the_error_suggests_is_accepted() -> None:
     assert pipeline(stack, retry_for=Duration.hours(6), queue=own_queue(stack, 182)).queue.max_receive_count == 182
 
 
-def test_a_worker_or_an_imported_queue_causes_a_warning() -> None:
+def test_setting_a_retry_period_causes_a_warning_when_a_worker_or_an_imported_queue_is_used() -> None:
     stack = new_stack()
     ClaimCheckPipeline(stack, "Worker", retry_for=Duration.hours(6))
     pipeline(stack, retry_for=Duration.hours(6), queue=imported_queue(stack))

@@ -51,7 +51,7 @@ def test_each_route_depends_on_the_function_and_all_payload_role_policies():
     assert all(needs >= {logical_id(pipeline.function), *policies} for needs in routes.values())
 
 
-def test_routes_depend_on_an_alias_that_is_added_as_consumer_later():
+def test_subscriptions_and_eventbridge_rules_deploy_after_the_lambda_alias_of_the_consumer():
     stack = make_stack()
     pipeline = pipeline_with_routes(stack)
     alias = own_function(stack).add_alias("live")
@@ -59,7 +59,7 @@ def test_routes_depend_on_an_alias_that_is_added_as_consumer_later():
     assert all(logical_id(alias) in needs for needs in needs_of_routes(stack).values())
 
 
-def test_each_route_depends_on_the_worker_service():
+def test_subscriptions_and_eventbridge_rules_deploy_after_the_ecs_service_of_the_worker():
     stack = make_stack()
     service = make_service(stack, vpc=imported_vpc(stack))
     add_worker(pipeline_with_routes(stack), service)

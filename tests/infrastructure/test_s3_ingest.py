@@ -154,7 +154,9 @@ def test_the_created_bucket_is_private_encrypted_and_logged(template: Template) 
     assert properties["VersioningConfiguration"] == {"Status": "Enabled"}
 
 
-def test_noncurrent_versions_are_kept_for_the_queues_retention_plan(stack: cdk.Stack, template: Template) -> None:
+def test_noncurrent_versions_expire_after_the_retention_period_calculated_for_the_queue(
+    stack: cdk.Stack, template: Template
+) -> None:
     _, bucket = bucket_of(template, "IngestBucket")
     rules = {rule["Id"]: rule for rule in bucket["Properties"]["LifecycleConfiguration"]["Rules"]}
     plan = stack.ingest.queue.retention_plan()
@@ -507,7 +509,7 @@ def test_a_queue_with_a_message_size_below_64_kib_is_rejected() -> None:
     )
 
 
-def test_a_timeout_too_short_to_start_an_event_is_rejected() -> None:
+def test_a_function_timeout_of_one_second_is_rejected_as_too_short() -> None:
     text = refusal(partial(ingest, timeout=cdk.Duration.seconds(1)))
     assert "timeout = 1 s: must be more than 2 s" in text
     ingest(make_stack(), timeout=cdk.Duration.seconds(3))

@@ -118,7 +118,7 @@ def effective_settings(seed, *, unwraps):
 
 
 @pytest.mark.parametrize("seed", range(effort(60, sample=6)))
-def test_passing_a_wrapper_or_its_resource_gives_the_same_retention_and_grants(seed):
+def test_a_pipeline_gets_the_same_settings_from_library_constructs_as_from_their_cdk_resources(seed):
     expected = effective_settings(seed, unwraps=False)
     assert effective_settings(seed, unwraps=True) == expected
     assert expected["WorkerA"] == expected["Second"]
@@ -126,7 +126,7 @@ def test_passing_a_wrapper_or_its_resource_gives_the_same_retention_and_grants(s
     assert "dynamodb:DeleteItem" not in dict(expected["WorkerB"])
 
 
-def test_pipeline_given_a_raw_bucket_and_table_keeps_the_retention_their_constructs_set():
+def test_retention_is_preserved_when_a_pipeline_is_given_the_underlying_cdk_bucket_and_table():
     stack = unbundled_stack()
     payloads = PayloadBucket(stack, "Payloads", expiration=days(365))
     inbox = InboxTable(stack, "Inbox", time_to_live=days(400))
@@ -163,7 +163,7 @@ def test_an_extended_client_bucket_ignores_a_pipeline_that_reads_another_prefix(
     assert payload_days(Template.from_stack(stack), bucket) == 39
 
 
-def test_the_sqs_queue_of_a_blocking_message_queue_keeps_its_fifo_options():
+def test_fifo_options_are_preserved_when_a_pipeline_is_given_the_underlying_cdk_queue():
     stack = unbundled_stack()
     fifo = FifoOptions(on_poison="block")
     queue = MessageQueue(stack, "Queue", function_timeout=cdk.Duration.minutes(3), fifo=fifo)
@@ -202,7 +202,7 @@ def test_two_expirations_for_one_bucket_cause_a_warning():
     assert "365 d" in warning
 
 
-def test_pipelines_that_share_a_plain_table_keep_their_own_retention():
+def test_pipelines_keep_their_own_retention_when_they_share_an_imported_inbox_table():
     stack = unbundled_stack()
     table = dynamodb.Table.from_table_name(stack, "Table", "inbox")
     pipelines = [make_pipeline(stack, f"P{count}", inbox=table, retention=days(count)) for count in (4, 7)]
@@ -239,7 +239,7 @@ def test_keep_completed_fails_synthesis_if_the_reconciler_omits_a_subscriber_of_
         Template.from_stack(stack)
 
 
-def test_keep_completed_warns_if_the_reconciler_omits_a_pipeline_that_shares_just_the_bucket():
+def test_synthesis_warns_when_a_reconciler_deletes_from_a_bucket_shared_with_an_unlisted_pipeline():
     stack = unbundled_stack()
     pipelines_on_an_imported_bucket(stack)
     (warning,) = warnings_of(stack, "keep-completed")
@@ -264,7 +264,7 @@ def test_a_table_grant_that_could_cause_a_stack_cycle_is_skipped_with_a_warning(
     assert "Workers/Results" in warning
 
 
-def test_vendored_older_bucket_construct_keeps_its_expiration_if_a_pipeline_uses_the_raw_bucket():
+def test_a_pipeline_preserves_the_expiration_set_by_an_older_copy_of_the_bucket_construct():
     class Copy(PayloadBucket):
         def _register(self):
             """Earlier releases didn't call this."""

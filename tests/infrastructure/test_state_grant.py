@@ -75,7 +75,7 @@ def test_grant_read_state_on_postgres_grants_the_secret_and_rejects_the_tenants_
     }
 
 
-def test_the_outcome_example_grants_read_access_and_outputs_the_variables(tmp_path):
+def test_the_example_app_for_reading_event_state_grants_access_and_outputs_environment_variables(tmp_path):
     template = template_of(EXAMPLES / "outcome" / "app.py", tmp_path)
     assert "dynamodb:GetItem" in json.dumps(only(Template.from_json(template), "AWS::IAM::Policy"))
     variables = json.dumps(template["Outputs"]["WebEnvironment"])

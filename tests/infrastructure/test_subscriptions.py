@@ -204,7 +204,7 @@ def test_a_topic_in_another_account_can_be_subscribed_to():
 @pytest.mark.parametrize(
     "env, bus", [(HOME, "default"), (None, "arn:aws:events:eu-west-1:111122223333:event-bus/default")]
 )
-def test_a_bus_that_may_be_in_another_environment_is_referenced_by_arn(env, bus):
+def test_a_rule_refers_to_an_event_bus_by_arn_when_the_account_and_region_of_the_stack_are_unknown(env, bus):
     stack = make_stack(env=env)
     pipeline(stack).subscribe(imported(stack, "arn:aws:events:eu-west-1:111122223333:event-bus/default"))
     assert only(Template.from_stack(stack), "AWS::Events::Rule")["EventBusName"] == bus

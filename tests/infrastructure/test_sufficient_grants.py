@@ -66,7 +66,7 @@ def test_a_bus_can_be_deployed_before_its_publisher_in_another_account(role_name
     assert "events:PutEvents" in allowed_actions(shop)
 
 
-def test_a_bus_allows_an_unnamed_user_of_another_account():
+def test_granting_publish_to_a_user_in_another_account_adds_that_account_to_the_event_bus_policy():
     hub = make_stack("Hub", env=HOME)
     shop = cdk.Stack(hub.node.root, "Shop", env=AWAY)
     bus = events.EventBus(hub, "Bus", event_bus_name="orders")

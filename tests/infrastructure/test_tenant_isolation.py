@@ -26,7 +26,7 @@ BUCKETS = {
         ("own", "in/acme/schema.json", False),
     ],
 )
-def test_a_direct_grant_on_dropped_files_is_a_warning(kind, keys, is_reported):
+def test_tenant_isolation_warns_when_the_function_role_itself_can_read_uploaded_files(kind, keys, is_reported):
     stack = new_stack(**STRICT)
     bucket = BUCKETS[kind](stack)
     tested = pipeline(stack, isolate_tenants=True)

@@ -129,7 +129,7 @@ def test_the_function_role_has_exactly_the_expected_permissions(sample: Sample) 
     assert found[1]["Condition"] == {"StringLike": {"s3:prefix": ["payloads/*"]}}
 
 
-def test_a_versioned_kms_bucket_adds_only_version_tagging_and_key_permissions() -> None:
+def test_the_upload_role_has_only_the_required_permissions_on_a_versioned_kms_encrypted_bucket() -> None:
     stack = make_stack()
     key = kms.Key(stack, "Key", enable_key_rotation=True)
     bucket = PayloadBucket(stack, "Payloads", versioned=True, encryption_key=key)
@@ -216,7 +216,7 @@ def test_payload_retention_includes_the_time_to_upload_and_confirm(sample: Sampl
     assert rules["expire-unconfirmed-uploads"]["ExpirationInDays"] == 7
 
 
-def test_an_expiration_too_short_for_uploads_fails_synthesis_and_shows_the_plan() -> None:
+def test_synthesis_fails_with_the_retention_calculation_when_uploads_would_expire_too_early() -> None:
     stack = make_stack()
     make(stack, pipeline={"bucket": PayloadBucket(stack, "Payloads", expiration=cdk.Duration.days(40))})
     with pytest.raises(RuntimeError, match=r"before_send\s+7 d 5 h 15 min"):
@@ -273,7 +273,7 @@ def test_invalid_settings_are_rejected(unchanged: ClaimCheckPipeline, options: d
     assert {mistake.argument for mistake in caught.value.mistakes} == {argument}
 
 
-def test_an_imported_bucket_requires_confirm_within_and_gets_a_cors_warning() -> None:
+def test_the_upload_api_requires_a_confirmation_deadline_when_the_bucket_is_imported() -> None:
     stack = make_stack()
     imported = s3.Bucket.from_bucket_name(stack, "Theirs", "their-payloads")
     bucket = PayloadBucket(stack, "Payloads", bucket=imported, expiration=cdk.Duration.days(90))
@@ -285,7 +285,7 @@ def test_an_imported_bucket_requires_confirm_within_and_gets_a_cors_warning() ->
 
 
 @pytest.mark.parametrize("home", ["the same stack", "another stack"])
-def test_cloudwatch_logs_may_use_the_key_for_the_access_logs(home: str) -> None:
+def test_the_kms_key_policy_allows_cloudwatch_logs_to_encrypt_the_access_logs(home: str) -> None:
     stack = make_stack(env=cdk.Environment(account="111122223333", region="eu-west-1"))
     keys = stack
     if home == "another stack":

@@ -42,7 +42,7 @@ def test_webhook_example_synthesizes_with_the_expected_retry_limits_and_permissi
 
 
 @pytest.mark.parametrize("delays", [[], [Duration.days(1), Duration.days(2)]])
-def test_retry_delays_that_do_not_fit_the_queue_are_rejected(delays: list[Duration]) -> None:
+def test_a_retry_schedule_is_rejected_when_it_is_empty_or_too_long(delays: list[Duration]) -> None:
     with pytest.raises(InvalidSettingsError, match="retry_delays"):
         WebhookDelivery(make_stack(), "Webhooks", retry_delays=delays)
 

@@ -220,7 +220,7 @@ def test_redrive_sends_messages_to_their_source_queue_by_default(dlq: Dlq) -> No
     assert dlq.everything(dlq.dlq_url) == []
 
 
-def test_message_moved_by_sqs_is_listed_as_untraced_and_can_be_redriven(dlq: Dlq) -> None:
+def test_a_message_can_be_listed_and_redriven_after_sqs_itself_moves_it_to_the_dlq(dlq: Dlq) -> None:
     event = Event(tenant_id=TENANT, event_type="Scan", payload=b"%PDF", content_type="application/pdf")
     published = dlq.producer.publish(event)
     sqs = dlq.documents.aws.sqs

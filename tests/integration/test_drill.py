@@ -46,9 +46,7 @@ def test_replay_load_test_passes_if_payload_reads_stay_within_the_rate_limits() 
     ],
     ids=["none", "too many", "too large"],
 )
-def test_replay_load_test_fails_if_payload_reads_are_absent_or_exceed_a_rate_limit(
-    reads: list[Read], words: str
-) -> None:
+def test_the_replay_drill_fails_when_payloads_are_read_too_fast_or_not_at_all(reads: list[Read], words: str) -> None:
     run = drilled(reads)
     assert any(words in problem for problem in run.problems)
     assert not run.succeeded

@@ -92,7 +92,9 @@ def age(orders: OrdersDeployment, table: DynamoDbOutbox, key: str, seconds: floa
     )
 
 
-def test_the_sweep_sends_what_the_stream_missed_in_order(orders: OrdersDeployment, table: DynamoDbOutbox) -> None:
+def test_the_scheduled_relay_run_sends_pending_events_in_order_when_the_stream_is_disabled(
+    orders: OrdersDeployment, table: DynamoDbOutbox
+) -> None:
     customer, names = f"c-{uuid.uuid4().hex}", [f"missed-{uuid.uuid4().hex}" for _ in range(3)]
     with no_stream(orders):
         keys = [place(orders, order_of(name, customer=customer)) for name in names]

@@ -152,7 +152,7 @@ def test_sns_attributes_are_not_lost_and_filters_work(raw: bool, pipeline: Pipel
     assert [(one.event_type, one.content == LARGE) for one in pipeline.seen] == [("OrderCancelled", True)]
 
 
-def test_ten_attributes_are_never_exceeded(pipeline: Pipeline) -> None:
+def test_the_producer_stays_within_the_sqs_attribute_limit_when_it_offloads_a_payload(pipeline: Pipeline) -> None:
     """raol/amazon-sqs-net-extended-client-lib#39: what fits inline is refused there once it is offloaded."""
     full = {f"mine{number}": "x" for number in range(5)}
     pipeline.producer().publish(event(LARGE.encode(), attributes=full))

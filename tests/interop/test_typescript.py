@@ -172,7 +172,7 @@ def test_invalid_events_write_nothing(publish, fifo):
 
 
 @both
-def test_fair_queues_and_tenant_groups_settings_set_the_message_group_id_on_a_standard_queue(publish, pipeline):
+def test_the_message_group_id_on_a_standard_queue_depends_on_the_producer_settings(publish, pipeline):
     without_group = {name: value for name, value in EVENT.items() if name != "groupId"}
     steps = [
         {"event": without_group | {"messageId": "none"}},

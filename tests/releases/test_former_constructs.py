@@ -210,7 +210,7 @@ def actions_after(stack, grant):
     return json.dumps(stack.resolve(role.node.find_child("DefaultPolicy").document))
 
 
-def test_imported_payload_bucket_grants_its_key_adds_no_rule_and_checks_expiration():
+def test_the_deprecated_imported_bucket_construct_rejects_an_expiration_that_is_too_short():
     stack = new_stack()
     payloads = former("ImportedPayloadBucket")(
         stack,
@@ -328,7 +328,7 @@ def test_removal_policy_applies_only_to_the_data_of_its_own_construct(name):
     assert not any(with_data[key].get("Properties", {}).get("DeletionProtectionEnabled") for key in destroyed)
 
 
-def test_a_removal_policy_retains_no_functions_or_roles():
+def test_the_deprecated_removal_policy_argument_retains_only_resources_that_hold_data():
     stack = new_stack()
     with deprecated("RemovalPolicies"):
         ClaimCheckPipeline(stack, "Pipeline", removal_policy=RemovalPolicy.RETAIN, **HANDLER)
@@ -436,7 +436,7 @@ def test_the_tracer_argument_does_not_change_the_producer_environment():
     assert len(tracer_warnings(pipeline)) == 1
 
 
-def test_a_pipeline_that_asks_for_the_tracer_gets_a_warning_at_synthesis():
+def test_the_deprecated_tracer_option_causes_a_synthesis_warning_that_mentions_opentelemetry():
     with deprecated("OpenTelemetry"):
         pipeline = ClaimCheckPipeline(new_stack(), "Pipeline", tracer=True)
     (warning,) = tracer_warnings(pipeline)
@@ -447,7 +447,7 @@ def tracer_warnings(construct):
     return [entry.data for entry in construct.node.metadata if "claim-check:tracer" in str(entry.data)]
 
 
-def test_blocking_queue_sets_the_alarms_to_half_of_its_retention():
+def test_the_deprecated_blocking_queue_argument_sets_alarm_thresholds_to_half_the_retention():
     stack = new_stack()
     queue = MessageQueue(stack, "Queue", fifo=FifoOptions(on_poison="block"), retention=Duration.days(2))
     with deprecated("blocking_retention"):
@@ -717,7 +717,9 @@ def test_foreign_message_constructs_vendored_from_release_0_2_produce_the_same_t
 
 
 @pytest.mark.parametrize("release, tenant_groups, warnings", [("0.1", True, 1), ("0.1", False, 0), ("", True, 0)])
-def test_an_upgrade_from_0_1_is_warned_of_new_message_groups(release, tenant_groups, warnings):
+def test_synthesis_warns_about_changed_fifo_group_ids_when_a_stack_upgrades_from_release_0_1(
+    release, tenant_groups, warnings
+):
     stack = cdk.Stack(cdk.App(context={"claim-check:compatibility": release}), "Stack")
     bare_pipeline(stack, fifo=FifoOptions(on_poison="block", tenant_groups=tenant_groups))
     text = assertions.Match.string_like_regexp("tenant_groups=False")

@@ -236,7 +236,7 @@ def test_every_0_1_error_class_has_a_test_case():
 @pytest.mark.parametrize(
     "refused", [lambda: event(payload=io.StringIO()), lambda: invoke(payloadBase64="?"), lambda: Event.json(object())]
 )
-def test_invalid_payload_also_catches_publishing_errors_as_in_0_1(refused):
+def test_publishing_errors_can_be_caught_as_the_invalid_payload_exception_as_in_release_0_1(refused):
     former("aws.producer")
     with pytest.raises(claim_check.InvalidPayload) as raised:
         refused()
@@ -258,7 +258,7 @@ def test_errors_accept_the_deprecated_way_out_argument():
     assert (type(refused), refused.status) == (UploadRefused, 400)
 
 
-def test_invalid_payload_is_created_with_the_arguments_of_0_1():
+def test_the_invalid_payload_exception_accepts_the_constructor_arguments_of_release_0_1():
     class TooWide(claim_check.InvalidPayload):
         pass
 
@@ -347,7 +347,7 @@ def test_outbox_settings_accept_0_1_arguments():
         _ = destination.name
 
 
-def test_reconciler_settings_accept_0_1_arguments_except_delete():
+def test_reconciler_settings_accept_legacy_arguments_unless_they_enable_deletion():
     given = {"name": "n", "bucket": "b", "before_send_seconds": 1, "inboxes": {"Table": ("a", "b")}}
     with warned("has no effect"):
         reconciler = settings.ReconcilerSettings(**given, prefix="payloads/x", rate=1, looks=1, delete=False)

@@ -34,7 +34,7 @@ def listing_of_0_1(listing, size):
     return SimpleNamespace(page=page)
 
 
-def test_an_outbox_uses_a_custom_0_1_reader_and_transactions():
+def test_an_outbox_stages_events_through_custom_storage_adapters_written_for_release_0_1():
     world = outbox_world.OutboxWorld()
     with pytest.warns(DeprecationWarning, match="use store="):
         outbox = Outbox(

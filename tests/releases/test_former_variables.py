@@ -181,7 +181,7 @@ def test_a_variable_for_a_removed_feature_issues_a_future_warning(kind, given, n
     assert kind.from_environment(prefixed(**given | {name: "off"})) == without
 
 
-def test_a_current_ingester_ignores_consumer_variables():
+def test_s3_ingest_settings_ignore_the_environment_variables_of_a_consumer():
     today = variables.translated(prefixed(**LEDGER, INGEST_PUT="m:a", INGEST_DELETE="m:b"))
     assert settings.IngestSettings.from_environment(today | prefixed(DLQ_URL="d", TRACING="false")).dlq_url is None
 
@@ -296,7 +296,7 @@ class TestOnTheEmulator:
         assert {("orders-producer", "Published"), ("orders", "Parked"), ("orders-uploads", "UploadsRefused")} <= emitted
         assert handlers.consumer({"Records": []}, CONTEXT) == {"batchItemFailures": []}
 
-    def test_a_current_handler_function_also_has_the_0_1_handler_attribute(self, pipeline):
+    def test_the_producer_function_can_be_called_through_its_legacy_handler_attribute(self, pipeline):
         """``from claim_check.handlers import producer`` gives today's function."""
         handlers.producer.handler({"tenantId": "acme", "eventType": "OrderPlaced", "payload": 1}, CONTEXT)
         assert len(pipeline.receive(pipeline.queue_url)) == 1
