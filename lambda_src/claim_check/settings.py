@@ -333,7 +333,10 @@ _LEAST_PAYLOAD_MEMORY_MIB: Final = 16
 
 
 def memory_for_payloads(memory_mib: int | None = None) -> int:
-    """Return the bytes available for payloads at a memory size, which defaults to the running function's."""
+    """Return how many bytes are available for payloads in a Lambda function with ``memory_mib`` MiB of memory.
+
+    By default, this uses the memory size of the running function.
+    """
     memory_mib = memory_mib or int(os.environ.get("AWS_LAMBDA_FUNCTION_MEMORY_SIZE") or DEFAULT_MEMORY_MIB)
     return max(memory_mib - FUNCTION_BASE_MEMORY_MIB, _LEAST_PAYLOAD_MEMORY_MIB) * MIB
 

@@ -135,7 +135,12 @@ def stored_names(state: str, former_states: Mapping[str, str]) -> list[str]:
 
 
 def state_condition(placeholder: str, state: str, former_states: Mapping[str, str]) -> tuple[str, dict[str, str]]:
-    """Return a DynamoDB condition that ``#state`` is any of `stored_names`, and the condition's placeholder values."""
+    """Build a DynamoDB condition expression that matches the rows in ``state``.
+
+    Older rows may store the state under a former name, so the expression accepts every name that `stored_names`
+    returns. The result is the expression and its ``ExpressionAttributeValues``. The expression refers to the state
+    attribute as ``#state``.
+    """
     present, *former = stored_names(state, former_states)
     values = {placeholder: present} | {f"{placeholder}Former{number}": name for number, name in enumerate(former)}
     if not former:

@@ -86,7 +86,10 @@ _DELIVERY_ID: Final = re.compile("[0-9a-f]{64}")
 
 
 class OrdinaryDomainRef(dict[str, str | int]):
-    """The ``domain_ref`` of an ordinary event that happens to look like a delivery to one webhook endpoint.
+    """The ``domain_ref`` of an ordinary event that could be mistaken for an internal webhook delivery message.
+
+    The library recognizes a delivery by an `ENDPOINT` key in its ``domain_ref``, and a message ID of 64 hex digits. A
+    publisher's own event can have both by coincidence.
 
     This type tells the library to treat the `ENDPOINT` and `STORED` keys as the publisher's data, and not as routing
     information. The event's envelope is marked with `FOR_ALL_ENDPOINTS`.

@@ -16,7 +16,7 @@ _SAMPLE_CHARACTERS: Final = 64 * 1024
 
 
 def begins_with_a_sale(message: Message) -> bool:
-    """Return whether the file's first row is an article and a price, rather than a header."""
+    """Return whether the file's first row is a product name and a price, such as ``tea,250``, rather than a header."""
     try:
         return next(read_sales(message), None) is not None
     except InvalidPayload:
@@ -24,7 +24,11 @@ def begins_with_a_sale(message: Message) -> bool:
 
 
 def read_sales(message: Message) -> Iterator[tuple[int, str, int]]:
-    """Yield the line number, article, and cents of each non-empty row. Raise `InvalidPayload` at an invalid row."""
+    """Yield the line number, product name, and price in cents of each non-empty row.
+
+    Raises:
+        InvalidPayload: A row is invalid.
+    """
     for line, cells in _rows(message.open_text()):
         match cells:
             case [article, price] if cents := _CENTS.fullmatch(price):

@@ -65,7 +65,10 @@ class Balance:
 
 
 def apply(balance: Balance, movement: Movement) -> tuple[Balance, Result]:
-    """Return the balance after a movement, and whether the movement was applied or was an overdraft."""
+    """Apply a deposit or withdrawal, and return the new balance with the result, ``applied`` or ``overdraft``.
+
+    A withdrawal that would overdraw the account is counted, but leaves the amount of money unchanged.
+    """
     cents = balance.cents + movement.cents
     if cents < 0:
         return Balance(balance.cents, balance.movements + 1), "overdraft"

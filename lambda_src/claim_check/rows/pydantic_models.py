@@ -118,8 +118,9 @@ def _other_inputs(name: str, info: FieldInfo, *, by_name: bool, raw: bool) -> li
 
     The result is empty unless the model field is optional and has an ``AliasPath``.
 
-    The keys hold values of different shapes, so each value must be passed to pydantic under its original key.
-    Otherwise, the model field would silently get its default.
+    Pydantic looks up a value differently under each key. For example, with ``AliasPath("address", "city")``, it expects
+    a mapping under ``address``, but a plain value under the field's own name. Each value must therefore be passed under
+    its original key. Under another key, pydantic wouldn't find the value, and would silently use the field's default.
     """
     paths = [choice for choice in _choices(info) if isinstance(choice, pydantic.AliasPath)]
     if not paths or info.is_required():

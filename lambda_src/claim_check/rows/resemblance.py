@@ -59,10 +59,13 @@ def _pattern(cell: str) -> str:
 
 
 def _is_like(cell: str, other: str, *, is_alone: bool) -> bool:
-    """Return whether two cells look alike.
+    """Return whether two cells are equal, or contain numbers and look alike.
 
-    If ``cell`` is the only filled cell in its row (``is_alone``), such as ``Exported on 2026-01-31``, containing a
-    number isn't enough. The two cells must then have the same shape.
+    Cells with digits look alike if they have the same pattern of digits, letters, and punctuation, as ``A-17`` and
+    ``BC-4`` do. An amount such as ``$14`` also looks like a plain number or a date in ``other``.
+
+    The rule for amounts is skipped if ``cell`` is the only filled cell in its row (``is_alone``). Such a cell may be a
+    note, such as ``Exported on 2026-01-31``.
     """
     if cell == other:
         return True

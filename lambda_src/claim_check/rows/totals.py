@@ -48,7 +48,10 @@ class LabeledRow(NamedTuple):
 
 
 class Totals:
-    """Decides whether each `LabeledRow` of a file is a total, in file order, and passes the totals to ``reject``.
+    """Separates a file's total rows from data rows that only look like totals.
+
+    Rows are classified in file order. Each total row is passed to the ``reject`` callback, because loading a total as
+    data would count its amounts twice.
 
     Attributes:
         data: The rows that turned out to be data. The caller removes them from this list.
@@ -126,9 +129,9 @@ class Totals:
         return self._is_group_total(row, label, may_be_sum=in_footer and not self._is_lenient)
 
     def _is_sum_of_amounts(self, row: LabeledRow, label: str, *, in_footer: bool) -> bool:
-        """Return whether a row is a total, for a row whose amounts aren't plain numbers, such as ``$14``.
+        """Return whether a row with formatted amounts, such as ``$14``, is a total row.
 
-        A label such as ``Total`` isn't enough on its own.
+        A label such as ``Total`` isn't enough on its own. The row's amounts are also checked against the column sums.
         """
         if label in _CERTAIN_LABELS or label in _SUM_LABELS:
             is_sum = self._sums.has_sum(row.record, min_rows=1 if in_footer else 2)

@@ -197,7 +197,11 @@ class _Evidence:
 
 
 def _was_parsed_by_validator(clue: Clue, instance: object) -> bool:
-    """Return whether a custom validator parsed an ambiguous cell. Pydantic itself would read ``1.250`` as 1.25."""
+    """Return whether the model's custom validator, rather than pydantic, parsed an ambiguous number such as ``1.250``.
+
+    Pydantic always reads a dot as the decimal point, and doesn't accept commas. So a custom validator must have parsed
+    the cell if the cell has a comma, or if ``instance`` holds a different value than pydantic would produce.
+    """
     if len(clue.readings) == 1:
         return False
     value = getattr(instance, clue.field.attribute, None)

@@ -316,7 +316,8 @@ def one_round_trip(connection: Connection) -> Iterator[None]:
 def code_of(error: psycopg.Error) -> str:
     """Describe an error for the logs by its class and SQLSTATE.
 
-    For kinds of error whose message never quotes a data value, add the message and any known fix.
+    PostgreSQL's error messages can contain row data, which must not be logged. The message and any known fix are
+    therefore included only for error classes that never contain row data.
     """
     code = f"{type(error).__name__} {error.sqlstate or ''}".strip()
     state = error.sqlstate

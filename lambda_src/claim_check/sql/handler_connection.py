@@ -238,7 +238,9 @@ class JoinedConnection(HandlerConnection):
     def rollback(self) -> None:
         """Fail the attempt if this connection has uncommitted writes, and otherwise do nothing.
 
-        Libraries roll back whenever they connect or close, and that must not undo the writes of other connections.
+        No ``ROLLBACK`` is sent to the server. All of a handler's connections share one database transaction, so a real
+        rollback would also undo the writes of the other connections. Libraries such as SQLAlchemy call ``rollback()``
+        routinely, whenever they connect or close.
         """
         self._state.working.discard(self)
         if self._uncommitted and not self._state.returned:
@@ -247,9 +249,10 @@ class JoinedConnection(HandlerConnection):
     def note_result(self, text: str, tag: str | None) -> None:
         """Record a completed statement's effects, and track savepoints.
 
-        All of a handler's connections share one database transaction, so rolling back to a savepoint can also undo
-        writes that were made through the other connections. If anything was written since the savepoint, the rollback
-        therefore counts as an uncommitted change, which this connection must confirm with ``commit()``.
+        All of a handler's connections share one database transaction, so ``ROLLBACK TO SAVEPOINT`` can also undo the
+        writes of the other connections. If any connection has written since the savepoint, that statement is therefore
+        treated like a write on this connection. As after any write, the attempt fails if the caller then calls
+        ``rollback()`` instead of ``commit()``.
         """
         super().note_result(text, tag)
         if tag == "SAVEPOINT" and self._writes_at_savepoint is None:

@@ -76,8 +76,9 @@ def error_for(cause: psycopg.Error) -> ConsumeError:
 
 
 def is_conflict_or_timeout(error: psycopg.Error) -> bool:
-    """Return whether an error is a conflict or a timeout.
+    """Return whether an error is a serialization failure, a deadlock, or a statement or transaction timeout.
 
-    `error_for` translates these errors even if the connection is healthy.
+    These errors can occur on a healthy connection. As with an outage, the caller uses `error_for` to convert them from
+    psycopg errors into `ConsumeError` subclasses.
     """
     return error.sqlstate in CONFLICTS or error.sqlstate in _OVERDUE

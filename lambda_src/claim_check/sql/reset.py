@@ -67,7 +67,11 @@ class Reset:
     """Tracks which reset a connection needs after one handler or ``outbox.transaction()`` block has used it."""
 
     def __init__(self, connection: Connection, database: Database) -> None:
-        """Inspect the session if the connection is new. ``connection`` must have no open transaction."""
+        """Choose the SQL statements that will reset the connection's session after the transaction.
+
+        The first time a connection is used, this may query its settings, so that a reset can restore them.
+        ``connection`` must have no open transaction.
+        """
         if connection not in _by_connection:
             is_restricted = database.dsql or is_rds_proxy(connection)
             statements = _FOR_SHARED_SESSION if is_restricted else _ask(connection)
@@ -141,7 +145,11 @@ class Reset:
 
 
 def _ask(connection: Connection) -> _Statements:
-    """Build the reset statements for a session, preserving the settings that were made while connecting."""
+    """Query a new connection's settings, and build the SQL that restores them after each transaction.
+
+    Settings that were made while connecting therefore survive a reset. If a proxy is detected or the settings can't be
+    read, return the generic reset for shared sessions instead.
+    """
     process, user, role = row_cursor(connection).execute(_IDENTITY).fetchall()[0]
     if process != connection.info.backend_pid:  # a proxy reports a made-up process ID
         return _FOR_SHARED_SESSION

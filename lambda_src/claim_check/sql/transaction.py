@@ -247,7 +247,10 @@ class Transaction(BaseTransaction):
             raise
 
     def _is_shared(self) -> bool:
-        """Return whether a rollback would undo writes that a load, or a library that uses `join`, relies on."""
+        """Return whether the handler has used `join` or begun a resumable load.
+
+        In both cases, other code writes in the handler's transaction, and a rollback would undo that code's writes.
+        """
         return self._has_joined or (self._progress is not None and self._progress._loader is not None)  # noqa: SLF001 - hidden from handlers
 
     def _begin(self, connection: Connection, level: psycopg.IsolationLevel | None) -> None:

@@ -81,8 +81,8 @@ class TransactionState:
         working: The connections from ``tx.join()`` that have run statements since their last commit or rollback.
         returned: Whether the handler has returned.
         users: The globals of each module that has accessed ``tx.connection``, by module name.
-        is_shared: Returns whether a rollback would undo writes that a load, or a library that uses ``tx.join()``,
-            relies on.
+        is_shared: Returns whether the handler has used ``tx.join()`` or begun a resumable load. In both cases, other
+            code writes in this transaction, and a rollback would undo that code's writes.
         log: The message's log, if this is a handler's transaction.
     """
 
@@ -276,7 +276,11 @@ class TransactionState:
         return self.has_id()
 
     def writes_outside_outbox(self) -> bool:
-        """Return whether the transaction wrote outside the outbox. If the server can't be asked, any write counts."""
+        """Return whether the transaction has written to any table other than the outbox.
+
+        The server can't always be asked which tables were written, for example on Aurora DSQL. In that case, return
+        True if the transaction has written anything at all.
+        """
         if self.status is TransactionStatus.IDLE:
             return False
         if self._dsql or self.is_in_block() or self.status is not TransactionStatus.INTRANS:

@@ -2,8 +2,9 @@
 
 ``EventStates`` requests a fixed list of attributes, and its IAM grant allows only those attributes. An application
 therefore can't read stored messages or error details. If an attribute is added to the list, deployed policies deny the
-read until their stack is redeployed. ``BatchGetItem`` would save requests, but the emulator doesn't evaluate its
-projection and would deny the call.
+read until their stack is redeployed. Rows are read one at a time, although ``BatchGetItem`` would need fewer requests.
+The emulator ignores the list of attributes in a ``BatchGetItem`` call, so it can't tell that the call stays within the
+IAM grant, and denies it.
 
 A rejected message has no row under its event's key, because such a row could block a valid event with the same key. You
 can look up a rejected message's state only by its SQS message ID.

@@ -35,7 +35,11 @@ _waiting: Final[PerProcess[set[GatheredMetrics]]] = PerProcess(set)
 
 
 class GatheredMetrics:
-    """A `Telemetry` wrapper whose `flush` may buffer the metrics for later. Publish failures are emitted at once."""
+    """A `Telemetry` wrapper whose `flush` may buffer the metrics for later.
+
+    If the producer has failed to publish an event (`Metric.PUBLISH_FAILED`), the next `flush` emits the metrics at
+    once.
+    """
 
     def __init__(self, telemetry: Telemetry) -> None:
         self._telemetry = telemetry
@@ -88,7 +92,7 @@ class GatheredMetrics:
             self.emit()
 
     def emit(self) -> None:
-        """Emit the metrics without waiting."""
+        """Emit all buffered metrics now. Unlike `flush`, this never postpones them."""
         with output_lock.get():
             self._failed = False
             self._emitted_at = time.monotonic()

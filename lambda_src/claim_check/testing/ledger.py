@@ -16,16 +16,19 @@ from claim_check.testing.inbox import Transaction
 
 @dataclass
 class InMemoryLedger:
-    """An in-memory `LedgerTable`. To inject `faults` into `read` or `write`, use ``read_row`` or ``write_row``.
+    """An in-memory `LedgerTable`.
 
-    It doesn't evaluate the conditions on a handler's writes. Set `refuse_write` to make one write's condition fail.
+    To make `read` or `write` fail, pass the operation name ``"read_row"`` or ``"write_row"`` to ``faults.fail()``.
+
+    The conditions on a handler's writes aren't evaluated. Set `refuse_write` to make one write's condition fail.
 
     Attributes:
         faults: Injects failures into calls.
         stored: The ledger rows, by bucket and key.
         failures: The receive counts at which the handler failed, for each SQS message ID.
         applied: The handler's committed writes, in order.
-        tokens: The revisions that have been committed, so that a repeated request has no effect.
+        tokens: The ``revision`` ID of every ledger row that was committed. These IDs act as idempotency tokens, so that
+            a repeated request has no effect.
         refuse_write: The index of the handler's write whose condition should fail, if any.
     """
 

@@ -118,7 +118,7 @@ class InMemoryObjects:
                 return self._write(bucket, key, content, content_type, metadata)
 
     def start_upload(self, *, bucket: str, key: str, content_type: str, metadata: Mapping[str, str]) -> str:
-        """Start a multipart upload."""
+        """Record a new multipart upload in ``uploads``, and return its upload ID, such as ``upload-1``."""
         with self.faults.around("start_upload"), self._lock:
             self._check_headers(key, {"content-type": content_type, **metadata})
             self._versions += 1

@@ -103,8 +103,10 @@ class _OutboxRows(OutboxItems):
     def rows(self, keys: Sequence[str], tx: object = None) -> Mapping[str, OutboxRow]:
         """Return the committed rows that have these keys.
 
-        This searches the writes that the outbox committed itself, and the writes that handlers committed during the
-        test run that ``tx`` belongs to.
+        Rows come from two places:
+
+        - Transactions that were opened with ``outbox.transaction()``.
+        - Handler transactions that committed earlier in the same test run as ``tx``.
         """
         writes = [*self._writes, *(tx.committed if isinstance(tx, TransactionOfRun) else ())]
         items = [write.item for write in writes if write.table == self.name and write.item]

@@ -63,7 +63,8 @@ class TablesOfClient(DynamoDbItems):
 def _converts_values(client: DynamoDBClient) -> bool:
     """Return whether the client belongs to a boto3 resource.
 
-    Such a client would serialize attribute values that are already in DynamoDB's format.
+    Such a client converts Python values to DynamoDB's format automatically. This library passes values that are already
+    in that format, so they would be converted twice and corrupted.
     """
     emitter = getattr(client.meta.events, "_emitter", None)
     return "dynamodb-attr-value-input" in getattr(emitter, "_unique_id_handlers", ())

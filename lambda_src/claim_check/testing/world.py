@@ -43,8 +43,9 @@ class _PrintedErrors(Silent):
     """Telemetry that prints each distinct error once to standard error, which pytest shows if the test fails.
 
     Attributes:
-        incomplete_commits: Log messages about writes that were left out of a commit. Such writes don't fail the
-            attempt, so the messages are reported as warnings.
+        incomplete_commits: Log messages about commits that lack some of the handler's reads or writes. This happens
+            when a call exceeds the transaction's limits, and the handler ignores the `TransactionLimit` error. The
+            attempt still succeeds, so these messages are reported as warnings.
     """
 
     def __init__(self) -> None:
@@ -145,9 +146,9 @@ class Simulation:
 
 
 def with_attributes(handler: Callable[..., Any], attributes: Mapping[str, Any]) -> Callable[..., Any]:
-    """Wrap a handler so that its messages have ``attributes``.
+    """Wrap a handler so that each message's attributes are replaced with ``attributes`` before the handler runs.
 
-    The attributes can be ones that `Event` doesn't allow, such as those of a CloudEvent.
+    A test can use this to supply attributes that would fail the validation in `Event`, such as those of a CloudEvent.
     """
     call = synchronous(handler)
 

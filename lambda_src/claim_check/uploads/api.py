@@ -1,9 +1,10 @@
 """The HTTP API for direct uploads. It takes API Gateway requests (payload format 2.0), and responds with JSON.
 
-``POST /uploads`` grants an upload and ``POST /events`` confirms it. Both take the same *declaration* of the event and
+``POST /uploads`` returns a presigned URL, to which the client uploads its file. ``POST /events`` then confirms the
+upload and publishes the event. Both requests take the same JSON body, the *declaration*, which describes the event and
 its file. Errors are returned as ``application/problem+json`` (RFC 9457), and state the invalid field, the allowed
-values, and a fix. Responses and logs never contain payloads or object keys, except for the key in a grant's presigned
-URL. A response with a grant must therefore not be cached.
+values, and a fix. Responses and logs never contain payloads or object keys, except for the key in the presigned URL. A
+response with that URL must therefore not be cached.
 """
 
 from __future__ import annotations

@@ -167,10 +167,12 @@ class Uploads:
         self._quota = quota
 
     def grant(self, document: object, *, tenant_id: str | None = None) -> Grant:
-        """Grant an upload. Repeating the call gives the same S3 key, until the object there is too old to confirm.
+        """Return a presigned PUT request with which a client can upload one file straight to S3.
+
+        Repeating the call gives the same S3 key, until the object there is too old to confirm.
 
         Args:
-            document: The client's declaration.
+            document: The JSON *declaration*, in which the client describes its file and the event to publish.
             tenant_id: The tenant that the caller is restricted to, or None to allow any tenant.
 
         Raises:
@@ -271,10 +273,11 @@ class Uploads:
         return self._with_stored_identity(declared)
 
     def _with_stored_identity(self, declared: Declaration) -> Declaration:
-        """Return the declaration with the idempotency key that its upload began with.
+        """Return the client's upload request, with the old form of its idempotency key if version 0.1 began the upload.
 
-        Version 0.1 didn't add `IDENTITY_PREFIX` to the key. An upload that began under 0.1 keeps its unprefixed key, so
-        that consumers recognize a repeated confirmation as a duplicate.
+        Version 0.1 didn't add `IDENTITY_PREFIX` to the key. For an upload that began under 0.1, this returns a copy of
+        ``declared`` without the prefix, so that consumers recognize a repeated confirmation as a duplicate. Otherwise,
+        ``declared`` is returned unchanged.
         """
         former_key = str(declared.event.idempotency_key).removeprefix(IDENTITY_PREFIX)
         former = dict(self._direct_uploads(declared, former_key))
@@ -311,9 +314,11 @@ class Uploads:
     def _free_key(self, declared: Declaration) -> str:
         """Return the S3 key to use for an upload.
 
-        Each upload has a fixed sequence of candidate keys, and the first usable key is returned. A key is usable if it
-        has no object yet. A key is also usable if the client can still confirm its object, which publishes the event.
-        That object must be uncompressed, and no older than ``upload_confirm_seconds``.
+        Each upload has a fixed sequence of candidate keys, and the first usable key is returned. A key is usable in
+        either of these cases:
+
+        - No object exists under the key yet.
+        - The existing object is uncompressed and no older than ``upload_confirm_seconds``, so `confirm` can accept it.
         """
         for key in declared.object_keys():
             stored = self._store.head(bucket=self._settings.bucket, key=key)

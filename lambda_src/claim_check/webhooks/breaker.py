@@ -98,9 +98,14 @@ class Breaker:
 
 
 def _needs_turn(endpoint: Endpoint, attempt: int) -> bool:
-    """Return whether an attempt must wait its turn.
+    """Return whether a webhook delivery attempt must wait until the circuit breaker lets it through.
 
-    A first attempt usually doesn't wait, because the endpoint may be failing only on certain events.
+    The breaker lets waiting attempts through one at a time. Every attempt waits if the endpoint has never been tried,
+    or if its last request timed out.
+
+    After repeated failures, retries wait. A new event's first attempt doesn't wait, because its result shows whether
+    the endpoint is down or only fails on certain events. If the last failure was a 429 response, first attempts wait
+    too.
     """
     if _may_hang(endpoint):
         return True

@@ -125,10 +125,16 @@ class EndpointTable(Protocol):
         """Record a timeout as the endpoint's last response."""
 
     def record_failure(self, endpoint: Endpoint, answer: str, *, now: float, open_until: float | None) -> None:
-        """Count a failure, and set ``open_until`` unless it's None."""
+        """Add one to the endpoint's count of consecutive failures.
+
+        If ``open_until`` is given, keep the endpoint's circuit breaker open until that time, in epoch seconds.
+        """
 
     def record_success(self, endpoint: Endpoint, answer: str, *, now: float) -> None:
-        """Reset the endpoint's failure count, and clear ``next_rank``."""
+        """Close the endpoint's circuit breaker by resetting its failure count.
+
+        If a waiting delivery has reserved the right to be sent next (``next_rank``), that reservation is cleared too.
+        """
 
     def add_history(self, endpoint: Endpoint, delivery_id: str, entry: HistoryEntry, *, expires_at: int) -> None:
         """Add an entry to a delivery's history, which may be deleted at ``expires_at`` (epoch seconds)."""

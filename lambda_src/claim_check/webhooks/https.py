@@ -201,7 +201,12 @@ def _tls(*, for_address: bool) -> ssl.SSLContext:
 
 
 def _no_answer(error: Exception) -> Answer:
-    """Return an `Answer` that says why there was no response. Raises `Unavailable` if this process is at fault."""
+    """Convert a failed request's exception into an `Answer` with no status code and a reason, such as ``timeout``.
+
+    Raises:
+        Unavailable: This process ran out of a resource, such as memory or file descriptors. That isn't the endpoint's
+            fault.
+    """
     cause = next((argument for argument in error.args if isinstance(argument, Exception)), error)
     if isinstance(cause, ssl.SSLCertVerificationError):
         return Answer(f"certificate: {cause.verify_message}")

@@ -95,7 +95,7 @@ class Schedule:
     def begin_poll(self) -> Poll | None:
         """Wait until there's capacity for more messages, and reserve that capacity until `end_poll` is called.
 
-        Returns None once the schedule is closed.
+        Returns None if the worker is shutting down, which means that `close` or `abandon` has been called.
         """
         with self._changed:
             while not self._closed:
@@ -347,7 +347,10 @@ class Schedule:
         return any(group.alone for group in self._running)
 
     def _has_returned(self, group: OrderingGroup) -> bool:
-        """Record that a group's handler has returned. Return whether the handler had been abandoned as overdue."""
+        """Record that the handler has returned from the current message of ``group``.
+
+        Return True if the handler overran its time limit, and `give_up_overdue` has already stopped waiting for it.
+        """
         if group.given_up:
             self._overdue.remove(group)
         return group.given_up

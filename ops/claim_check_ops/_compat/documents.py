@@ -140,7 +140,10 @@ def _empty_fields(document: Document, _call: Call) -> None:
 
 
 def _journal(document: Document, _call: Call) -> None:
-    """Add empty values for the journal keys of 0.1, because a redrive no longer keeps a journal."""
+    """Add the ``journal`` and ``sentBefore`` keys to a redrive's JSON output, for scripts written for release 0.1.
+
+    The values are always empty, because a redrive no longer keeps a journal. A dry run gets neither key.
+    """
     if not document["dryRun"]:
         document["journal"] = None
         document["sentBefore"] = []

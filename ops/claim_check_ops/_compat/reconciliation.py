@@ -52,7 +52,7 @@ def _previous_counts(checkpoint: str | Path | None) -> Mapping[str, int]:
 
 
 def add_ledger_keys(document: Document, *, resumed: bool | None) -> None:
-    """Add the 0.1 keys to the JSON of ``ingest reconcile``."""
+    """Add three keys to the JSON output of ``ingest reconcile``, for scripts written for release 0.1."""
     document["complete"] = document["status"] == "finished"
     document["skipped"] = document["status"] == "busy"
     document["resumed"] = resumed

@@ -1,6 +1,7 @@
-"""Builds the 0.1 ``consumers`` key in the JSON of ``claim-check status``.
+"""Builds the ``consumers`` key in the JSON output of ``claim-check status``, for scripts written for release 0.1.
 
-A value that can't be read is null, and the regular findings explain why.
+A value that can't be read from AWS is null. The reason appears among the problems that the command reports in the rest
+of its output.
 """
 
 from __future__ import annotations

@@ -13,7 +13,9 @@ if TYPE_CHECKING:
 
 
 class LocationRows:
-    """A summary of the inbox rows of one drop location's files. Times are in epoch seconds.
+    """What the inbox shows about the history of one drop location (an S3 prefix that is watched for uploads).
+
+    The values are calculated from the inbox rows for the files under that prefix. Times are in epoch seconds.
 
     Attributes:
         first_seen_at: When the oldest row was first written, or None if there are no rows.
@@ -23,7 +25,10 @@ class LocationRows:
     """
 
     def __init__(self, rows: Iterable[InboxRow], *, retention: float) -> None:
-        """Summarize the rows. ``retention`` is the inbox's current retention, in seconds."""
+        """Find the oldest timestamp and the past retention periods in the inbox rows for the uploaded files.
+
+        ``retention`` is how long the inbox currently keeps a row, in seconds.
+        """
         self.first_seen_at: float | None = None
         self.shortest_retention = retention
         self.current_retention_since = math.inf
