@@ -134,7 +134,7 @@ def test_gzipped_content_that_does_not_match_its_claim_is_rejected():
     assert "SHA-256" in error
 
 
-def test_a_claim_that_describes_the_gzipped_bytes_returns_them_compressed():
+def test_the_payload_stays_gzipped_when_the_claim_has_the_size_and_hash_of_the_gzipped_bytes():
     stored = gzip.compress(CONTENT)
     world = Consumer(stored=stored)
     said = {"compression": "gzip", "size": len(stored), "sha256": hashlib.sha256(stored).hexdigest()}
@@ -150,7 +150,7 @@ def test_a_size_mismatch_error_suggests_declaring_gzip():
 QUOTED = CLOUD_EVENT | {"data": json.dumps(CLAIM | {"tenantId": "acme"})}
 
 
-def test_a_claim_sent_as_a_json_string_is_fetched_and_keeps_its_release_0_3_fingerprint():
+def test_a_claim_sent_as_a_json_string_is_fetched_and_gets_a_backward_compatible_fingerprint():
     world = Consumer()
     world.take(QUOTED)
     (row,) = world.table.rows.values()
@@ -161,7 +161,7 @@ def test_a_claim_sent_as_a_json_string_is_fetched_and_keeps_its_release_0_3_fing
     assert world.payloads == [CONTENT] * 2
 
 
-def test_the_tenant_comes_from_a_claim_sent_as_a_json_string_if_no_other_is_given():
+def test_the_tenant_is_read_from_a_json_encoded_claim_when_no_tenant_is_configured():
     world = Consumer(foreign=replace(SENDER, tenant_id=None, any_tenant=True))
     world.take(QUOTED)
     assert world.messages[0].tenant_id == "acme"

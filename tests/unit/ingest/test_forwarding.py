@@ -34,7 +34,7 @@ def event(key: str = "in/a b+ü.csv", *, bucket: str = "inbox", event_id: str = 
     }
 
 
-def test_an_event_is_sent_unchanged_in_the_group_of_its_object() -> None:
+def test_an_s3_event_is_forwarded_unchanged_to_the_fifo_queue() -> None:
     fifo = queue()
     message_id = forward(event(), fifo, queue_url=QUEUE_URL)
     (received,) = fifo.receive_batch(QUEUE_URL, count=10, wait_seconds=0, visibility_seconds=30, attempt_id=None)

@@ -67,7 +67,9 @@ def synthetic_for(world: IngestWorld, etag: str | None) -> str:
 
 
 @pytest.mark.parametrize("order", ["012", "021", "102", "120", "201", "210", "2101", "0012122"])
-def test_put_delete_put_in_any_order_ends_matching_the_bucket(world: IngestWorld, order: str) -> None:
+def test_the_last_upload_wins_when_put_delete_and_put_events_arrive_in_any_order(
+    world: IngestWorld, order: str
+) -> None:
     """Written, removed, written anew."""
     bucket = world.bucket
     events = [bucket.put(KEY, b"old"), bucket.delete(KEY), bucket.put(KEY, b"new")]
@@ -199,7 +201,7 @@ def test_handlers_are_not_called_for_an_object_written_by_the_verify_command(wor
     assert (row_of(world).state, effects(world)) == ("DELETED", [])
 
 
-def test_an_empty_object_is_applied_with_size_zero(world: IngestWorld) -> None:
+def test_an_empty_s3_object_reaches_the_handler_and_is_recorded_with_size_zero(world: IngestWorld) -> None:
     """aws-powertools/powertools-lambda-python#372: 0 is a size."""
     world.handle(world.bucket.put(KEY, b""))
     assert effects(world) == [b""]
@@ -441,7 +443,9 @@ def test_a_synthetic_event_is_dropped_if_the_ledger_row_has_changed(world: Inges
 
 
 @pytest.mark.parametrize("seen", [None, etag_of(b"other")], ids=["nothing", "another"])
-def test_a_synthetic_event_is_dropped_if_the_bucket_does_not_match_it(world: IngestWorld, seen: str | None) -> None:
+def test_a_reconciliation_event_is_ignored_when_its_etag_differs_from_the_current_etag(
+    world: IngestWorld, seen: str | None
+) -> None:
     world.handle(world.bucket.put(KEY, b"old"))
     world.bucket.put(KEY, b"new")
     assert world.process(world.ingester(), world.delivery(body=synthetic_for(world, seen))).acknowledged
@@ -621,7 +625,7 @@ def test_dead_lettering_is_retried_after_a_dlq_outage(world: IngestWorld) -> Non
     assert len(dead_lettered(world)) == 1
 
 
-def test_a_send_that_the_dlq_denies_is_counted_and_the_message_is_kept(world: IngestWorld) -> None:
+def test_the_message_is_kept_and_an_error_metric_is_emitted_when_dlq_access_is_denied(world: IngestWorld) -> None:
     world.faults.fail("send_batch", PublishError("SQS refused the messages: AccessDenied"))
     outcome = world.handle(world.bucket.put(KEY, b"content"), ingester=world.ingester(_raise(Unreadable())))
     assert (outcome.acknowledged, outcome.infrastructure, outcome.group_continues) == (False, False, True)

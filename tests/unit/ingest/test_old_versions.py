@@ -31,7 +31,7 @@ def effects(world):
 @pytest.mark.parametrize("seconds_between", [0, 5])
 @pytest.mark.parametrize("change", ["put", "delete"])
 @pytest.mark.parametrize("order", list(itertools.permutations(range(3))), ids=str)
-def test_the_target_matches_the_bucket_whatever_order_the_s3_events_arrive_in(
+def test_the_ingested_data_matches_the_bucket_after_s3_events_arrive_in_any_order(
     world, order, change, seconds_between, payload_access
 ):
     old = world.bucket.put(KEY, b"old")
@@ -45,7 +45,7 @@ def test_the_target_matches_the_bucket_whatever_order_the_s3_events_arrive_in(
     assert world.target() == world.truth()
 
 
-def test_an_old_version_does_not_make_later_events_stale(world):
+def test_a_new_upload_is_still_ingested_after_a_late_event_for_an_old_object_version(world):
     old = world.bucket.put(KEY, b"old")
     world.handle(world.bucket.put(KEY, b"new"))
     world.handle(with_fresh_sequencer(old))
@@ -84,7 +84,7 @@ def test_a_version_that_becomes_current_again_gets_a_new_idempotency_token(world
     assert len(set(tokens)) == 3
 
 
-def test_an_old_version_does_not_return_after_its_tombstone_has_expired(world):
+def test_a_late_s3_event_does_not_restore_a_deleted_object_after_the_tombstone_expires(world):
     old = world.bucket.put(KEY, b"old")
     world.bucket.delete(KEY)
     world.clock.advance(TOMBSTONE_SECONDS + 1)

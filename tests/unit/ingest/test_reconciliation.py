@@ -111,7 +111,7 @@ def test_metrics_are_emitted_even_with_zero_differences(world: IngestWorld) -> N
     assert world.telemetry.flushed == [{Metric.INGEST_LISTED: 0, Metric.INGEST_DIFFERENCES: 0}]
 
 
-def test_a_tombstone_is_a_difference_only_if_the_object_exists(world: IngestWorld) -> None:
+def test_reconciliation_reports_a_deleted_object_only_after_it_is_uploaded_again(world: IngestWorld) -> None:
     world.handle(world.bucket.put("a", b"one"))
     world.handle(world.bucket.delete("a"))
     world.clock.advance(3600)
@@ -208,7 +208,7 @@ KEYS = st.sets(st.text(st.characters(exclude_categories=["Cs"]), min_size=1, max
 
 
 @given(KEYS, KEYS, st.integers(1, 5))
-def test_the_merge_finds_exactly_the_keys_that_are_on_one_side_only(
+def test_reconciliation_finds_exactly_the_keys_missing_from_either_the_bucket_or_the_ledger(
     listed: set[str], applied: set[str], page: int
 ) -> None:
     world = IngestWorld()
@@ -300,7 +300,7 @@ def test_the_checkpoint_does_not_advance_if_rechecking_a_missing_object_fails(wo
     assert "a" in seen(world)
 
 
-def test_many_deleted_objects_are_spread_over_several_invocations(world: IngestWorld) -> None:
+def test_reconciliation_takes_several_invocations_to_report_many_deleted_objects(world: IngestWorld) -> None:
     """As many are held as the rate lets their events leave within a minute."""
     world.bucket.page_objects = 10_000
     keys = [f"k{number:04d}" for number in range(1500)]
@@ -365,7 +365,7 @@ def test_a_denied_bucket_listing_raises_read_refused(world: IngestWorld) -> None
         world.reconciliation().run()
 
 
-def test_on_fifo_an_objects_events_share_its_group(world: IngestWorld) -> None:
+def test_reconciliation_derives_the_fifo_message_group_from_the_bucket_and_object_key(world: IngestWorld) -> None:
     differing(world)
     queue = f"{QUEUE}.fifo"
     reconciliation = world.reconciliation(queue_url=queue)

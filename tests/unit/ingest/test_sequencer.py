@@ -58,7 +58,7 @@ def test_left_padding_gives_numeric_order(a: str, b: str) -> None:
 
 
 @given(HEX, HEX)
-def test_the_order_is_certain_for_equal_lengths_only(a: str, b: str) -> None:
+def test_two_s3_sequencers_are_comparable_only_when_they_have_the_same_length(a: str, b: str) -> None:
     if len(a) == len(b):
         assert order(a, b) == newer(a, b) - newer(b, a)
     else:

@@ -144,7 +144,7 @@ def test_redelivery_does_not_store_an_erased_message_in_the_inbox_again(pipeline
     assert "No blocking or skipped event" in pipeline.run("dlq", "export", identity, "case", code=1)
 
 
-def test_skip_rejects_an_id_that_two_tenants_use_even_if_one_is_being_retried(pipeline):
+def test_skip_rejects_an_id_shared_by_two_tenants_even_when_one_event_is_in_progress(pipeline):
     send(pipeline, "inline")
     pipeline.fail()
     row = pipeline.row()

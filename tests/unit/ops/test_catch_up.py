@@ -152,7 +152,7 @@ def test_a_file_whose_dead_letter_was_deleted_is_not_enqueued_a_day_later(world,
     assert catch_up("--go", "--json")["missed"] == 0
 
 
-def test_missed_files_from_before_the_oldest_row_get_a_warning(world, catch_up):
+def test_the_command_warns_that_files_older_than_every_inbox_row_may_already_be_loaded(world, catch_up):
     world.drop("acme/before-the-rename")
     world.clock.advance(DAY_SECONDS)
     assert catch_up("--json")["warnings"] == []
@@ -174,7 +174,7 @@ def test_an_overwritten_version_that_was_never_received_is_reported(world, catch
     assert (found["missed"], found["overwritten"], world.queued()) == (0, 1, [])
 
 
-def test_a_version_overwritten_before_the_deployment_does_not_fail_later_runs(world, catch_up):
+def test_the_command_succeeds_again_when_a_file_was_overwritten_before_the_deployment(world, catch_up):
     world.objects.versioned = True
     for content in (b"monday", b"tuesday"):
         world.drop("acme/daily", content)
@@ -198,7 +198,7 @@ def test_a_deleted_version_is_reported_when_its_delete_marker_is_on_the_previous
 
 
 @pytest.mark.parametrize("created_after, exit_code", [(-DAY_SECONDS, 1), (5, 0), (None, 1)])
-def test_a_version_overwritten_just_before_the_first_load_is_an_error_unless_the_queue_is_newer(
+def test_the_command_fails_on_an_overwritten_file_unless_the_overwrite_predates_the_queue(
     world, catch_up, monkeypatch, created_after, exit_code
 ):
     world.objects.versioned = True
@@ -227,7 +227,7 @@ def test_catch_up_exits_with_1_if_an_unreceived_version_was_overwritten_after_de
     assert catch_up("--json", exit_code=1)["overwritten"] == 1
 
 
-def test_the_loading_since_option_covers_several_locations_if_no_file_was_received_yet(world, catch_up):
+def test_the_command_enqueues_files_from_two_s3_prefixes_given_one_loading_since_date(world, catch_up):
     world.drop("acme/history")
     world.drop("globex/history.csv")
     world.clock.advance(400 * DAY_SECONDS)
@@ -236,7 +236,7 @@ def test_the_loading_since_option_covers_several_locations_if_no_file_was_receiv
     assert sorted(keys(world)) == ["acme/history", "globex/history.csv"]
 
 
-def test_a_skipped_partial_load_is_reported(world, catch_up):
+def test_the_command_reports_a_partly_loaded_file_after_an_operator_skips_it(world, catch_up):
     world.receive(notification(world.drop("acme/half", BROKEN)), handler=load)
     (row,) = world.table.rows.values()
     world.inbox().skip(row, note="given up")
@@ -250,7 +250,7 @@ def test_catch_up_removes_the_expiry_from_old_inbox_rows_only_with_the_go_flag(w
     assert [catch_up("--json", *go, load_from=locations("name"))["expiring"] for go in options] == [1, 1, 0]
 
 
-def test_catch_up_warns_about_old_files_that_once_per_cannot_recognize(world, catch_up):
+def test_the_command_warns_when_files_are_too_old_for_duplicate_detection(world, catch_up):
     world.receive(*(notification(world.drop(f"acme/{name}")) for name in "ab"))
     world.clock.advance(TTL_SECONDS + 1)
     world.table.rows.clear()

@@ -147,7 +147,7 @@ def test_refreshing_the_consumer_page_does_not_reread_the_dlq(console):
     assert console.reads == 1
 
 
-def test_redrive_all_matching_sends_only_the_filtered_messages(console):
+def test_a_bulk_redrive_sends_only_the_messages_that_match_the_filter(console):
     world = console.world
     world.dead(2)
     world.die(world.send(replace(world.envelope(b"1", identity="Wanted-1", inline=True), event_type="Other")))

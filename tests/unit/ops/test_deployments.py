@@ -97,7 +97,7 @@ def test_pipeline_must_be_named_if_there_are_several(deploy: Deploy) -> None:
         producer_settings(Inventory(), {})
 
 
-def test_queue_url_and_bucket_are_enough_without_a_deployed_function(deploy: Deploy) -> None:
+def test_producer_settings_can_be_built_from_just_a_queue_url_and_a_bucket(deploy: Deploy) -> None:
     settings = producer_settings(Inventory(), {}, queue_url="https://sqs/0/q", bucket="q")
     assert (settings.bucket, settings.queue_url) == ("q", "https://sqs/0/q")
     assert producer_settings(Inventory(), A | {"CLAIM_CHECK_MAX_PAYLOAD_BYTES": "7"}).max_payload_bytes == 7
@@ -180,7 +180,7 @@ def test_an_archive_is_found_by_its_dead_letter_queue(deploy: Deploy) -> None:
     assert archive_bucket(Inventory(), {}, "d") is None
 
 
-def test_ingest_is_found_by_name_by_environment_or_as_the_only_one(deploy: Deploy) -> None:
+def test_an_s3_ingest_is_selected_automatically_unless_an_option_or_the_environment_names_it(deploy: Deploy) -> None:
     most = {"CLAIM_CHECK_INGEST_EVERY_SECONDS": "900", "CLAIM_CHECK_INGEST_FILTERS": '[{"prefix":"in/"}]'}
     deploy(ingester=ingest("a"), reconciler=ingest("a", **most), other={"X": "y"})
     settings = ingest_settings(Inventory(), {})

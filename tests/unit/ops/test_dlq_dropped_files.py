@@ -39,7 +39,7 @@ def test_a_dropped_file_is_redriven_even_if_the_consumer_has_a_custom_decoder(wo
     assert world.redrive_with(keep_file).outcomes() == {"completed": 1}
 
 
-def test_an_old_file_that_catch_up_enqueued_can_be_redriven(world):
+def test_a_dead_lettered_backfill_of_an_old_file_can_be_redriven(world):
     dropped = world.drop("acme/history")["s3"]["object"]
     world.clock.advance(400 * DAY_SECONDS)
     claim = claim_of(bucket=DROPS, key="acme/history", version_id=None, etag=dropped["eTag"], size=dropped["size"])

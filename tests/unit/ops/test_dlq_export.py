@@ -99,7 +99,7 @@ def test_run_exported_gives_the_handler_the_same_message_as_its_last_attempt(tmp
     assert seen[3] == seen[2]
 
 
-def test_the_debugging_guides_example_reproduces_the_failure(command):
+def test_the_documented_example_reproduces_a_handler_error_from_an_exported_message(command):
     example = load("debugging/reproduce.py")
     dead(command.world, identity="order-17")
     command.run("export", "order-17", "exports/order-17")

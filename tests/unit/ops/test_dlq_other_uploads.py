@@ -76,7 +76,7 @@ def test_new_content_under_an_already_loaded_file_name_stays_in_the_dlq_as_a_con
     assert "upload the file under another name" in run("list")
 
 
-def test_without_once_per_a_file_is_not_redriven_if_a_newer_upload_is_loaded(world, run):
+def test_by_default_redrive_skips_a_failed_file_when_a_newer_upload_has_been_loaded(world, run):
     world.deploy(None)
     world.upload(BROKEN)
     world.upload(CORRECTED)
@@ -90,7 +90,9 @@ def test_without_once_per_a_file_is_not_redriven_if_a_newer_upload_is_loaded(wor
 
 
 @pytest.mark.parametrize("once_per", ["upload", "content"])
-def test_an_older_file_is_redriven_if_once_per_treats_uploads_as_new_data(tmp_path, monkeypatch, once_per):
+def test_an_overwritten_file_is_redriven_when_files_are_deduplicated_by_upload_or_content(
+    tmp_path, monkeypatch, once_per
+):
     world = PartnerWorld(tmp_path, once_per, versioned=True)
     world.upload(BROKEN)
     world.upload(CORRECTED)
@@ -144,7 +146,7 @@ def test_list_warns_about_rows_that_were_loaded_twice_before_once_per_was_set(wo
     assert ("applied twice" in listed, "safe to delete" in listed) == (True, False)
 
 
-def test_a_correction_that_no_consumer_has_seen_is_never_deleted_as_superseded(world, run):
+def test_redrive_leaves_an_unprocessed_corrected_file_in_the_dlq_as_a_conflict(world, run):
     world.upload(BROKEN)
     world.send_body(world.put(CORRECTED))
     move_by_sqs(world)
@@ -183,7 +185,7 @@ def test_an_older_file_is_redriven_only_if_it_is_named_by_id(world, run):
 
 
 @pytest.mark.parametrize("world", [True], indirect=True)
-def test_the_advice_for_an_older_file_warns_that_a_redrive_adds_its_rows(world, run):
+def test_the_cli_warns_that_redriving_an_overwritten_file_loads_rows_from_both_versions(world, run):
     reject_monday(world)
     (named,) = world.dead_ids()
     for output in (run("list"), run("show", named), run("redrive", code=1)):
@@ -211,7 +213,7 @@ def test_redrive_by_id_skips_an_overwritten_file_if_each_file_name_may_load_only
     assert world.written()[1] == 1
 
 
-def test_catch_up_ignores_a_conflicting_upload_once_its_message_is_deleted(world, run):
+def test_an_overwritten_file_is_no_longer_reported_as_changed_after_its_dead_letter_is_deleted(world, run):
     world.upload(CORRECTED)
     world.upload(csv_file(12))
     assert world.catch_up() == ["changed"]

@@ -39,7 +39,7 @@ def test_the_rate_is_never_exceeded_by_more_than_one_call(rate: float, steps: li
     most=st.one_of(st.none(), st.floats(1.0, 4000.0)),
     fifo=st.booleans(),
 )
-def test_calls_contain_each_message_once_in_order_and_within_the_limits(
+def test_the_sqs_batches_of_a_redrive_contain_each_message_once_and_respect_order_and_limits(
     sizes: list[int], groups: list[str], rate: float, most: float | None, *, fifo: bool
 ) -> None:
     limit = Limit(rate=rate, bytes_per_second=most)

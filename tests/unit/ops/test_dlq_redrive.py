@@ -65,7 +65,7 @@ def test_redriven_messages_are_processed_once_and_leave_the_dlq(world: DlqWorld)
     ]
 
 
-def test_redrive_changes_only_the_dead_letter_attribute_into_a_redrive_attribute(world: DlqWorld) -> None:
+def test_redrive_preserves_the_message_and_replaces_the_dead_letter_attribute(world: DlqWorld) -> None:
     attributes = {f"mine{number}": text(str(number)) for number in range(5)} | {"tenantId": text("t-1")}
     sent = world.send(attributes=attributes, group="tenant", trace_header="Root=1-abc")
     world.die(sent)
@@ -88,7 +88,7 @@ def test_redrive_changes_only_the_dead_letter_attribute_into_a_redrive_attribute
     }
 
 
-def test_a_copy_drops_one_attribute_if_the_message_already_has_ten(world: DlqWorld) -> None:
+def test_redrive_drops_one_message_attribute_when_the_message_already_has_ten(world: DlqWorld) -> None:
     attributes = {f"a{number}": text("x") for number in range(9)} | {ATTRIBUTE_PAYLOAD_SIZE: text("1")}
     sent = world.send(attributes=attributes)
     world.moved_by_sqs(sent)
@@ -127,7 +127,7 @@ def test_a_message_at_the_size_limit_gets_a_redrive_attribute_with_only_ids(worl
     assert [world.effects(one) for one in sent] == [1] * 3
 
 
-def test_a_shortened_redrive_attribute_keeps_the_rerun_flag() -> None:
+def test_redrive_keeps_the_rerun_flag_when_trimming_its_metadata_to_fit_the_size_limit() -> None:
     """Otherwise its handler could not stage its event again."""
     delivery = Delivery(sqs_message_id="1", receipt_handle="", body="x" * 900)
     copy = redriven_copy(delivery, reason="Completed", run="run-1", now=0, fifo=False, rerun=True, max_bytes=KIB)
@@ -176,7 +176,7 @@ def test_repeated_redrives_are_counted_in_the_inbox_row_and_the_metrics(world: D
     assert world.telemetry.counts[Metric.NEW] == 1
 
 
-def test_a_row_keeps_its_redrive_count_when_another_delivery_takes_it() -> None:
+def test_an_inbox_row_keeps_its_redrive_count_after_a_duplicate_message_is_processed() -> None:
     world = DlqWorld()
     (sent,) = world.dead()
     world.redrive_with(broken, max_attempts=5, canary_seconds=None, settle_seconds=0.0)
@@ -301,7 +301,7 @@ def test_redrive_skips_a_message_that_conflicts_with_a_completed_event(world: Dl
     assert [one.code for one in world.redrive_with().stayed] == [ErrorCode.CONFLICT]
 
 
-def test_redrive_skips_a_message_that_was_dead_lettered_after_it_began(world: DlqWorld) -> None:
+def test_redrive_skips_a_message_that_was_dead_lettered_after_the_redrive_began(world: DlqWorld) -> None:
     world.dead(2)
     redriver = world.redriver(canary_seconds=None, settle_seconds=0.0)
     world.clock.advance(301)
@@ -403,7 +403,7 @@ def test_redrive_stops_if_the_canary_times_out(world: DlqWorld) -> None:
 
 
 @pytest.mark.parametrize("ordered", [False, True], ids=["standard", "fifo"])
-def test_the_canary_has_the_most_common_reason_and_event_type(*, ordered: bool) -> None:
+def test_redrive_first_tries_one_message_with_the_most_common_error_and_event_type(*, ordered: bool) -> None:
     world = DlqWorld(fifo=ordered)
     odd = world.send(group="g-1")
     world.die(odd, handler=unreadable)
@@ -554,7 +554,7 @@ def test_a_fifo_group_waits_for_a_denied_payload_but_not_for_a_missing_one(
     assert [one.code for one in report.stayed] == [ErrorCode.MISSING_PAYLOAD, ErrorCode.ACCESS_DENIED, "GroupWaits"]
 
 
-def test_fifo_messages_ahead_of_a_blocking_one_are_sent(fifo: DlqWorld) -> None:
+def test_a_fifo_redrive_sends_messages_until_it_reaches_an_unreadable_payload(fifo: DlqWorld) -> None:
     sent = fifo.dead(4)
     fifo.faults.fail("head", AccessDenied("no"), skip=2)
     report = fifo.redriver(canary_seconds=None, settle_seconds=0.0).run()
@@ -562,7 +562,7 @@ def test_fifo_messages_ahead_of_a_blocking_one_are_sent(fifo: DlqWorld) -> None:
     assert [one.code for one in report.stayed] == [ErrorCode.ACCESS_DENIED, "GroupWaits"]
 
 
-def test_a_fifo_message_between_a_rejected_send_and_an_unreadable_payload_is_not_redriven(fifo: DlqWorld) -> None:
+def test_a_fifo_redrive_holds_back_the_group_after_a_failed_send_despite_a_later_s3_error(fifo: DlqWorld) -> None:
     sent = fifo.dead(3)
     fifo.queue.refuse_entries[encode(sent[0].envelope)] = (100, True)
     fifo.faults.fail("head", AccessDenied("no"), skip=2)

@@ -113,7 +113,7 @@ def test_dlq_commands_recommend_replacing_a_partly_loaded_file_and_warn_against_
     assert "would load them twice" in run("delete", "--id", "file")
 
 
-def test_list_does_not_sum_the_committed_items_of_several_loads(world, run):
+def test_dlq_list_omits_the_count_of_committed_items_when_several_events_are_partly_loaded(world, run):
     for name in "ab":
         world.send(world.envelope(BROKEN, identity=name, content_type="text/csv"))
     world.work()
@@ -172,7 +172,7 @@ def test_a_file_that_contains_only_the_committed_items_completes_the_load(world)
     world.assert_loaded(5)
 
 
-def test_a_replacement_file_may_not_fix_a_rejected_row_in_the_part_already_loaded(world):
+def test_replace_fails_when_the_new_file_fixes_a_row_that_the_partial_load_already_rejected(world):
     world.fail(csv_file(row2="x", row6=-1))
     assert "must stay rejected" in world.replace(CORRECTED).error
     assert world.replace(csv_file(row2="x")).succeeded
@@ -201,7 +201,7 @@ def test_a_replacement_fails_if_the_handler_returns_without_resuming_its_load(wo
     assert "does not begin with" in world.replace(CORRECTED).error
 
 
-def test_a_load_started_with_resumable_accepts_only_the_identical_file(world):
+def test_replace_rejects_a_changed_file_when_the_handler_used_the_resumable_iterator(world):
     def loop(message, tx):
         for row in resumable(tx, message.rows(Row)):
             save([row], tx)
@@ -220,7 +220,7 @@ def test_a_load_started_with_resumable_accepts_only_the_identical_file(world):
 # --- The old message ------------------------------------------------------------------------------------------------
 
 
-def test_the_old_message_is_a_duplicate_once_the_event_is_completed(world):
+def test_resending_the_original_message_has_no_effect_after_its_file_is_replaced(world):
     sent = world.fail()
     world.replace(csv_file(row8=-1))
     for reasons in (["Conflict", "Negative"], []):
@@ -253,7 +253,9 @@ def test_an_id_that_two_tenants_use_is_rejected(world):
         world.replace(CORRECTED)
 
 
-def test_dlq_replace_works_on_a_deleted_event_after_its_original_file_is_republished(world, run, monkeypatch, tmp_path):
+def test_a_second_replace_succeeds_after_the_dead_letter_is_deleted_and_published_again(
+    world, run, monkeypatch, tmp_path
+):
     monkeypatch.chdir(tmp_path)
     world.fail()
     world.replace(csv_file(row2=7))
@@ -277,7 +279,7 @@ def fail_for(world, tenant, identity="file", **options):
     return sent
 
 
-def test_repeating_replace_does_not_change_another_tenants_event_with_that_id(world, run):
+def test_repeating_replace_does_not_affect_another_tenant_that_uses_the_same_event_id(world, run):
     world.fail()
     command = "replace", "file", world.file(CORRECTED), "--go"
     run(*command)

@@ -30,7 +30,7 @@ def clients():
         ("explicitDeny", False, None, "service control policy"),
     ],
 )
-def test_the_simulator_gets_the_region_and_an_scp_denial_counts_as_unknown(
+def test_the_iam_policy_simulation_includes_the_region_and_is_inconclusive_on_an_scp_denial(
     clients, monkeypatch, *, decision, by_organization, may_read, text
 ):
     monkeypatch.setattr(aws, "shared", lambda: clients)

@@ -65,7 +65,7 @@ def test_conflicting_message_is_still_listed_after_the_event_completes(world):
     assert lines(world) == [("COMPLETED", None, None, None), CONFLICT]
 
 
-def test_find_marks_a_conflicting_message_obsolete_after_dlq_replace_loads_the_same_content(world):
+def test_find_marks_a_dead_letter_as_obsolete_after_its_payload_is_loaded_by_dlq_replace(world):
     world.fail()
     world.fail(CORRECTED)
     world.replace(CORRECTED)
@@ -90,7 +90,7 @@ def test_event_with_a_queued_replacement_is_listed_as_replaced(world):
     assert lines(world) == [("COMPLETED", None, None, None)]
 
 
-def test_progress_shows_no_total_and_summary_names_only_places_with_matches(world):
+def test_the_search_summary_names_only_the_queues_that_had_matches(world):
     world.dead(2)
     progress = []
     found = events(world, progress.append)

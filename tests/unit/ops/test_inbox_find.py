@@ -43,7 +43,7 @@ def test_another_tenants_event_is_not_found() -> None:
     assert found("a", row("COMPLETED", "a")) == []
 
 
-def test_a_row_that_only_links_to_a_files_event_is_not_returned() -> None:
+def test_an_inbox_search_omits_the_helper_row_that_maps_a_file_name_to_an_event() -> None:
     event = row("COMPLETED", "upload")
     link = replace(row("COMPLETED", "name"), owner=REPLACING, message_id="upload")
     assert find_completed(reader(event, link), "upload", consumer="documents", tenant=None) == [event]

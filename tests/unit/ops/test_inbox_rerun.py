@@ -95,7 +95,7 @@ def command(monkeypatch: pytest.MonkeyPatch) -> Command:
     return Command(monkeypatch)
 
 
-def test_completed_events_are_processed_again_once(command: Command) -> None:
+def test_rerun_reprocesses_each_completed_event_exactly_once(command: Command) -> None:
     world = command.world
     sent = [world.send(), world.send(world.envelope(b'{"a":1}', inline=True)), *(world.send() for _ in range(10))]
     command.complete(*sent)
@@ -123,7 +123,7 @@ def test_a_completed_row_keeps_its_message_without_duplicating_fields(*, inline:
     )
 
 
-def test_the_handler_receives_the_same_event(command: Command) -> None:
+def test_rerun_gives_the_handler_the_same_ids_as_the_original_delivery(command: Command) -> None:
     received = list[tuple[object, ...]]()
 
     def remember(message: Message, _tx: Transaction) -> None:
@@ -192,7 +192,7 @@ def test_rerun_works_without_a_dead_letter_queue(command: Command) -> None:
     assert command.world.effects(sent) == 1
 
 
-def test_an_event_without_its_payload_stays_completed(command: Command) -> None:
+def test_rerun_fails_and_leaves_the_event_completed_when_the_payload_is_missing(command: Command) -> None:
     sent = command.world.send()
     command.complete(sent)
     command.world.lose_payload(sent)
@@ -417,7 +417,9 @@ def fail_and_skip(world: DlqWorld, sent: Sent) -> None:
 
 
 @pytest.mark.parametrize("detour", ["none", "killed after reopening", "dead-lettered"])
-def test_rerunning_a_skipped_event_raises_already_staged_like_a_first_delivery(command: Command, detour: str) -> None:
+def test_the_outbox_still_rejects_a_duplicate_during_the_rerun_of_a_skipped_event(
+    command: Command, detour: str
+) -> None:
     world, bookings = command.world, []
     handler = booking_once(bookings)
     sent = world.send()
@@ -436,7 +438,9 @@ def test_rerunning_a_skipped_event_raises_already_staged_like_a_first_delivery(c
     assert bookings == ["left out"]
 
 
-def test_a_second_rerun_repeats_the_side_effects_after_the_first_rerun_failed_and_was_skipped(command: Command) -> None:
+def test_a_completed_event_can_be_rerun_with_side_effects_after_an_operator_skips_a_failed_rerun(
+    command: Command,
+) -> None:
     world, bookings = command.world, []
     sent = world.send()
     command.complete(sent)
