@@ -486,8 +486,9 @@ class WebhookSettings(Settings):
     Attributes:
         table: The table that lists the endpoints.
         secret: The ARN of the secret that each endpoint's signing secret is derived from.
-        delays: The delay in seconds before each retry. Default: 51 attempts over at least 38 minutes. With the default,
-            retries continue for up to a day while the endpoint is paused.
+        delays: The delay in seconds before each retry. The default allows 51 attempts, with delays that add up to 38
+            minutes. A failing endpoint's circuit breaker can postpone the attempts, so the default retries can last up
+            to a day.
         allow_private: Whether endpoints can have private IP addresses.
     """
 

@@ -83,7 +83,7 @@ class Sale:
 
 @dataclass(frozen=True)
 class PastSale(Sale):
-    """A row of a sales history, which also has the sale's ``line`` number in the shop's books."""
+    """A row of a sales history file. It extends `Sale` with ``line``, the sale's line number in the shop's books."""
 
     line: int
 

@@ -53,7 +53,8 @@ class TypedRows:
         those rows. The file may therefore be read several times.
 
         Raises:
-            InvalidPayload: A column's format is ambiguous. Rejecting the column's rows would drop data that is valid.
+            InvalidPayload: A column's format is ambiguous. The whole file fails in this case, because the rows may be
+                valid, and rejecting them would lose data.
         """
         evidence = self._check_rows(self._table.checked_records(rejects), rejects)
         while self._settle(evidence):
@@ -65,8 +66,9 @@ class TypedRows:
     def reader(self) -> tuple[Callable[[Any], Any], list[str]]:
         """Return ``(build, readings)`` for one pass over the validated file.
 
-        ``build`` converts a raw row to a model instance. It also appends to the list ``readings`` each parsed value
-        that depends on the number or date format, such as the value of ``1,234``.
+        ``build`` converts a raw row to a model instance. ``readings`` is a list that ``build`` fills as it runs. Some
+        cells, such as ``1,234``, mean different things in different number or date formats. For each such cell, the
+        list records the value that was parsed.
         """
         build, readers = self._builder(self._assumptions[0], checked_by=self._checked_by)
         return build, readers.readings

@@ -249,10 +249,10 @@ class JoinedConnection(HandlerConnection):
     def note_result(self, text: str, tag: str | None) -> None:
         """Record a completed statement's effects, and track savepoints.
 
-        All of a handler's connections share one database transaction, so ``ROLLBACK TO SAVEPOINT`` can also undo the
-        writes of the other connections. If any connection has written since the savepoint, that statement is therefore
-        treated like a write on this connection. As after any write, the attempt fails if the caller then calls
-        ``rollback()`` instead of ``commit()``.
+        ``ROLLBACK TO SAVEPOINT`` can undo the writes of a handler's other connections, because they all share one
+        database transaction. So ``ROLLBACK TO SAVEPOINT`` counts as an uncommitted write on this connection if any
+        connection has written since the savepoint. The caller must then confirm it with ``commit()``. Calling
+        ``rollback()`` instead fails the attempt.
         """
         super().note_result(text, tag)
         if tag == "SAVEPOINT" and self._writes_at_savepoint is None:

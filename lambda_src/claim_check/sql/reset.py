@@ -64,7 +64,11 @@ _by_connection: Final[WeakKeyDictionary[Connection, _Statements]] = WeakKeyDicti
 
 
 class Reset:
-    """Tracks which reset a connection needs after one handler or ``outbox.transaction()`` block has used it."""
+    """Clears a PostgreSQL session's state, such as changed settings, before the connection is reused.
+
+    An instance tracks the statements of one handler or one ``outbox.transaction()`` block. If a statement may have
+    changed the session, the session gets a thorough reset. Otherwise, it gets a lighter reset or none.
+    """
 
     def __init__(self, connection: Connection, database: Database) -> None:
         """Choose the SQL statements that will reset the connection's session after the transaction.
@@ -118,7 +122,11 @@ class Reset:
         self._harmless_texts += 1
 
     def note_statement(self) -> None:
-        """Count a statement, whichever cursor runs it."""
+        """Add one to the number of executed statements.
+
+        If this number exceeds the number of statements known to be harmless, the database session gets a thorough
+        reset.
+        """
         self._executed += 1
 
     @property
@@ -127,13 +135,16 @@ class Reset:
         return bool(self._due())
 
     def send(self) -> None:
-        """Queue the reset statements in psycopg's open pipeline. Call `note_done` if the pipeline succeeds."""
+        """Queue the SQL that resets the database session in psycopg's open pipeline.
+
+        Call `note_done` if the pipeline succeeds.
+        """
         for statement in self._due():
             self.has_lost_settings = not self._is_own
             self._connection.execute(statement)
 
     def note_done(self) -> None:
-        """Record that the reset succeeded."""
+        """Record that the database session has been reset, so that `is_due` becomes False."""
         self._executed = 0
 
     def _due(self) -> Sequence[bytes]:
@@ -147,8 +158,10 @@ class Reset:
 def _ask(connection: Connection) -> _Statements:
     """Query a new connection's settings, and build the SQL that restores them after each transaction.
 
-    Settings that were made while connecting therefore survive a reset. If a proxy is detected or the settings can't be
-    read, return the generic reset for shared sessions instead.
+    Settings that were made while connecting therefore survive a session reset.
+
+    If a proxy is detected or the settings can't be read, return `_FOR_SHARED_SESSION` instead. That fallback runs
+    ``DISCARD ALL``, and only after a transaction that may have changed the session.
     """
     process, user, role = row_cursor(connection).execute(_IDENTITY).fetchall()[0]
     if process != connection.info.backend_pid:  # a proxy reports a made-up process ID

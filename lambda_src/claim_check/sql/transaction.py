@@ -157,20 +157,21 @@ class Transaction(BaseTransaction):
         """Execute a final statement and commit in one round trip. Only the library calls this.
 
         Returns:
-            False if nothing was written.
+            True after a commit. False if no database transaction was begun, in which case ``statement`` isn't executed.
 
         Raises:
-            CommitFailed: The commit wouldn't include all the writes.
-            psycopg.Error: The commit failed. If the connection was lost, its outcome is unknown.
+            CommitFailed: Some of the handler's writes could be missing from the commit. For example, the handler
+                ignored a failed statement, or a statement is still running.
+            psycopg.Error: The commit failed. If the connection was lost, the commit's outcome is unknown.
         """
         if self._of_handler and not self._ended:
             raise InvalidSetting(CONSUMER_COMMITS)
         return self._commit(statement, values, resets=not self._database.dsql)
 
     def commit_part(self, statement: bytes, values: Mapping[str, Any] | None) -> bool:
-        """Commit while the handler is still running, so its next statement begins a new transaction.
+        """Execute ``statement``, and commit the writes so far while the handler is still running.
 
-        Only the library calls this.
+        The handler's next statement begins a new database transaction. Only the library calls this.
         """
         return self._commit(statement, values, resets=False)
 
@@ -286,7 +287,11 @@ class Transaction(BaseTransaction):
         return timeouts
 
     def _keep_alive(self) -> None:
-        """Restart the server's idle timeout, unless the commit or the next message is using the connection."""
+        """Ping the server to restart its idle timeout.
+
+        Do nothing after `end` has been called, because the connection may then be committing, or may already be in use
+        by another message's handler.
+        """
         with self._taking:
             if self._state is not None and not self._ended:
                 self._state.keep_alive()

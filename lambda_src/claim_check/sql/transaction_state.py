@@ -148,7 +148,14 @@ class TransactionState:
             self.lock.release()
 
     def is_occupied(self) -> bool:
-        """Return whether committing now could split a unit of work that is in progress."""
+        """Return whether the handler is in the middle of database work that a commit must not interrupt.
+
+        That's the case if any of these is true:
+
+        - A savepoint is open.
+        - A psycopg pipeline is open.
+        - A connection from ``tx.join()`` has run a statement since its last ``commit()`` or ``rollback()``.
+        """
         return bool(self.working or self.savepoints) or self.pipeline is not None
 
     def begin_if_idle(self, level: psycopg.IsolationLevel | None) -> None:

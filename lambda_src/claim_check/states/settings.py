@@ -1,4 +1,7 @@
-"""The settings that the constructs and `EventStates` share: where the inbox is, and which attributes are read."""
+"""The settings that the CDK constructs and `EventStates` share.
+
+They give the inbox's location, and list the attributes that `EventStates` reads from an inbox row.
+"""
 
 from __future__ import annotations
 

@@ -20,10 +20,14 @@ _W3C: Final = TraceContextTextMapPropagator()
 def span(
     name: str, *, queue: str | None = None, count: int | None = None, received: Delivery | None = None
 ) -> Iterator[None]:
-    """Trace a block as a consumer span for ``received``, a producer span for ``queue``, or an internal span.
+    """Trace a block of code as an OpenTelemetry span.
 
-    A consumer span belongs to the trace in which its message was created, and links to both the creating span and the
-    invocation. Exception messages aren't recorded, because they may contain confidential data.
+    If ``received`` is given, the span is a consumer span. If only ``queue`` is given, it's a producer span. With
+    neither argument, it's an internal span.
+
+    A consumer span belongs to the trace in which its message was created. It links to the span that created the
+    message, and to the invocation's span. Exception messages aren't recorded, because they may contain confidential
+    data.
     """
     kind = SpanKind.INTERNAL
     parent = None

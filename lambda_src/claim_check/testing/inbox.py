@@ -19,7 +19,9 @@ if TYPE_CHECKING:
 
 
 class Transaction(dynamodb.Transaction):
-    """A handler's transaction in a test. The class is named like the real one, as errors and warnings show the name.
+    """A handler's DynamoDB transaction in a test.
+
+    Errors and warnings include the class name, so this class has the same name as the production class that it extends.
 
     Attributes:
         committed: The writes committed so far in this run. `InMemoryOutbox` searches them for its rows.

@@ -34,7 +34,10 @@ class TablesOfClient(DynamoDbItems):
         super().__init__(client)
 
     def inbox(self, applied: list[TableWrite]) -> InMemoryInbox:
-        """Return an in-memory inbox that commits a handler's writes to these tables and to ``applied``."""
+        """Return an in-memory inbox that commits a handler's writes to the test's DynamoDB tables.
+
+        The inbox also appends each committed write to the list ``applied``.
+        """
         return _Inbox(self, applied)
 
     def ledger(self) -> InMemoryLedger:

@@ -43,9 +43,9 @@ class _PrintedErrors(Silent):
     """Telemetry that prints each distinct error once to standard error, which pytest shows if the test fails.
 
     Attributes:
-        incomplete_commits: Log messages about commits that lack some of the handler's reads or writes. This happens
-            when a call exceeds the transaction's limits, and the handler ignores the `TransactionLimit` error. The
-            attempt still succeeds, so these messages are reported as warnings.
+        incomplete_commits: The log messages about ignored `TransactionLimit` errors. A read or write raises that error
+            if it would exceed the transaction's limits. If the handler ignores the error, the transaction commits
+            without that operation. The attempt still succeeds, so these messages are reported as warnings.
     """
 
     def __init__(self) -> None:
@@ -131,7 +131,8 @@ class Simulation:
     ) -> Result:
         """Return the `Result` of the run.
 
-        Issue a warning if a commit left out reads or writes that exceeded the transaction's limits.
+        Issue a warning if the handler ignored a `TransactionLimit` error, because the transaction was then committed
+        without the read or write that failed.
         """
         for text in dict.fromkeys(self._log.incomplete_commits):
             warn_caller(text, RuntimeWarning)

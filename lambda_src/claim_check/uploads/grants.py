@@ -138,7 +138,10 @@ def to_declaration(document: object, *, max_bytes: int) -> Declaration:
 
 
 def _event(declared: Mapping[str, Any]) -> Event:
-    """Build the declared event, with `IDENTITY_PREFIX` added to its idempotency key."""
+    """Build an `Event` from the fields of a client's upload request.
+
+    The event's idempotency key is prefixed with `IDENTITY_PREFIX`.
+    """
     event = Event(**invocation.event_fields(declared), payload=b"")
     key = f"{IDENTITY_PREFIX}{event.idempotency_key or event.message_id}"
     return replace(event, idempotency_key=key)
@@ -397,7 +400,10 @@ def _not_uploaded() -> UploadRefused:
 
 
 def _verify(declared: Declaration, stored: StoredObject) -> None:
-    """Check that an object matches its declaration, using the SHA-256 that S3 computed for the whole object."""
+    """Check that an uploaded object has the size, SHA-256, content type, and tenant given in the upload request.
+
+    The check uses the SHA-256 that S3 computed for the whole object.
+    """
     checks: tuple[tuple[str, Any, Any], ...] = (
         ("contentLength", stored.content_length, declared.content_length),
         ("sha256", stored.sha256, declared.sha256),

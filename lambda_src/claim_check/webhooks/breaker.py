@@ -116,6 +116,7 @@ def _needs_turn(endpoint: Endpoint, attempt: int) -> bool:
 def _may_hang(endpoint: Endpoint) -> bool:
     """Return whether the endpoint has never been tried, or its last request timed out.
 
-    Concurrent requests to an endpoint that never responds would tie up every Lambda invocation.
+    Such an endpoint may never respond, and concurrent requests to it would tie up every Lambda invocation. The circuit
+    breaker therefore lets only one request through at a time.
     """
     return endpoint.last_answer in {None, TIMEOUT}

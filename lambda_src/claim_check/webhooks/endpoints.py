@@ -109,9 +109,10 @@ class EndpointTable(Protocol):
         """Return an endpoint, or None if it has been removed."""
 
     def take_turn(self, endpoint: Endpoint, *, until: float) -> bool:
-        """Take the endpoint's next turn to send, by setting ``open_until`` and clearing ``next_rank``.
+        """Acquire the right to send the next request to an endpoint, while its circuit breaker allows one at a time.
 
-        Return False if ``open_until`` has changed since ``endpoint`` was read.
+        This sets the endpoint's ``open_until`` to ``until``, so that other deliveries wait. It also clears
+        ``next_rank``. Return False if ``open_until`` has changed since ``endpoint`` was read.
         """
 
     def reserve_turn(self, endpoint: Endpoint, rank: str) -> None:

@@ -88,7 +88,11 @@ class Webhooks:
         return max(sum(self.delays), _SHORTEST_SCHEDULE_SECONDS)
 
     def handle(self, message: Message) -> None:
-        """Send a delivery to its endpoint or, for an original event, queue a delivery for each endpoint."""
+        """Handle one message from the webhook queue, which holds two kinds of message.
+
+        - An event that an application published. The handler queues one delivery message for each subscribed endpoint.
+        - One of those delivery messages. The handler sends the event to that endpoint in an HTTP request.
+        """
         payload = message.payload
         if not isinstance(payload, Inline | Claim) or not payload.verified:
             raise UnverifiedPayload("webhooks deliver only payloads whose SHA-256 is known")
@@ -173,7 +177,10 @@ class Webhooks:
         self.endpoints.add_history(endpoint, message.message_id, entry, expires_at=int(now) + HISTORY_SECONDS)
 
     def _body(self, message: Message, delivery: WebhookMessage) -> bytes:
-        """Build the JSON request body, with an inline payload as it was published, or a link to a payload in S3."""
+        """Build the JSON body of a webhook request.
+
+        An inline payload is included unchanged. If the payload is in S3, the body contains a link to it instead.
+        """
         occurred = message.occurred_at or message.published_at
         about = {
             "type": message.event_type,

@@ -38,11 +38,14 @@ class Poll:
 
 
 class OrderingGroup:
-    """Messages that run one at a time: a message group on a FIFO queue, or one event's copies on a standard queue.
+    """A group of messages that the worker handles one at a time.
+
+    On a FIFO queue, this is an SQS message group. On a standard queue, it's all the messages that carry the same event,
+    which are duplicates of each other.
 
     Attributes:
-        alone: Whether the group's first message may crash the process, and so should run with as few others as
-            possible.
+        alone: Whether the group's first message is suspected of crashing the process. If so, the worker avoids handling
+            other messages at the same time.
         given_up: Whether the group's handler overran its time limit, and its thread has been replaced.
     """
 
@@ -111,7 +114,10 @@ class Schedule:
             return None
 
     def end_poll(self, poll: Poll, *, received: int) -> None:
-        """Release the capacity that a poll reserved, after its messages have been admitted."""
+        """Release the capacity that `begin_poll` reserved for one SQS receive call.
+
+        Call this after adding the received messages to the schedule with `admit`.
+        """
         with self._changed:
             self._polls.remove(poll)
             self._demand.answered(asked=poll.count, received=received)

@@ -74,7 +74,9 @@ class Poller:
     def receive(self, count: int, *, wait_seconds: int) -> list[Delivery] | None:
         """Make one receive call, and return its messages, or None if it failed.
 
-        On a FIFO queue, a lost response blocks the groups of its messages, so the retry uses the same attempt ID.
+        If a call to a FIFO queue fails, the next call to this method reuses its ``ReceiveRequestAttemptId``, unless
+        that ID has expired. SQS then returns the same messages again. Without this, a lost response would leave those
+        messages hidden, and their message groups blocked.
 
         Raises:
             ReceiveRefused: SQS rejected the request and no receive has succeeded yet, so a setting must be wrong.
@@ -176,7 +178,7 @@ class QueueUpdates:
             self._changed.notify_all()
 
     def run(self) -> None:
-        """Send updates as they arrive, until `close` is called."""
+        """Send the pending deletes and visibility changes to SQS in a loop, until `close` is called."""
         while True:
             changes, deletes = self._take()
             if not (changes or deletes):

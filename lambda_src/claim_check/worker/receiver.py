@@ -37,10 +37,10 @@ class Receiver:
         stopping: threading.Event,
         pause: Callable[[float], object],
     ) -> None:
-        """Create a receiver.
+        """Create a receiver that polls the queue with ``poller``.
 
-        ``admit`` is called with the messages of each SQS response, even if there are none. ``pause`` is called to back
-        off after failures.
+        The callback ``admit`` gets the messages of each SQS response, even if there are none. The callback ``pause``
+        sleeps for a given number of seconds, and is used to back off after failed polls.
         """
         self._poller = poller
         self._schedule = schedule

@@ -77,9 +77,10 @@ class Record:
 
     @property
     def has_advanced(self) -> bool:
-        """Whether the current attempt has committed at least one batch of a load.
+        """Whether the current attempt has committed at least one batch of a resumable load.
 
-        The gate sets the row's ``attempts`` to 1 or more, and during an attempt only `Inbox.advance` resets it to 0.
+        The inbox row's ``attempts`` counter shows this. The counter is at least 1 when an attempt starts. Committing a
+        batch calls `Inbox.advance`, which resets the counter to 0. Nothing else resets it during an attempt.
         """
         return self.lease is not None and self.lease.lease.row.attempts == 0
 
