@@ -104,7 +104,9 @@ def test_a_delete_that_the_bucket_does_not_confirm_is_not_applied(world: IngestW
 
 
 @pytest.mark.parametrize("action", ["put", "delete"])
-def test_a_forged_future_sequencer_does_not_make_real_events_stale(world: IngestWorld, action: str) -> None:
+def test_a_real_upload_is_still_processed_after_a_forged_event_with_a_future_sequencer(
+    world: IngestWorld, action: str
+) -> None:
     put = world.bucket.put(KEY, b"content")
     forged = copy.deepcopy(put if action == "put" else world.bucket.delete(KEY))
     forged["s3"]["object"]["sequencer"] = f"00{int(world.clock.now()) + 86_400:08X}" + "F" * 8
@@ -358,7 +360,7 @@ def test_a_delete_event_without_a_usable_sequencer_is_skipped_if_the_object_exis
     assert counted(world, Metric.INGEST_SUPERSEDED) == 1
 
 
-def test_a_state_read_from_the_bucket_is_not_undone_by_an_earlier_delete(world: IngestWorld) -> None:
+def test_a_late_delete_event_does_not_remove_an_object_that_was_uploaded_again(world: IngestWorld) -> None:
     """The bucket may have been ahead of the event that made it be asked."""
     first = _without(world.bucket.put(KEY, b"same"))
     removal = world.bucket.delete(KEY)
@@ -390,7 +392,7 @@ def test_an_event_without_a_timestamp_is_applied_after_a_head_request_to_s3(worl
     assert world.faults.count("head") == 1
 
 
-def test_a_put_without_version_or_etag_applies_the_current_object(world: IngestWorld) -> None:
+def test_the_handler_gets_the_current_object_when_a_put_event_has_no_version_or_etag(world: IngestWorld) -> None:
     put = world.bucket.put(KEY, b"content")
     for name in ("eTag", "versionId"):
         put["s3"]["object"].pop(name, None)
@@ -576,7 +578,7 @@ def test_a_failed_handler_writes_nothing_and_is_retried_with_backoff(world: Inge
     assert all(body.closed for body in world.bucket.bodies)
 
 
-def test_a_message_that_failed_often_enough_is_dead_lettered_with_its_reason(world: IngestWorld) -> None:
+def test_a_message_is_dead_lettered_with_its_error_code_after_max_attempts_failures(world: IngestWorld) -> None:
     ingester = world.ingester(_raise(RuntimeError()), max_attempts=3)
     delivery = world.delivery(world.bucket.put(KEY, b"content"))
     outcomes = [world.process(ingester, replace(delivery, receive_count=one)) for one in range(40, 43)]
@@ -632,7 +634,7 @@ def test_the_message_is_kept_and_an_error_metric_is_emitted_when_dlq_access_is_d
     assert counted(world, ErrorCode.ACCESS_DENIED) == 1
 
 
-def test_a_message_is_not_dead_lettered_if_its_failure_cannot_be_counted(world: IngestWorld) -> None:
+def test_a_message_is_not_dead_lettered_when_the_ledger_cannot_record_the_failed_attempt(world: IngestWorld) -> None:
     world.faults.fail("count_failure", Unavailable("no answer"))
     ingester = world.ingester(_raise(RuntimeError()), max_attempts=1)
     outcome = world.handle(world.bucket.put(KEY, b"content"), ingester=ingester)
@@ -680,7 +682,7 @@ def test_an_object_whose_size_differs_from_its_event_is_dead_lettered(world: Ing
 
 
 @pytest.mark.parametrize("told", [True, False])
-def test_an_object_over_the_maximum_is_dead_lettered(world: IngestWorld, told: bool) -> None:  # noqa: FBT001 - a parameter
+def test_an_object_larger_than_max_object_bytes_is_dead_lettered(world: IngestWorld, told: bool) -> None:  # noqa: FBT001 - a parameter
     record = world.bucket.put(KEY, b"content")
     if not told:
         del record["s3"]["object"]["size"]

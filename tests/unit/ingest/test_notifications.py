@@ -225,7 +225,7 @@ KEYS = st.text(st.characters(exclude_categories=["Cs"]), min_size=1, max_size=20
 
 
 @given(KEYS, st.sampled_from(["/", "", "/!*'()"]))
-def test_every_key_survives_the_round_trip(key: str, safe: str) -> None:
+def test_any_url_encoded_object_key_in_a_notification_is_decoded_to_the_original_key(key: str, safe: str) -> None:
     """suitenumerique/meet#1455: a key is decoded at the edge only, and has a type of its own after it."""
     assert read_one(record_of("s3_put", key=quote_plus(key, safe=safe))).key == ObjectKey(key)
     assert read_one(record_of("s3_put", key=quote(key, safe=safe))).key == ObjectKey(key)

@@ -111,7 +111,7 @@ def test_metrics_are_emitted_even_with_zero_differences(world: IngestWorld) -> N
     assert world.telemetry.flushed == [{Metric.INGEST_LISTED: 0, Metric.INGEST_DIFFERENCES: 0}]
 
 
-def test_reconciliation_reports_a_deleted_object_only_after_it_is_uploaded_again(world: IngestWorld) -> None:
+def test_reconciliation_ignores_a_deleted_object_and_reports_a_second_upload_as_new(world: IngestWorld) -> None:
     world.handle(world.bucket.put("a", b"one"))
     world.handle(world.bucket.delete("a"))
     world.clock.advance(3600)
@@ -180,7 +180,9 @@ def test_only_objects_that_match_the_notification_filters_are_compared(world: In
     ],
     ids=str,
 )
-def test_only_the_filters_prefixes_are_listed(prefixes: list[str], listed: list[str]) -> None:
+def test_reconciliation_lists_only_the_s3_prefixes_named_in_the_key_filters(
+    prefixes: list[str], listed: list[str]
+) -> None:
     """And nothing else: the function may list no other prefix."""
     assert prefixes_of([KeyFilter(prefix) for prefix in prefixes]) == listed
 
@@ -229,7 +231,7 @@ def test_reconciliation_finds_exactly_the_keys_missing_from_either_the_bucket_or
 # --- Runs -----------------------------------------------------------------------------------------------------------
 
 
-def test_a_dry_run_queues_and_saves_nothing(world: IngestWorld) -> None:
+def test_a_dry_run_neither_queues_events_nor_saves_a_checkpoint(world: IngestWorld) -> None:
     differing(world)
     report = world.reconciliation(dry_run=True).run()
     assert (differences(report), report.counts["queued"]) == (6, 0)

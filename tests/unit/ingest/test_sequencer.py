@@ -30,7 +30,7 @@ def test_with_right_padding_the_sequencer_with_higher_leading_digits_is_newer() 
     assert not newer("0100", "FF")
 
 
-def test_right_padding_ignores_trailing_zeros() -> None:
+def test_sequencers_compare_equal_with_right_padding_when_only_trailing_zeros_differ() -> None:
     assert not newer("AB", "AB00")
     assert not newer("AB00", "AB")
     assert newer("AB01", "AB")

@@ -132,7 +132,7 @@ def test_invalid_options_exit_with_2(catch_up, options, load_from, error):
     assert error in catch_up(*options, load_from=load_from, exit_code=2)
 
 
-def test_the_loading_since_option_is_rejected_if_a_file_was_received_before_that_time(world, catch_up):
+def test_catch_up_rejects_a_start_date_when_a_file_was_received_before_that_date(world, catch_up):
     world.receive(notification(world.drop("acme/old")))
     world.clock.advance(TTL_SECONDS + 1)
     world.table.rows.clear()
@@ -144,7 +144,7 @@ def test_the_loading_since_option_is_rejected_if_a_file_was_received_before_that
     assert world.queued() == []
 
 
-def test_a_file_whose_dead_letter_was_deleted_is_not_enqueued_a_day_later(world, catch_up):
+def test_catch_up_does_not_count_a_file_as_missed_after_its_dead_letter_is_deleted(world, catch_up):
     world.receive(notification(world.drop("acme/bad")), handler=lambda *_: 1 / 0)
     (row,) = world.table.rows.values()
     world.inbox().mark_deleted(row, note="sent again")
@@ -174,7 +174,7 @@ def test_an_overwritten_version_that_was_never_received_is_reported(world, catch
     assert (found["missed"], found["overwritten"], world.queued()) == (0, 1, [])
 
 
-def test_the_command_succeeds_again_when_a_file_was_overwritten_before_the_deployment(world, catch_up):
+def test_catch_up_loads_only_the_latest_version_of_an_overwritten_file(world, catch_up):
     world.objects.versioned = True
     for content in (b"monday", b"tuesday"):
         world.drop("acme/daily", content)
@@ -227,7 +227,7 @@ def test_catch_up_exits_with_1_if_an_unreceived_version_was_overwritten_after_de
     assert catch_up("--json", exit_code=1)["overwritten"] == 1
 
 
-def test_the_command_enqueues_files_from_two_s3_prefixes_given_one_loading_since_date(world, catch_up):
+def test_catch_up_applies_one_start_date_to_both_watched_s3_prefixes(world, catch_up):
     world.drop("acme/history")
     world.drop("globex/history.csv")
     world.clock.advance(400 * DAY_SECONDS)

@@ -131,7 +131,7 @@ def test_lookup_finds_all_consumers_and_ignores_other_functions(deploy: Deploy) 
         found()
 
 
-def test_lookup_also_finds_ingests_outboxes_archives_and_reconcilers(deploy: Deploy) -> None:
+def test_deployment_lookup_finds_the_lambda_functions_of_every_kind_of_construct(deploy: Deploy) -> None:
     relay = OutboxSettings.to_environment(name="orders", table="t", destinations={}) | {
         "CLAIM_CHECK_OUTBOX_TTL_SECONDS": "1"
     }
@@ -180,7 +180,7 @@ def test_an_archive_is_found_by_its_dead_letter_queue(deploy: Deploy) -> None:
     assert archive_bucket(Inventory(), {}, "d") is None
 
 
-def test_an_s3_ingest_is_selected_automatically_unless_an_option_or_the_environment_names_it(deploy: Deploy) -> None:
+def test_the_s3_ingest_is_chosen_by_option_then_by_environment_then_by_discovery(deploy: Deploy) -> None:
     most = {"CLAIM_CHECK_INGEST_EVERY_SECONDS": "900", "CLAIM_CHECK_INGEST_FILTERS": '[{"prefix":"in/"}]'}
     deploy(ingester=ingest("a"), reconciler=ingest("a", **most), other={"X": "y"})
     settings = ingest_settings(Inventory(), {})

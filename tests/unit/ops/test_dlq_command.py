@@ -52,7 +52,9 @@ def test_list_with_a_limit_says_how_many_messages_were_not_read(command: Command
     assert command.run("list", "--limit", "2", "--all", "--json")["seen"] == 5
 
 
-def test_list_exits_with_1_if_a_message_stays_hidden(command: Command, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_dlq_list_exits_with_1_when_it_cannot_make_a_listed_message_visible_again(
+    command: Command, monkeypatch: pytest.MonkeyPatch
+) -> None:
     command.world.dead()
     monkeypatch.setattr(command.world.queue, "change_visibility", lambda _, changes: list(changes))
     monkeypatch.setattr(command.world, "all_visible", lambda: True)

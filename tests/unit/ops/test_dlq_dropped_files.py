@@ -31,7 +31,7 @@ def world():
     return _World()
 
 
-def test_a_dropped_file_is_redriven_even_if_the_consumer_has_a_custom_decoder(world):
+def test_an_uploaded_file_is_redriven_even_if_the_consumer_has_a_custom_decoder(world):
     world.foreign = ForeignMessages(tenant_id="t-1", decode="not_installed:decode")
     world.receive(notification(world.drop("acme/a")), handler=broken, max_attempts=1)
     (message,) = world.dlq().sample().messages

@@ -117,7 +117,7 @@ def test_run_exported_returns_the_handlers_writes_and_supports_derive(command):
     assert row["sha256"] == hashlib.sha256(CONTENT).hexdigest()
 
 
-def test_run_exported_raises_routing_and_checksum_errors(command):
+def test_replaying_an_exported_message_fails_on_a_missing_route_or_an_altered_payload(command):
     command.run("export", dead(command.world).sqs_message_id, "case")
     with pytest.raises(UnsupportedVersion, match="has no route"):
         run_exported(Router(), "case")
@@ -242,7 +242,7 @@ def test_run_exported_rejects_an_incomplete_folder(command, lost):
 
 
 @pytest.mark.slow
-def test_run_exported_can_be_repeated_with_dynamodb_or_postgresql(command, store_url):
+def test_an_exported_message_can_be_replayed_twice_with_dynamodb_or_postgresql(command, store_url):
     def handle(_message, tx):
         is_sql.append(hasattr(tx, "connection"))
 

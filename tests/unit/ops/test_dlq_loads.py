@@ -49,7 +49,7 @@ def test_delete_says_that_committed_items_stay(run):
     assert "The committed items (420) stay in your tables." in run("delete", "--reason", PAUSED)
 
 
-def test_list_names_the_partly_loaded_file_in_a_group(tmp_path, monkeypatch):
+def test_dlq_list_names_a_partly_loaded_file_even_when_it_is_grouped_with_other_dead_letters(tmp_path, monkeypatch):
     world = ReplacementWorld(tmp_path)
     for number in range(11):
         world.send(world.envelope(csv_file(1, row1=-1), identity=f"small-{number}", content_type="text/csv"))
