@@ -67,7 +67,7 @@ class DocumentsStack(UpgradableStack):
         self._keep_resources_from_0_1()
 
     def _foreign_messages(self) -> ForeignMessages:
-        """Create the Extended Clients' bucket, and accept messages that point to it."""
+        """Create a bucket for SQS Extended Client payloads, and return settings that accept messages pointing to it."""
         self.old_clients = ExtendedClientBucket(self, "OldClients", access_logs_bucket=self.access_logs)
         return ForeignMessages(
             tenant_id=FOREIGN_TENANT,

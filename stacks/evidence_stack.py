@@ -1,4 +1,4 @@
-"""The *evidence* example: each uploaded case file reaches several consumers, and each has only the access it needs."""
+"""The *evidence* example, which delivers each uploaded case file to several consumers with least-privilege access."""
 
 from __future__ import annotations
 

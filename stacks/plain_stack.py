@@ -1,7 +1,10 @@
-"""The claim-check pattern in its plain form. The app deploys it as ``Documents``, through ``documents_extras.py``.
+"""A basic claim-check stack, with one producer function and one pipeline.
 
-To run your own handler, put its package next to ``app.py``, set `HANDLER`, and check the handler's table and grant.
-To use this stack in another app, copy this file, ``app_stack.py``, and ``settings.py`` into a folder named ``stacks``.
+The app's ``Documents`` stack is a subclass of this stack, and is defined in ``documents_extras.py``.
+
+To run your own handler, put its package next to ``app.py``, and set `HANDLER`. Then adapt the DynamoDB table and the
+``grant_handler_table`` call to what your handler reads and writes. To use this stack in another app, copy this file,
+``app_stack.py``, and ``settings.py`` into a folder named ``stacks``.
 
 The stack retains its data, whatever ``Settings.removal_policy`` says. To delete the data along with the stack, call
 ``RemovalPolicies.of(app).destroy()`` in your app, as ``app.py`` does.

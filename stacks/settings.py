@@ -191,7 +191,11 @@ def _json_object(name: str, value: object) -> Mapping[str, object]:
 
 
 def _warn_of_ignored_choice(node: Node, chosen: str, environments: Mapping[str, object]) -> None:
-    """Warn if the user tried to choose another environment as other CDK apps do, for example with ``env=prod``."""
+    """Warn if the user seems to have selected an environment with the wrong context key, such as ``env=prod``.
+
+    Keys such as ``env`` and ``stage`` are common in other CDK apps. This app ignores them, so the user would get a
+    different environment than intended.
+    """
     for key, value in node.get_all_context().items():
         if not get_close_matches(key.lower(), ("env", "environment", "stage"), cutoff=0.8):
             continue

@@ -22,9 +22,10 @@ DEFAULT_PLAN_SECONDS: Final = 39 * DAY_SECONDS
 
 
 def former_retention(queued_seconds: float) -> float:
-    """Estimate the inbox retention that a pipeline had before any archive or topic was added, in seconds.
+    """Estimate how long an inbox used to keep its rows, in seconds, in case its retention has since been raised.
 
-    The estimate is the retention that the pipeline's queues alone require, capped at the default inbox retention.
+    Adding an archive or a topic to a pipeline raises the inbox's retention, but existing rows keep their shorter TTL.
+    So the estimate is the retention that the pipeline's queues alone require, capped at the default inbox retention.
     ``queued_seconds`` is the retention of the queue plus the retention of its dead-letter queue.
     """
     two_passes = 2 * queued_seconds // DAY_SECONDS * DAY_SECONDS

@@ -61,7 +61,7 @@ class Deployment:
 
     @property
     def deployed_name(self) -> str | None:
-        """The function's or worker's name, or None for this process."""
+        """The name of the Lambda function or worker. None if the variables come from the current process instead."""
         return self.name or self.worker
 
     @property

@@ -98,14 +98,14 @@ def retry(
 ) -> None:
     """Send failed messages again, and end the backoff of pending ones. The next sweep sends them.
 
-    FIFO groups keep their order. A message that has waited longer than the outbox's `before_send` limit is sent too,
-    along with the messages that waited behind it.
+    FIFO groups keep their order. You can retry a message even if it has waited longer than the outbox's `before_send`
+    limit. The later messages in its FIFO group, which it held up, are then sent too.
 
-    A message is not sent if its payload no longer exists or will expire too soon. The payload has to last for as long
-    as the message could stay in the queue and then in the dead-letter queue. With the default retention periods, a
-    payload has enough time left until its message is about 20 days old.
+    A message is not sent if its payload no longer exists or will expire too soon. The payload must outlast the message,
+    which could wait in the queue and then in the dead-letter queue. With the default retention periods, you can retry a
+    message until it is about 20 days old.
 
-    Exits with 0 if all will be sent, 1 if some will not, and 2 on a usage or AWS error.
+    Exits with 0 if all selected messages will be sent, 1 if some will not, and 2 on a usage or AWS error.
     """
     _decide(FailedRows.retry, keys, every=every, hurry=True, outbox=outbox, function=function, as_json=as_json)
 

@@ -164,8 +164,8 @@ def _split_by_age(
     """Split payloads that have no inbox row into two lists: recent payloads and older payloads.
 
     A payload is recent if it is younger than the inbox's retention period. A recent payload was never processed,
-    because its inbox row would still exist. An older payload may have been processed, because its inbox row may have
-    expired since.
+    because otherwise its inbox row would still exist. An older payload may have been processed, because its inbox row
+    may have expired since.
     """
     if not payloads:
         return [], []

@@ -71,7 +71,10 @@ class Selection:
         )
 
     def has_object(self, key: str) -> bool:
-        """Return whether an object key has a selected tenant and idempotency key."""
+        """Return whether a payload's S3 key passes the ``tenants`` and ``ids`` filters.
+
+        The S3 key contains the tenant ID and the hash of the event's idempotency key.
+        """
         if self.tenants and not key.startswith(tuple(map(tenant_prefix, self.tenants))):
             return False
         parts = parse_object_key(key)

@@ -40,8 +40,11 @@ def _matters_to_id(gap: Gap, matches: Sequence[FoundEvent]) -> bool:
     """Return whether ``find --id`` should print a warning about a place that wasn't fully searched (``gap``).
 
     ``matches`` are the events that were found for one requested ID. The warning can matter even though there are
-    matches, because the same event may also be in another consumer or outbox. An uploaded file is different: ``find``
-    lists the file straight from S3, so the file shows up even for a consumer that has no record of it.
+    matches, because the same event may also be in another consumer or outbox.
+
+    If every match is an uploaded file, warnings about expired rows are left out. So are warnings about queued messages,
+    unless the consumer has yet to receive the file. ``find`` lists files straight from S3, so a file shows up even for
+    a consumer that has no record of the file.
     """
     here = [event for event in matches if event.place == gap.place]
     could_be_missing = not here and not all(event.file for event in matches)

@@ -98,7 +98,11 @@ class ConsumerSearch:
             self._events.setdefault(f"{key} {file.event.fingerprint}", event)
 
     def add_row_of_file(self, row: InboxRow, *, bucket: str, key: str) -> None:
-        """Add the inbox row of a file that the user named. After `dlq replace`, the row may point to another object."""
+        """Add an uploaded file to the search results, using the state in the file's inbox row.
+
+        The result shows the address given by ``bucket`` and ``key``, which is the file that the user searched for. The
+        address isn't taken from the row, because the row may point to another object after `dlq replace`.
+        """
         event = self._events.get(row.key) or self._of_row(row)
         self._events[row.key] = self._with_file(event, bucket, key)
 

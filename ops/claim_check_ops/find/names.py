@@ -19,7 +19,8 @@ def is_named(address: str | None, names: Collection[str]) -> bool:
 def prefixes_to_list(bucket: str, names: Collection[str]) -> list[str]:
     """Return the S3 prefixes under which to look for files with these names.
 
-    The empty prefix, which lists the whole bucket, comes last because that listing may hit the row limit.
+    The empty prefix lists the whole bucket, so it comes last. Listed objects count toward the ``--max-rows`` limit of
+    ``claim-check find``, and the search of the bucket stops at that limit.
     """
     own = f"{_SCHEME}{bucket}/"
     keys = [name.removeprefix(own) for name in names if name.startswith(own)]

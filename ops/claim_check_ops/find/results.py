@@ -46,7 +46,7 @@ class FoundEvent:
     Attributes:
         place: The consumer's or outbox's name, as `claim-check status` prints it.
         time: When the event last changed.
-        first_seen_at: When the event was first received, staged, or dropped as a file.
+        first_seen_at: When the event was first received, staged in an outbox, or uploaded to S3 as a file.
         size: The payload's size in bytes.
         reason: The code of the last error.
         note: A remark about the state, for example that an obsolete copy is in the dead-letter queue.
@@ -54,7 +54,7 @@ class FoundEvent:
         row_key: The key of the inbox or outbox row.
         dlq_message_id: The SQS message ID in the dead-letter queue, if the message was found there.
         committed_items: The number of items that an unfinished load has committed.
-        file: The ``s3://bucket/key`` of a dropped file. Like all object keys, it's shown only on request.
+        file: The ``s3://bucket/key`` of an uploaded file. Like all object keys, it's shown only on request.
         once_per_name: Whether uploading the file again counts as the same event.
         command: The suggested next command, if any.
     """
@@ -104,10 +104,9 @@ class Gap:
         text: An explanation in full sentences, without the component's name.
         count: The number of affected messages or events, if known.
         command: A command that shows more.
-        hint: The kind of reminder, if the gap only reminds the operator of where else to look. Otherwise None. With the
-            value ``"location"``, ``text`` says which S3 prefix a tenant's files are loaded from. With ``"ingest"``, it
-            says that an S3 ingest wasn't searched. With ``"default tenant"``, it says which tenant is assigned to
-            messages that have none.
+        hint: Set if the gap is only a tip about where else to look, and None otherwise. The value says what ``text`` is
+            about. ``"location"`` is the S3 prefix that a tenant's files are loaded from. ``"ingest"`` is an S3 ingest
+            that wasn't searched. ``"default tenant"`` is the tenant given to messages that have no tenant.
         expired_before: For an ``expired`` gap, the time before which finished events may be missing.
     """
 

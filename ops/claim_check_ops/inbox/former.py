@@ -143,11 +143,13 @@ class InboxComparison:
             raise InvalidSetting(f"--from: this inbox has no rows of consumer {consumer}. {_NAME_IT}")
 
     def _note_erasure(self, row: InboxRow, present: InboxRow | None) -> None:
-        """Record whether an event is erased in the live inbox, as evidence of whether its whole tenant was erased.
+        """Record whether an event has been erased in the live inbox, to help detect tenants that were erased entirely.
 
         ``row`` is the event's row from before the database was restored from a backup, and ``present`` is its live row.
-        Some events have no live row, so an erasure couldn't mark them. For those events, only the tenant's other rows
-        can show that the tenant was erased after the restore.
+
+        A rerun must not bring back the data of a tenant that was erased after the restore. But an event that is missing
+        from the backup has no live row to mark as erased. So `_seems_erased` checks whether the tenant's other events
+        were erased.
         """
         if present is None or is_erased(row):
             return
@@ -199,7 +201,11 @@ class InboxComparison:
 
 
 def _without_position(row: InboxRow) -> InboxRow:
-    """Clear a load's position. The restore undid its committed items, so a later attempt must not skip them."""
+    """Return a copy of an inbox row without the saved position of its resumable load.
+
+    The row dates from before the database was restored from a backup. The backup lacks the items that the load
+    committed, so the next attempt must start again at the first item.
+    """
     return replace(row, fingerprint=row.event_fingerprint)
 
 

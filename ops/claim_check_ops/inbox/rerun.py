@@ -87,8 +87,8 @@ class CompletedEvents:
 
         Returns:
             A tuple of three values. The first is the rows, in the order in which their events were first received. The
-            second is the operator's IDs that match no row. The third is a dictionary of the IDs whose events exist but
-            won't be rerun, with the reason for each, such as "it was erased".
+            second is the requested event IDs that match no row. The third is a dictionary of the IDs whose events exist
+            but won't be rerun, with the reason for each, such as "it was erased".
 
         Raises:
             InvalidSetting: An ID matches events of several tenants.
@@ -209,9 +209,10 @@ class KeptMessages(DeadLetterQueue):
 
     @contextmanager
     def sources(self, hidden: set[str]) -> Iterator[Sequence[Source]]:  # noqa: ARG002 - overrides a method
-        """Yield the places to read messages from. For a rerun, the only place is the inbox rows in ``self.rows``.
+        """Return a context manager that provides the list of sources to read messages from.
 
-        The result is a list because the base class, `DeadLetterQueue`, can read from several places.
+        The base class, `DeadLetterQueue`, can have several sources. This class has only one: the inbox rows in
+        ``self.rows``.
         """
         yield [InboxSource(self.rows, self.settings)]
 
@@ -225,9 +226,10 @@ class RerunPlanner(RedrivePlanner):
         self._events = events
 
     def may_have_lost_row(self, message: DeadLetteredMessage) -> bool:  # noqa: ARG002 - overrides a method
-        """Return False, because a rerun needn't worry that the message's inbox row has expired.
+        """Return False, because the message's inbox row can't have expired.
 
-        Each message was just read from an inbox row, and that row records what the handler has committed.
+        This planner serves ``claim-check inbox rerun``, which has just read the message from that row. The row records
+        what the handler has committed.
         """
         return False
 
@@ -244,10 +246,14 @@ class RerunPlanner(RedrivePlanner):
         return how_to_republish(message.row)
 
     def _with_other_uploads(self, step: Planned) -> Planned:
-        """Change the decision to resend a dead-lettered file if a newer upload to the same S3 key supersedes the file.
+        """Check whether a newer upload to the same S3 key should stop a file from being processed again.
 
-        ``step`` is the decision so far. If the event isn't dead-lettered, ``step`` is returned unchanged, because the
-        rerun reads the same version of the file that was loaded before.
+        ``step`` is the planned action for the file's message. There are two cases:
+
+        - The file's event is dead-lettered. If a newer upload supersedes the file, the action becomes ``"stay"``, so
+          the message isn't sent.
+        - The file's event isn't dead-lettered. ``step`` is returned unchanged, because the rerun reads the same version
+          of the file that was loaded before.
         """
         if not is_dead_letter(self._events.row_with(step.message)):
             return step

@@ -100,8 +100,8 @@ def rerun(
     no row for such an event, --go copies the row from the former inbox. The copied row makes the consumer ignore an
     erased or skipped event that is published again.
 
-    After a restore, run this command before you erase or delete any events. Until then, the live inbox may have no row
-    in which to record the erasure or deletion, so this command could bring the event back.
+    After a restore, run this command before you erase or delete any events. An erasure or deletion is recorded in the
+    event's row, and the restored inbox may lack that row. Without that record, this command could bring the event back.
 
     One message is sent first, as a test. On a FIFO queue, each message joins the end of its message group. To continue
     after an interruption, run the same command again. Unless you pass both --id and --tenant, the whole inbox is read.
@@ -110,8 +110,9 @@ def rerun(
     days, and has to outlast the message's 4 days in the queue and 14 in the dead-letter queue. For an inline payload,
     you have all 39 days.
 
-    If the inbox has not kept an event's message, the event is listed with the reason. For example, the pipeline has
-    keep_messages=False, or the completed message was larger than 2 KiB or had an unverified payload.
+    If the inbox has not kept an event's message, the event is listed with the reason. For example, the pipeline may
+    have keep_messages=False. The inbox also doesn't keep a completed message that is larger than 2 KiB, or whose
+    payload came without a checksum.
 
     If the handler of a completed event stages the same outbox event again in its `tx`, the outbox event isn't sent
     twice. An outbox event whose content has changed needs a new ID. For an event that the live inbox has never

@@ -1,4 +1,4 @@
-"""A patch for MiniStack's S3 service.
+"""Patches the MiniStack emulator so that the S3 events it sends to EventBridge include the object's version ID.
 
 The patch is Python source in a string, because it runs in MiniStack's process.
 """

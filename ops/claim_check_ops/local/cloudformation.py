@@ -196,9 +196,9 @@ def _resolve(text: str) -> str:
 def _zipped(folder: Path) -> bytes:
     """Return a folder as a reproducible zip archive, or a file's bytes unchanged.
 
-    A missing folder gives an empty archive. A folder can be missing when asset staging is off, because the CDK then
-    deletes the folders of its built-in Lambda functions. The empty archive is harmless, because the emulator never runs
-    the built-in function that empties buckets.
+    A missing folder gives an empty archive instead of an error. This is needed for the CDK's ``auto_delete_objects``
+    Lambda function, whose folder the CDK deletes when asset staging is off. The emulator never runs that function, so
+    its code isn't needed.
     """
     if folder.is_file():
         return folder.read_bytes()

@@ -50,7 +50,10 @@ class Edits:
         self._follow_deployment()
 
     def new_lines(self) -> Iterator[str]:
-        """Yield lines that name the files changed since the last call, and say whether they need a deployment."""
+        """Yield messages for the user about the files that have changed since the last call.
+
+        A message reports a syntax error, says that the new code is already in use, or suggests a deployment.
+        """
         with suppress(OSError, ValueError):  # a synth is rewriting the assembly, so try again on the next call
             self._follow_deployment()
         earlier = self._stamps

@@ -90,8 +90,8 @@ def plan(
       the messages it keeps, and DynamoDB rounds each write up to a whole KiB. For repetitive JSON of 1.4 kB, the
       DynamoDB estimate is about 40% too high, while random data can cost more than estimated.
     - At one message per second or more, the load is steady. Bursty traffic costs an extra 1.25 USD per million
-      messages. That's because a function adds each new event to the inbox's index of unfinished events, and skips
-      this DynamoDB write only while it's continuously busy.
+      messages. The extra cost is for DynamoDB writes to the inbox's index of unfinished events. A function that has
+      recently been idle adds every event to that index, but a continuously busy function skips those writes.
     - A function downloads 78 MB per second in total, no matter how many messages it's processing.
 
     The estimated requests, write units, and stored bytes are within 10% of what the emulator counts. Four figures are

@@ -51,7 +51,7 @@ class Workload:
 
     @property
     def inline_bytes(self) -> float:
-        """The size of an inline payload."""
+        """The assumed size of an inline payload: the average payload size, or 1 kB if that is too large to inline."""
         return self.payload if fits_inline(self.payload) else assumed.SMALL_PAYLOAD_BYTES
 
     @property

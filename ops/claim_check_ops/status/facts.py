@@ -119,7 +119,10 @@ class FunctionFacts:
 
     @property
     def first(self) -> str | None:
-        """The name of the function whose logs a finding should point to, or None for a worker."""
+        """The name of the component's first Lambda function, or None if the component runs outside Lambda.
+
+        When ``claim-check status`` reports a problem, it suggests reading this function's logs.
+        """
         return next(iter(self.names), None)
 
 
@@ -185,8 +188,12 @@ class QueueFacts:
     def unpolled_minutes(self) -> int:
         """The number of consecutive minutes in which messages were available, but nothing polled or processed them.
 
-        A worker also stops polling when all of its threads are busy, and those minutes aren't counted. A worker is
-        considered busy if it holds a lease, or if more messages are in flight than are waiting for a retry.
+        A worker also stops polling when all of its threads are busy, and those minutes aren't counted. Either of these
+        signs shows that a worker is busy:
+
+        - The worker holds a lease.
+        - SQS reports more in-flight messages than are waiting for a retry. A message that is waiting for a retry counts
+          as in flight, so any additional in-flight messages are presumably being processed.
         """
         if self.queue is None or not self.queue.visible or self.leased or self.queue.in_flight > len(self.rows):
             return 0

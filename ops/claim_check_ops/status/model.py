@@ -32,7 +32,7 @@ class Cause:
     estimated: bool = False
 
     def __str__(self) -> str:
-        """Format the cause as its count and its error."""
+        """Return the number of failed messages and the error that they failed with, joined by a multiplication sign."""
         return f"{'about ' if self.estimated else ''}{self.count:,} \N{MULTIPLICATION SIGN} {self.error}"
 
 

@@ -9,7 +9,11 @@ def claim_check(command: str, selector: str) -> str:
 
 
 def read_log(function: str | None, selector: str = "") -> str:
-    """Return a command that prints a function's logs or, for a worker, lists its inbox."""
+    """Return a shell command that prints a Lambda function's logs.
+
+    ``function`` is None for a consumer that runs outside Lambda. There are then no Lambda logs to print, so the command
+    lists the consumer's inbox instead.
+    """
     if function is None:
         return claim_check("inbox list", selector)
     return f"aws logs tail {_configuration_of(function, 'LoggingConfig.LogGroup')} --since 1h"

@@ -35,7 +35,11 @@ class ParallelReads:
     def start(
         self, what: str, read: Callable[_Arguments, _Value], /, *args: _Arguments.args, **kwargs: _Arguments.kwargs
     ) -> Future[_Value | None]:
-        """Start a read under a unique name. If AWS rejects it or doesn't respond, the future's result is None."""
+        """Call ``read``, a function that fetches data from AWS, in a background thread.
+
+        If AWS rejects the request or doesn't respond, the future's result is None, and the error is listed in `failed`.
+        ``what`` labels the error in that list, for example ``"queue"``, and must be unique.
+        """
 
         def run() -> _Value | None:
             try:

@@ -72,7 +72,11 @@ class RedrivePages:
         )
 
     def redrive(self) -> Response:
-        """Start a redrive, like ``dlq redrive --go``. If the URL names a preview, act only on its messages."""
+        """Start a redrive, like ``dlq redrive --go``.
+
+        The URL's optional ``preview`` parameter is the ID of an earlier dry run. If it's given, the redrive acts only
+        on the messages that the dry run showed.
+        """
         dlq = find_dlq(function_name())
         options = _options()
         preview = None

@@ -27,7 +27,7 @@ class OutboxTest:
     """
 
     def __init__(self, settings: RelaySettings, destination: str, routes: Routes) -> None:
-        """Find the destination's consumer, without staging anything."""
+        """Prepare the check by finding the destination's consumer. The test event is written later, by `checks`."""
         self.name = settings.name
         self._destination = destination
         self._publishing = settings.destinations[destination].producer

@@ -11,7 +11,10 @@ _UNUSED_METRIC: Final = {"Metrics": None, "Namespace": "Emulator", "MetricName":
 
 
 def install(provisioners: Any) -> None:
-    """Patch MiniStack's ``cloudformation.provisioners`` module."""
+    """Patch MiniStack's ``cloudformation.provisioners`` module to accept metric math alarms.
+
+    The patch replaces an alarm's metric math with a placeholder metric.
+    """
     record = provisioners._cw_metric_alarm_record
 
     def record_without_math(name: str, properties: dict[str, Any]) -> Any:
