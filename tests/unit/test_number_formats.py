@@ -37,7 +37,7 @@ def test_a_construct_error_prints_the_value_and_limits_in_full() -> None:
         mistakes.raise_all()
 
 
-def test_no_source_file_uses_the_six_digit_g_format() -> None:
+def test_no_source_file_formats_numbers_with_the_g_specifier_at_its_default_precision() -> None:
     root = Path(__file__).resolve().parents[2]
     files = [path for folder in ("constructs", "lambda_src", "ops") for path in (root / folder).rglob("*.py")]
     assert files

@@ -97,7 +97,7 @@ def test_the_error_names_an_unknown_charset(read):
     ],
     ids=["gzip", "ZIP", "xls", "UTF-16LE", "UTF-16BE"],
 )
-def test_the_error_names_a_binary_format(read, content, cause, errors):
+def test_reading_a_binary_payload_as_text_raises_an_error_naming_the_format(read, content, cause, errors):
     result = run(lambda message, _: read(message, errors=errors), content)
     assert (result.dead_lettered, result.attempts) == ("InvalidPayload", 1)
     assert cause in str(result.error)

@@ -194,7 +194,7 @@ def test_finish_after_an_early_close_finds_tampering() -> None:
         stream.finish()
 
 
-def test_finish_closes_and_is_repeatable() -> None:
+def test_finishing_a_stream_twice_leaves_the_stream_verified_and_closed() -> None:
     stream, _ = stream_of(b"abc")
     stream.finish()
     stream.finish()

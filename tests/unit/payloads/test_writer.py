@@ -163,7 +163,7 @@ def test_repeated_409s_fail_after_one_final_head_request(setup: Setup) -> None:
     assert setup.calls == ["put_if_absent"] * 4 + ["head"]
 
 
-def test_repeated_409s_succeed_if_another_attempt_wrote_the_object(setup: Setup) -> None:
+def test_an_upload_succeeds_despite_repeated_409_errors_when_the_object_already_exists(setup: Setup) -> None:
     claim = setup.put()
     setup.calls.clear()
     setup.objects.faults.fail("put_if_absent", WriteConflict(), times=99)

@@ -96,7 +96,7 @@ def test_the_summary_names_missed_goals() -> None:
     assert runner.summary([HOLDS, MISSED]) == "No regression check is broken. Missed goals: size."
 
 
-def test_the_benchmark_summary_names_a_missed_performance_goal_even_if_it_has_no_topic() -> None:
+def test_the_summary_names_a_missed_goal_even_if_the_goal_is_not_on_the_benchmarks_page() -> None:
     goal = BROKEN.as_goal()
     assert goal.topic is None
     assert runner.summary([goal]) == "No regression check is broken. Missed goals: size."

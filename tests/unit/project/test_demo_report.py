@@ -140,7 +140,9 @@ def test_a_successful_run_ends_with_a_summary_line_and_the_next_step(
     assert run(monkeypatch, tmp_path, [Known(), Known()], "--all").stdout.count("PNG") == 2
 
 
-def test_a_run_with_unexpected_outcomes_fails_and_counts_them(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
+def test_the_demo_exits_with_1_and_prints_a_count_when_an_outcome_is_unexpected(
+    monkeypatch: pytest.MonkeyPatch, tmp_path: Path
+) -> None:
     done = run(monkeypatch, tmp_path, [Known(), Known("2 attempts")])
     assert done.exit_code == 1
     summary = done.stdout.splitlines()[-1]

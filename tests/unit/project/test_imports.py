@@ -222,7 +222,7 @@ def test_the_core_imports_no_store_and_no_optional_feature(package: str, allowed
     assert parts_imported_by(package) - IN_THE_ROOT - {package} == set(allowed.split())
 
 
-def test_only_handler_transaction_imports_the_loads_package() -> None:
+def test_the_loads_package_is_imported_only_by_the_handler_transaction_module() -> None:
     loads = "claim_check.consume.loads"
     users = {module for module, names in import_graph().items() if any(within(name, loads) for name in names)}
     assert {module for module in users if not within(module, loads)} == {"claim_check.consume.handler_transaction"}

@@ -45,7 +45,7 @@ def imported_constructs(folder: Path) -> str:
     return found.stdout.strip()
 
 
-def test_import_constructs_finds_the_published_package() -> None:
+def test_the_local_constructs_folder_does_not_shadow_the_constructs_package_from_pypi() -> None:
     assert "site-packages" in imported_constructs(ROOT)
 
 

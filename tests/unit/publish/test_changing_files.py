@@ -50,7 +50,9 @@ def event_of(payload):
 
 
 @pytest.mark.parametrize("is_open", [False, True])
-def test_a_file_that_is_flushed_after_the_yield_is_published_whole(producer, objects, path, is_open):
+def test_a_file_is_published_whole_when_a_generator_flushes_it_after_yielding_its_event(
+    producer, objects, path, is_open
+):
     def events():
         with path.open("wb") as file, path.open("rb") as reader:
             file.write(b"all rows")

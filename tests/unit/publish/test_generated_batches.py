@@ -88,7 +88,7 @@ def test_publish_batch_does_not_split_a_list_into_chunks_as_it_does_a_generator(
     assert [len(batch) for batch in world.queues.batches] == [10]
 
 
-def test_the_error_that_the_caller_is_handling_keeps_its_traceback(tmp_path):
+def test_a_failed_publish_in_an_except_block_keeps_the_traceback_of_the_caught_exception(tmp_path):
     world = Simulation()
     try:
         int("no number")

@@ -54,7 +54,7 @@ def test_every_request_field_is_copied_to_the_event() -> None:
         ({"payloadBase64": ""}, b"", "application/octet-stream"),
     ],
 )
-def test_each_payload_field_has_its_default_content_type(
+def test_the_default_content_type_depends_on_whether_the_payload_is_json_or_text_or_base64(
     given_payload: dict[str, Any], payload: bytes, content_type: str
 ) -> None:
     event = invocation.to_event(BASE | given_payload, message_id="request-1")

@@ -256,7 +256,7 @@ def test_a_path_is_stored_in_s3_unless_it_holds_small_json(setup: Setup, tmp_pat
     assert result.payload == Inline(content_type="application/json", body="[1]")
 
 
-def test_a_payload_that_breaks_while_it_is_read_is_a_publish_error(setup: Setup) -> None:
+def test_publishing_raises_a_publish_error_when_reading_the_payload_stream_fails(setup: Setup) -> None:
     class Broken(io.BytesIO):
         """A disk that fails."""
 
@@ -588,7 +588,7 @@ def test_a_fifo_batch_whose_response_is_lost_is_resent_without_duplicates() -> N
 
 
 @given(st.lists(st.sampled_from("abc"), max_size=40), st.sampled_from([1, 4]))
-def test_a_fifo_request_has_each_group_at_most_once_and_groups_keep_their_order(
+def test_fifo_messages_are_sent_in_order_with_at_most_one_per_group_in_each_sqs_batch(
     groups: list[str], parallel: int
 ) -> None:
     setup = Setup(FIFO, parallel=parallel)

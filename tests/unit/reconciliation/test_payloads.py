@@ -170,7 +170,7 @@ def test_payload_is_reported_missing_if_the_s3_version_in_its_row_does_not_exist
     assert world.run().counts["dead_pointers"] == 1
 
 
-def test_pointers_skipped_for_lack_of_time_are_counted_as_unchecked() -> None:
+def test_payload_references_are_counted_as_unchecked_when_the_reconciler_runs_out_of_time() -> None:
     world = ReconciliationFakes()
     for number in range(10):
         world.received(f"e{number}", "FAILED")
@@ -427,7 +427,7 @@ def interrupted() -> ReconciliationFakes:
     return world
 
 
-def test_an_interrupted_run_is_resumed_where_it_was() -> None:
+def test_an_interrupted_reconciliation_resumes_where_it_left_off() -> None:
     world = interrupted()
     assert world.run().counts["unknown"] == 150
     assert world.faults.count("get_rows") == 2

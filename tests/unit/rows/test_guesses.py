@@ -87,7 +87,7 @@ def test_the_error_for_an_ambiguous_csv_layout_suggests_a_working_file_format(co
     assert read(content, format=formats_in(error_of(content))[choice]) == rows
 
 
-def test_a_row_of_units_can_be_skipped_with_the_header():
+def test_a_second_header_line_can_be_skipped_by_setting_title_rows_and_columns():
     content = "id,value\n,kg\na,1\n"
     assert "FileFormat(title_rows=2, columns=[...])" in error_of(content, model_of(int), max_rejects=0)
     assert read(content, model_of(int), format=FileFormat(title_rows=2, columns=["id", "value"]))[0].value == 1
@@ -266,7 +266,7 @@ def test_json_lines_with_no_matching_key_fail_even_if_all_fields_have_defaults()
 
 
 @pytest.mark.parametrize("content", ["_id,id,x,value,x\n7,a,,1,y\n", '{"_id": "7", "id": "a", "value": 1}'])
-def test_an_exact_column_name_wins_and_unused_columns_can_share_a_name(content):
+def test_a_field_is_read_from_the_column_with_its_exact_name_instead_of_a_similar_name(content):
     assert [(row.id, row.value) for row in read(content, model_of(int))] == [("a", 1)]
 
 

@@ -153,7 +153,7 @@ def test_one_unusual_cell_does_not_decide_the_decimal_mark_of_a_column(model_of,
         ("\t", ["1.250", "2.5"]),
     ],
 )
-def test_enough_unambiguous_cells_decide_the_decimal_mark(model_of, separator, cells):
+def test_the_decimal_separator_is_inferred_from_the_unambiguous_numbers_in_a_column(model_of, separator, cells):
     assert read(separated(separator, *cells), model_of(Decimal))[0].value == Decimal("1.25")
 
 
@@ -185,7 +185,7 @@ def test_two_columns_that_match_one_field_fail_the_file(model_of):
 
 
 @pytest.mark.parametrize("decorate", [dataclass, pydantic.dataclasses.dataclass])
-def test_a_rejected_row_shows_the_validator_message_only_for_invalid_payload_errors(decorate):
+def test_a_validator_message_is_reported_only_when_the_validator_raises_invalid_payload(decorate):
     @decorate
     class Sale:
         article: str

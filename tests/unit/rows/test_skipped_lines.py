@@ -173,7 +173,7 @@ def test_reading_dicts_from_a_file_with_a_long_preamble_suggests_setting_title_r
     assert len(read(content, format=FileFormat(title_rows=25))) == 2
 
 
-def test_a_wide_row_in_a_long_list_is_not_taken_for_the_header():
+def test_a_late_row_with_a_comma_is_not_mistaken_for_the_header_of_a_one_column_csv():
     assert "title_rows" not in error_of("name\n" + "Ada\n" * 25 + "Doe, Jo\nRoe, Al\n", None, max_rejects=0)
 
 

@@ -8,6 +8,6 @@ def fail_eight_times(message, _):
         raise ConnectionError
 
 
-def test_a_handler_is_retried_beyond_max_attempts():
+def test_a_handler_is_retried_beyond_max_attempts_when_retry_for_seconds_is_set():
     assert run(fail_eight_times).attempts == 5
     assert run(fail_eight_times, retry_for_seconds=600).attempts == 9

@@ -89,7 +89,7 @@ def test_a_fifo_group_keeps_its_order_through_failures() -> None:
     assert (result.attempts, result.dead_letters) == (4, {"v1": "EmptyDocument"})
 
 
-def test_an_unknown_payload_access_is_rejected() -> None:
+def test_an_unknown_value_for_the_payload_access_setting_is_rejected() -> None:
     with pytest.raises(InvalidSetting, match="payload_access = 'files': must be one of none, stream, memory, file"):
         run(keep, b"x", payload_access="files")  # type: ignore[arg-type]  # the point
 

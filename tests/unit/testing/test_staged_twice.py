@@ -50,7 +50,7 @@ def test_run_ingest_detects_that_two_s3_objects_stage_the_same_outbox_event():
 
 
 @pytest.mark.parametrize("in_load", [False, True])
-def test_a_duplicate_in_a_task_group_is_recognized(in_load):
+def test_an_outbox_event_is_stored_once_when_two_messages_stage_it_in_an_asyncio_task_group(in_load):
     outbox = InMemoryOutbox()
 
     async def book(_names, tx):

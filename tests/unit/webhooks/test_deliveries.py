@@ -65,7 +65,7 @@ def test_a_publishers_domain_ref_cannot_select_an_endpoint(deliveries, domain_re
 
 
 @pytest.mark.parametrize("domain_ref", MARKERS, ids=str)
-def test_an_upload_event_reaches_all_endpoints_regardless_of_caller_supplied_metadata(deliveries, domain_ref):
+def test_an_uploader_cannot_choose_the_webhook_endpoints_through_the_domain_ref_field(deliveries, domain_ref):
     uploads = UploadWorld()
     declared = declaration(messageId=HASH, idempotencyKey=HASH, domainRef=domain_ref)
     uploads.uploaded(declared)
@@ -90,7 +90,7 @@ def test_webhook_routing_metadata_is_passed_unchanged_to_a_non_webhook_handler()
     assert [(one.message_id, json.dumps(one.domain_ref)) for one in seen] == [(HASH, '{"webhook.endpoint": "erp"}')]
 
 
-def test_the_inbox_copy_of_a_message_still_says_to_deliver_it_to_all_endpoints(deliveries):
+def test_the_inbox_copy_of_a_message_keeps_the_flag_for_delivery_to_all_endpoints(deliveries):
     envelope = decode(json.dumps(json.loads(queued_by_0_2({ENDPOINT: "e-0"}, "{}")) | {"forAllEndpoints": True}))
     sent = deliveries.world.send(envelope)
     deliveries.settle()

@@ -105,7 +105,7 @@ def test_each_response_is_classified_as_accepted_final_or_retryable(
     assert slow.is_set() or not hangs
 
 
-def test_a_response_sent_before_the_body_is_read_is_still_received(
+def test_the_client_gets_the_response_when_the_server_replies_before_reading_the_request_body(
     server: tuple[HttpsServer, Path], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     trust(monkeypatch, server[1])

@@ -42,7 +42,7 @@ def failing(monkeypatch: pytest.MonkeyPatch, events: int, answer: Answer = DOWN)
 
 
 @pytest.mark.parametrize("events, answer", [(1, DOWN), (50, DOWN), (20, Answer(TIMEOUT))])
-def test_all_events_are_dead_lettered_when_the_schedule_is_over(
+def test_all_undelivered_events_are_dead_lettered_when_the_webhook_retry_schedule_ends(
     monkeypatch: pytest.MonkeyPatch, events: int, answer: Answer
 ) -> None:
     deliveries = failing(monkeypatch, events, answer)

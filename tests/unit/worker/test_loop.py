@@ -798,7 +798,7 @@ def test_messages_received_after_a_stop_are_released(world: Fakes) -> None:
     assert world.faults.count("take") == 0
 
 
-def test_stopping_worker_releases_a_message_again_if_its_long_poll_takes_it_back(world: Fakes) -> None:
+def test_a_message_is_returned_to_the_queue_again_when_a_stopping_worker_receives_it_again(world: Fakes) -> None:
     """Found with real processes: the dying worker's long poll took its own message back, and kept it hidden."""
     sent = world.send()
     running, polling, waiting = Gate(), threading.Event(), threading.Event()
@@ -848,7 +848,7 @@ def test_stop_releases_a_message_that_is_waiting_to_run_alone(world: Fakes) -> N
     assert world.hidden(crashing.sqs_message_id) <= 0
 
 
-def test_handler_is_not_started_if_its_lease_is_granted_after_the_stop(world: Fakes) -> None:
+def test_the_handler_is_not_started_when_the_lease_is_granted_after_the_worker_stops(world: Fakes) -> None:
     sent = world.send()
     gate, ran = Gate(), list[str]()
     world.faults.on("take", gate.wait, when="after")

@@ -65,7 +65,7 @@ def test_prefetched_messages_behind_a_slow_handler_are_released_to_the_queue_onc
     assert {count for count, *_ in world.queue.receives[receives:]} == {1}
 
 
-def test_a_stop_returns_prefetched_messages_while_the_handler_still_runs(world):
+def test_a_stopping_worker_returns_prefetched_messages_to_the_queue_while_a_handler_runs(world):
     with behind_a_long_handler(world) as (started, _, sent):
         started.stop()
         wait_for(lambda: len(received(world)) == 1, "other workers can have them")
