@@ -89,9 +89,10 @@ class _Kind:
             option: The CLI option that selects a deployment of this kind.
             settings: The settings class that defines the fields.
             *fields: The settings that together identify a deployment. The first one is its name.
-            most_complete: A setting that only the most fully configured function has. If a deployment has several
-                functions, the function with this setting is preferred.
-            service: The variable that holds the name shown by `claim-check status`, if ``settings`` has no such field.
+            most_complete: The name of a setting that is used to choose among a deployment's Lambda functions. A
+                function that has this setting is preferred, because it has the fullest configuration.
+            service: The environment variable that holds the name shown by `claim-check status`. Defaults to the
+                variable for the ``service`` field of ``settings``.
             short_name: Another variable whose value also selects the deployment.
         """
         self.noun = noun
@@ -346,9 +347,10 @@ def deployed_in(inventory: Inventory, stack: str) -> list[tuple[type[ComponentSe
 def every_function(
     inventory: Inventory, environment: Mapping[str, str], *, stack: str | None = None
 ) -> list[Deployment]:
-    """Return the functions and workers of a stack, or of the whole account.
+    """Return the Lambda functions and long-running workers of a stack, or of the whole account.
 
-    If no stack is given and this process has a consumer's variables, return only this process.
+    If no stack is given, the local environment is checked first. If ``environment`` configures a consumer, the account
+    isn't searched, and the result is a single `Deployment` built from ``environment``.
     """
     if stack is not None:
         names = {resource.get("PhysicalResourceId", "") for resource in inventory.stack_resources(stack)}
@@ -362,8 +364,8 @@ def every_function(
 def consumers_of(inventory: Inventory, queue_url: str, environment: Mapping[str, str]) -> list[ConsumerSettings]:
     """Return the settings of a queue's consumers.
 
-    If this process has a consumer's environment variables, only that consumer is considered. Otherwise, workers are
-    considered only if no Lambda function consumes the queue.
+    If ``environment`` configures a consumer, only that consumer is checked. Otherwise, the deployed Lambda functions
+    are searched. If none of them consumes the queue, the search extends to consumers that run as long-running workers.
     """
 
     def among(candidates: Iterable[Deployment]) -> list[ConsumerSettings]:

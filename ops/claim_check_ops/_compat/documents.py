@@ -155,7 +155,10 @@ def _decisions(document: Document, call: Call) -> None:
 
 
 def _ledger_times(document: Document, call: Call) -> None:
-    """Add the 0.1 timestamp keys, whose values ended with ``+00:00`` instead of ``Z``."""
+    """Add timestamps to the JSON output of ``ingest show``, with the key names and format that release 0.1 used.
+
+    For example, ``modifiedAt`` is copied to ``modified_at``, and the copy ends with ``+00:00`` instead of ``Z``.
+    """
     keys = {"modifiedAt": "modified_at", "appliedAt": "applied_at"}
     if call.former_meanings:
         keys["ttl"] = "ttl"

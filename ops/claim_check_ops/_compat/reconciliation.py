@@ -1,4 +1,4 @@
-"""The 0.1 JSON keys of ``claim-check reconcile`` and ``claim-check ingest reconcile``."""
+"""Adds keys to the JSON output of ``reconcile`` and ``ingest reconcile``, for scripts written for release 0.1."""
 
 import os
 from collections.abc import Mapping

@@ -35,7 +35,10 @@ _FORMER_MAX_ROWS: Final = 10_000
 
 
 def add_consumers(document: Document, call: Call) -> None:
-    """Add the ``consumers`` key, by reading each consumer's queues and inbox."""
+    """Add a ``consumers`` list to the JSON output of ``claim-check status``, for scripts written for release 0.1.
+
+    Each entry describes one consumer: its queue, dead-letter queue, inbox, polling state, and problems.
+    """
     with terminal.exit_codes(failed=terminal.WRONG_USE):
         deployments = deployed(
             current_inventory(), os.environ, function=call.arguments["function"], consumer=call.arguments["consumer"]

@@ -56,8 +56,9 @@ def catch_up(
 
     A file older than the inbox's retention may already have been loaded, so it's reported but not enqueued.
 
-    If the retention was extended, a more recent file's inbox row may have expired under the earlier, shorter retention.
-    Such a file is also only reported, but you can enqueue it by passing its whole key as --prefix.
+    If you have increased the inbox's retention, rows from before the increase still expire at their original time. A
+    file whose row may have expired in this way is also only reported. To enqueue such a file anyway, pass its whole key
+    as --prefix.
 
     The command also reports these files without enqueuing them:
 
@@ -69,8 +70,8 @@ def catch_up(
     `once_per`. Changing those rows needs write access to the inbox.
 
     Exits with 0 on success; 1 if it reports a file without enqueuing it, including a file too old to check, or on an
-    AWS error; 2 on a usage error; and 130 if interrupted. A version that was overwritten before the pipeline started
-    loading from the location doesn't affect the exit code.
+    AWS error; 2 on a usage error; and 130 if interrupted. An overwritten version doesn't affect the exit code if the
+    overwrite happened before the pipeline began to load files from that location.
     """
     if prefix is not None and not prefix.strip():  # an unset variable must not select every file
         raise typer.BadParameter("must not be empty. Fix: give a value, or leave it out", param_hint="--prefix")

@@ -25,9 +25,13 @@ class LocationRows:
     """
 
     def __init__(self, rows: Iterable[InboxRow], *, retention: float) -> None:
-        """Find the oldest timestamp and the past retention periods in the inbox rows for the uploaded files.
+        """Work out when the first of ``rows`` was written, and whether the inbox's retention has changed since.
 
-        ``retention`` is how long the inbox currently keeps a row, in seconds.
+        A completed row shows the retention that applied when the row was last updated: its TTL minus its update time.
+
+        Args:
+            rows: The inbox rows for the files under one watched S3 prefix.
+            retention: How long the inbox currently keeps a row, in seconds.
         """
         self.first_seen_at: float | None = None
         self.shortest_retention = retention

@@ -70,8 +70,8 @@ class File:
             of an earlier upload, and so differ from ``notified``.
         written_at: When the version was uploaded, in epoch seconds.
         replaced_at: When the next version or a delete marker was written, or None for the current version.
-        is_counted: Whether the version counts in the report. False for a noncurrent version that is listed only because
-            ``is_expiring`` is true.
+        is_counted: Whether ``claim-check catch-up`` includes the version in the totals that it prints. False for a
+            noncurrent version that only needs the expiry removed from its inbox row.
         is_expiring: Whether the version's inbox row has an expiry that must be removed. With ``once_per``, rows must be
             kept forever, so that a file isn't loaded twice. A row that was written before ``once_per`` was set still
             has an expiry.
@@ -147,9 +147,9 @@ class CatchUp:
         after: Selects only the files that were written at or after this time.
         loading_since: A time before which no file was loaded, according to the operator.
         queue_created_at: A function that returns when the pipeline's queue was created, or 0 if that is unknown.
-        former_retention: A function that estimates the inbox's earlier retention, in seconds. If that retention was
-            shorter, a loaded file's inbox row may have expired, and the file only looks missed. Pass None to skip this
-            check, which reads the inbox row of every file in the ``load_from`` location.
+        former_retention: A function that estimates how long the inbox kept rows before its retention was increased, in
+            seconds. Rows from that period expire early, so a loaded file can have no row and look missed. Pass None to
+            skip the check for such files. That check reads the inbox row of every file in the ``load_from`` location.
     """
 
     settings: ConsumerSettings
@@ -168,15 +168,20 @@ class CatchUp:
         """Yield the selected files, up to a thousand at a time.
 
         Raises:
-            InvalidSetting: The selection matches no location, or ``loading_since`` can't be relied on.
+            InvalidSetting: ``prefix`` matches none of the consumer's ``load_from`` prefixes, or ``loading_since`` is
+                invalid. For example, ``loading_since`` is in the future, or is further back than the inbox keeps rows.
         """
         self._check_loading_since(self._locations())
         yield from self._pages()
 
     def repair(self, inbox: Inbox) -> Iterator[int]:
-        """Compare the files with the inbox again, enqueue the missed files, and make expiring inbox rows permanent.
+        """Compare the files with the inbox again, and enqueue the missed files. Call this method after `pages`.
 
-        Call this method after `pages`. It yields the number of files that it enqueued from each page.
+        This method also removes the expiry from the inbox rows of files that were loaded before ``once_per`` was set.
+        If those rows expired, the files could be loaded twice.
+
+        Yields:
+            The number of files enqueued from each page of the S3 listing.
         """
         for files in self._pages():
             missed = [file for file in files if file.state == "missed"]
@@ -212,10 +217,10 @@ class CatchUp:
         return self._rows[location]
 
     def is_held_back(self, file: File) -> bool:
-        """Return whether a file isn't enqueued because its inbox row may have expired under a shorter retention.
+        """Return whether a file looks missed, but is unsafe to enqueue because it may already have been loaded.
 
-        The file has no inbox row, and is recent enough that a row would still exist under the current retention.
-        Normally, that proves that the file was never loaded. It proves nothing if the retention used to be shorter.
+        Such a file is recent and has no inbox row, which normally proves that it was never loaded. But if the inbox's
+        retention used to be shorter than it is now, the file may have had a row that has already expired.
         """
         return file.state == "tooOld" and self._would_have_row(self._earliest_load(file))
 
@@ -231,7 +236,10 @@ class CatchUp:
         return file.replaced_at < first_row_at - _NOTIFICATION_SECONDS or file.replaced_at < self.queue_created_at()
 
     def may_have_been_loaded(self, file: File) -> bool:
-        """Return whether a missed file predates its location's oldest inbox row, and so may have been loaded.
+        """Return whether a missed file was uploaded before the inbox recorded any file from the same watched prefix.
+
+        The inbox may have lost its record of such a file, for example because the table was replaced or the consumer
+        was renamed. Enqueuing the file could then load it twice.
 
         The result is always False if the operator passed ``--loading-since``.
         """
@@ -397,9 +405,12 @@ class CatchUp:
     def _is_worth_reporting(self, file: File) -> bool:
         """Return whether a noncurrent version should be reported as data that was never fully loaded.
 
-        A version is reported if its load was skipped partway through. A version is also reported if it was overwritten
-        before the consumer received it, provided that it's recent enough for the inbox to show this. An empty version
-        that was overwritten is taken to be a placeholder, and isn't reported.
+        A version is reported if its load was skipped partway through, or if it was overwritten before the consumer
+        received it. An overwritten version isn't reported in these cases:
+
+        - It's older than the inbox's retention, so it may have been loaded and its inbox row may have expired.
+        - It was uploaded before ``loading_since``.
+        - It's empty, so it's taken to be a placeholder.
         """
         if file.state != "overwritten":
             return file.state == "skipped"

@@ -76,7 +76,7 @@ class Deletion:
         self.left_in_inbox = False
 
     def visit(self, source: Source, messages: Sequence[DeadLetteredMessage]) -> None:
-        """Back up and delete each of these messages that is selected."""
+        """Back up and then delete the messages in this batch that match the operator's filters."""
         messages = [message for message in messages if self._selection.matches(message, now=self.now)]
         selected = [message.delivery for message in messages]
         readable = [

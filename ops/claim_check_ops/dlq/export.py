@@ -176,9 +176,10 @@ def _save_payload(dlq: DeadLetterQueue, message: DeadLetteredMessage, event: Exp
 def _save_object(
     dlq: DeadLetterQueue, ingest: IngestSettings, message: DeadLetteredNotification, folder: Path
 ) -> ExportedChange:
-    """Save the S3 object that a notification refers to.
+    """Download the S3 object that a dead-lettered notification refers to, and save it in ``folder``.
 
-    This runs the ingest's own logic with an empty ledger, and with stand-in handlers that record what they receive.
+    The notification is processed by the same code that `S3Ingest` uses, but with an empty in-memory ledger and stand-in
+    handlers. The stand-in put handler writes the object's content to a file. For a deletion, no content is saved.
     """
     if message.refusal is not None:
         raise message.refusal

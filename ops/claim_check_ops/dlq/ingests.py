@@ -27,7 +27,11 @@ class DeadLetteredNotification(DeadLetteredMessage):
 
     @property
     def reason(self) -> str:
-        """The error code recorded in the message. If there is none, the code with which the ingest would reject it."""
+        """The error code that explains why the notification was dead-lettered.
+
+        This is the code recorded in the message, if there is one. Otherwise, it's the code of the error that `S3Ingest`
+        would raise on reading the notification, or ``UNTRACED`` if there is no such error.
+        """
         if self.dead_lettered is not None:
             return self.dead_lettered.error_code
         return UNTRACED if self.refusal is None else self.refusal.code

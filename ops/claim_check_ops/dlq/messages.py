@@ -91,8 +91,8 @@ class DeadLetteredMessage:
         by_decoder: Whether the consumer passes the message to a custom decoder. If so, ``envelope`` and ``refusal``
             come from what the consumer recorded, and both are None if it recorded nothing.
         of_files: Whether the message is an S3 notification about files uploaded to one of the consumer's ``load_from``
-            prefixes. Unless it names exactly one file, ``envelope`` and ``refusal`` are None.
-        replaced: Whether ``dlq replace`` has given the message's event another payload.
+            prefixes. ``envelope`` and ``refusal`` are filled in only if the notification is about exactly one file.
+        replaced: Whether the message is obsolete because an operator has replaced its payload with ``dlq replace``.
     """
 
     delivery: Delivery
@@ -231,9 +231,12 @@ class DeadLetteredMessage:
         return self.delivery.sent_at
 
     def expires_at(self, retention_seconds: float) -> float | None:
-        """Return when the event reaches the given age, in epoch seconds, or None if there is no envelope.
+        """Return the event's publication time plus ``retention_seconds``, in epoch seconds.
 
-        The message itself may be deleted sooner.
+        If the envelope has no publication time, the time when the SQS message was sent is used instead. If there is no
+        envelope, the result is None.
+
+        The result ignores the queue's own retention period, so SQS may delete the message sooner.
         """
         if self.envelope is None:
             return None

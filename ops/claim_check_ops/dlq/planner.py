@@ -185,9 +185,12 @@ class RedrivePlanner:
         return deadline if row is None or row.ttl == NEVER else min(deadline, row.ttl)
 
     def may_have_lost_row(self, message: DeadLetteredMessage) -> bool:
-        """Return whether a message's inbox row may have expired under a shorter retention.
+        """Return whether a message has no inbox row, and is old enough that its row may have expired.
 
-        In that case, the consumer would process the event again from scratch.
+        If the row did expire, the consumer would process the event again from scratch.
+
+        The message's age is compared with an estimate of the inbox's original retention. The retention may have been
+        increased since, but existing rows keep their original TTL.
         """
         if message.row is not None:
             return False
@@ -334,8 +337,11 @@ def _settled_by_inbox(message: DeadLetteredMessage, destination: Queue | None) -
 def _depends_on_decoder(message: DeadLetteredMessage) -> bool:
     """Return whether the outcome of redriving a message depends on what the consumer's custom decoder does.
 
-    That's the case if the decoder's earlier result is unknown, or if the consumer rejected that result, because the
-    decoder may have been fixed since.
+    For a message that goes through the decoder, the outcome can't be predicted in two cases:
+
+    - The consumer didn't record what the decoder returned for the message.
+    - The consumer rejected what the decoder returned, with any error except `Stale`. The decoder may have been fixed
+      since, so the redrive could succeed.
     """
     if not message.by_decoder or isinstance(message.refusal, Stale):
         return False

@@ -112,16 +112,19 @@ Visit: TypeAlias = Callable[[Source, Sequence[DeadLetteredMessage]], object]
 
 @dataclass(slots=True)
 class Sample:
-    """The messages that one pass over a dead-letter queue has read, with counts of the rest.
+    """The messages that one pass over a dead-letter queue and its archive has read, with counts of the rest.
 
     Attributes:
-        seen: The number of distinct messages read, whether or not they were kept in the sample. Messages that came from
-            other queues aren't counted.
-        received: The number of messages read. A message that is in both the queue and the archive counts twice.
+        seen: The number of distinct messages read, including those that weren't kept in ``messages``. It excludes the
+            messages counted in ``other_queues``.
+        received: The raw number of messages read, including those counted in ``other_queues``. A message that is in
+            both the queue and the archive counts twice.
         totals: The approximate total number of messages in each source.
-        counted_all: False if the archive wasn't counted to its end, so that its total is a lower bound.
+        counted_all: False if counting the archived messages stopped at a limit. The archive's total is then a lower
+            bound.
         hidden: The IDs of messages that couldn't be released, and stay hidden until their visibility timeout ends.
-        other_queues: The number of messages that were left out, for each other queue that they came from.
+        other_queues: The number of messages from other consumers that share the dead-letter queue, by source queue.
+            These messages are left out of the sample.
     """
 
     messages: list[DeadLetteredMessage] = field(default_factory=list)
@@ -278,7 +281,10 @@ class DeadLetterQueue:
         keep: Callable[[DeadLetteredMessage], object] = lambda _: True,
         on_progress: Callable[[int, int], object] = lambda *_: None,
     ) -> Sample:
-        """Read up to ``limit`` messages, and then release them. Messages from other queues are only counted.
+        """Read up to ``limit`` dead-lettered messages, and then release them.
+
+        Several source queues can share one dead-letter queue. Messages from another consumer's source queue are
+        counted, but are left out of the sample.
 
         Args:
             limit: The maximum number of messages to read, or None for all of them.

@@ -334,7 +334,10 @@ class Redrive:
         return False
 
     def _is_first_completion(self, message: DeadLetteredMessage) -> bool:
-        """Return whether the event was skipped. Such an event was never processed, so its rerun is a first delivery."""
+        """Return whether rerunning the event would be the first time that the handler completes it.
+
+        That's the case if an operator skipped the event, because a skipped event was never processed.
+        """
         return message.row is not None and was_skipped(message.row)
 
     def _send(self, steps: Sequence[Planned]) -> list[Moved]:

@@ -112,7 +112,8 @@ def redrive(
     `redrive` attribute replaces `deadLettered`. The original is deleted once SQS has accepted the copy. To continue an
     interrupted redrive, run the same command again.
 
-    With --ingest, there is no canary, and the command does not wait for outcomes.
+    By default, the command first redrives one message as a test (the canary), and waits until it completes. With
+    --ingest, the command skips this test, and does not wait to see whether any message succeeds.
 
     If several consumers share a dead-letter queue, the `dlq` commands select only the messages from your consumer's
     queue, and count the rest. If --dlq-url names a dead-letter queue other than the consumer's, all of its messages can

@@ -84,8 +84,8 @@ def replace_(
     """Give a dead-lettered event a corrected or restored file. Without --go, print what would be done.
 
     Always pass the whole file, because you can't add rows to a completed event. The preview warns you if the new file
-    is much smaller than the old one, or if a partner has since uploaded a newer file with the same key. Warnings
-    don't stop --go.
+    is much smaller than the old one. If the old file came from a partner (an outside party that uploads to a load_from
+    location), the preview also warns you about any newer upload with the same key. Warnings don't stop --go.
 
     The event keeps its IDs, tenant, type and version, occurredAt, domainRef, attributes, and message group. It also
     keeps `message.effect_token`, the idempotency key that handlers pass to external systems. On a FIFO queue, the event
@@ -96,17 +96,18 @@ def replace_(
     expires. A copy of the old message is dead-lettered as `Conflict` if it arrives before the event is completed. Once
     the event is completed, such a copy counts as a duplicate, and a redrive deletes it.
 
-    A partial load resumes after its committed items. The file must begin with those items, in the same order, and you
-    can change anything after them. Otherwise, the consumer writes nothing and dead-letters the event as
-    `InvalidPayload`, and you can replace the file again. In detail:
+    A partial load resumes after its committed items. Items are the values that the handler loads, such as CSV rows. The
+    new file must begin with the committed items, in the same order, and you can change anything after them. If the
+    committed items differ, the consumer writes nothing and dead-letters the event as `InvalidPayload`, and you can
+    replace the file again. In detail:
 
     - With `message.rows()`, the column names and the cells of the accepted rows are compared. If the load has already
       rejected a row and moved past it, that row has to stay rejected, so send its correction separately.
     - Committed dates and numbers must keep their values. If a correction turns `01/02/2026` in an earlier row from
       February into January, the file is rejected.
     - If the handler runs several loads, the finished ones can't change at all.
-    - Items can be compared only if they contain the data itself. If the items are only offsets or lookup keys, the
-      load continues only with the exact file that it started with.
+    - If the handler's items are just offsets or lookup keys, comparing them can't show whether the data has changed.
+      Such a load continues only with the exact file that it started with.
     - Only the items are compared. The `apply` callback of `tx.load` may also use other data, such as a document's
       header. If you change that data, only the remaining items get the new value.
 

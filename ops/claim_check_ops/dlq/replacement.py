@@ -284,9 +284,10 @@ class Replacement:
         return result.sqs_message_id
 
     def _delete_old_messages(self) -> list[str]:
-        """Delete the old messages, and return the IDs of any that remain.
+        """Delete the dead-lettered messages with the event's previous payload, and return the IDs of any that remain.
 
-        They are received a second time here, so that they don't have to stay hidden during the upload.
+        The messages were released after they were first read, so that they didn't have to stay hidden while the new
+        file was uploaded to S3. This method therefore receives them again to delete them.
         """
         old = {message.id for message in self._messages}
         deleted: set[str] = set()

@@ -153,7 +153,7 @@ def check_file(dlq: DeadLetterQueue, file: Path, old: Envelope) -> None:
 
 
 def check_accepted(dlq: DeadLetterQueue, delivery: Delivery, new: Envelope) -> None:
-    """Check that the consumer would accept the new message, and may read its payload."""
+    """Check that the consumer would accept the new message, and has IAM permission to read its payload."""
     try:
         check_content_type(new.payload.content_type, dlq.settings)
     except UnsupportedContentType as error:

@@ -53,7 +53,7 @@ class Moved:
         return "paused" if self.paused else self.outcome
 
     def update(self, row: InboxRow | None) -> None:
-        """Update the outcome from the event's inbox row."""
+        """Record whether the redriven message has completed, failed again, or paused, according to its inbox row."""
         if row is None:
             return
         if is_withdrawn(row):  # the copy is no longer rejected, but its handler may not have run
@@ -153,7 +153,7 @@ class Report:
             copy.update(rows.get(copy.inbox_key))
 
     def document(self) -> dict[str, Any]:
-        """Return the report as a JSON document."""
+        """Return the report in the form that ``--json`` prints: a JSON-serializable dict with camelCase keys."""
         return {
             "run": self.run,
             "succeeded": self.succeeded,

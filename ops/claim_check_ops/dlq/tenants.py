@@ -39,11 +39,15 @@ def require_certain_tenant(
 def check_other_tenants(
     dlq: DeadLetterQueue, ids: Sequence[str], selected: Sequence[DeadLetteredMessage], *, unseen: int = 0
 ) -> None:
-    """Warn if another tenant has an unfinished or deleted event with one of these IDs.
+    """Warn if an event ID from ``--id`` is ambiguous because another tenant uses the same ID.
+
+    Event IDs are unique only within a tenant, so the operator may have meant the other tenant's event. The inbox is
+    searched only for events that are unfinished or that an operator deleted.
 
     Raises:
-        InvalidSetting: The other tenant's event is also dead-lettered, and this command couldn't read every
-            dead-lettered message (``unseen`` isn't 0). The operator may have meant one of the unread messages.
+        InvalidSetting: The other tenant's event is dead-lettered, and some dead-lettered messages weren't read
+            (``unseen`` isn't 0). The message that the operator meant could be among the unread ones, so the command
+            might act on the wrong tenant's message.
     """
     in_doubt = {
         identity: tenants

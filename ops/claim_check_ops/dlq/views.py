@@ -208,10 +208,10 @@ def _load_document(message: DeadLetteredMessage, command: Callable[..., str], *,
 
 
 def _about_uploads(planned: Sequence[Planned]) -> list[str]:
-    """Explain the redrive decisions that depend on another upload to the same S3 key as a message's file.
+    """Explain what a redrive will do with messages whose file was uploaded more than once to the same S3 key.
 
-    For example, a message may be safe to delete because a newer upload has superseded its file. Messages with the same
-    action and code share one sentence.
+    For example, a message may be safe to delete because a newer upload has superseded its file. Only decisions that
+    depend on another upload are explained. Messages with the same action and code share one sentence.
     """
     by_code: dict[str, list[Planned]] = defaultdict(list)
     for step in planned:

@@ -45,9 +45,10 @@ Store: TypeAlias = tuple[str, Iterator[int]]
 
 
 class Erasure:
-    """Deletes the data that the given functions store for a tenant, or for some of its events.
+    """Deletes a tenant's data from the stores that the given Lambda functions and workers use.
 
-    A dry run only counts the items.
+    The erasure covers either all of the tenant's events or only those with the given IDs. A dry run only counts the
+    items.
     """
 
     def __init__(

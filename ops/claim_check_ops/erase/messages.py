@@ -35,7 +35,8 @@ def erase_messages(
     A message that can't be decoded may still hold data that is being erased. Such a message is reported, not deleted.
 
     Args:
-        dlqs: One view of the same dead-letter queue for each consumer that shares it.
+        dlqs: One `DeadLetterQueue` object for each consumer that shares the dead-letter queue. They all read the same
+            SQS queue, but each decodes messages with its own consumer's settings.
         selection: The tenant and events to erase.
         report: The report to which undeleted messages are added.
         left_to_others: A list to append report lines to. The dead-letter queue can also hold matching messages from the
