@@ -137,7 +137,7 @@ def move_by_sqs(world):
     world.moved_by_sqs(message)
 
 
-def test_list_warns_about_rows_that_were_loaded_twice_before_once_per_was_set(world, run):
+def test_dlq_list_warns_that_rows_were_applied_twice_when_deduplication_was_enabled_too_late(world, run):
     world.deploy(None)
     world.upload(BROKEN)
     world.upload(CORRECTED)
@@ -146,7 +146,7 @@ def test_list_warns_about_rows_that_were_loaded_twice_before_once_per_was_set(wo
     assert ("applied twice" in listed, "safe to delete" in listed) == (True, False)
 
 
-def test_redrive_leaves_an_unprocessed_corrected_file_in_the_dlq_as_a_conflict(world, run):
+def test_redrive_keeps_a_corrected_file_in_the_dlq_when_it_conflicts_with_the_first_upload(world, run):
     world.upload(BROKEN)
     world.send_body(world.put(CORRECTED))
     move_by_sqs(world)
@@ -176,7 +176,7 @@ def reject_monday(world, *, once_per=None):
     fix_handler(world)
 
 
-def test_an_older_file_is_redriven_only_if_it_is_named_by_id(world, run):
+def test_redriving_a_file_requires_the_id_option_after_a_newer_upload_has_been_loaded(world, run):
     reject_monday(world)
     run("redrive", "--go", code=1)
     assert world.written()[1] == 1

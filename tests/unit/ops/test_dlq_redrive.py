@@ -562,7 +562,7 @@ def test_a_fifo_redrive_sends_messages_until_it_reaches_an_unreadable_payload(fi
     assert [one.code for one in report.stayed] == [ErrorCode.ACCESS_DENIED, "GroupWaits"]
 
 
-def test_a_fifo_redrive_holds_back_the_group_after_a_failed_send_despite_a_later_s3_error(fifo: DlqWorld) -> None:
+def test_a_failed_send_blocks_its_fifo_group_even_if_a_later_message_has_an_s3_error(fifo: DlqWorld) -> None:
     sent = fifo.dead(3)
     fifo.queue.refuse_entries[encode(sent[0].envelope)] = (100, True)
     fifo.faults.fail("head", AccessDenied("no"), skip=2)
@@ -571,7 +571,7 @@ def test_a_fifo_redrive_holds_back_the_group_after_a_failed_send_despite_a_later
     assert [one.code for one in report.stayed] == [ErrorCode.ACCESS_DENIED, "SendRefused", "GroupWaits"]
 
 
-def test_a_fifo_group_waits_for_its_unsent_message_in_the_archive(fifo: DlqWorld) -> None:
+def test_redrive_holds_back_a_fifo_group_when_its_archived_first_message_cannot_be_sent(fifo: DlqWorld) -> None:
     fifo.dead(3, groups=2)
     fifo.archive = FakeArchive(faults=fifo.faults)
     reader = fifo.reader()
@@ -659,7 +659,7 @@ def test_an_interrupted_redrive_releases_its_messages(world: DlqWorld) -> None:
     assert world.all_visible()
 
 
-def test_held_messages_stay_hidden_during_a_slow_redrive(world: DlqWorld) -> None:
+def test_a_slow_redrive_keeps_extending_the_visibility_timeout_of_received_messages(world: DlqWorld) -> None:
     """A window is worked on for longer than it is hidden at first."""
     world.dead(10)  # as many as one receive returns
     hidden: list[bool] = []
@@ -717,7 +717,7 @@ def test_an_archived_message_can_be_redriven_after_thirty_days(world: DlqWorld) 
     assert len(report.moved) == len(sent)
 
 
-def test_a_fifo_redrive_limited_by_max_messages_never_sends_ahead_of_an_archived_message():
+def test_a_fifo_redrive_with_a_message_limit_sends_archived_messages_before_newer_ones():
     world = DlqWorld(fifo=True)
     sent = []
     for group in ("rejected", "g", "g", "g", "g"):

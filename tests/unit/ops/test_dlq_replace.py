@@ -253,9 +253,7 @@ def test_an_id_that_two_tenants_use_is_rejected(world):
         world.replace(CORRECTED)
 
 
-def test_a_second_replace_succeeds_after_the_dead_letter_is_deleted_and_published_again(
-    world, run, monkeypatch, tmp_path
-):
+def test_a_payload_can_be_replaced_again_after_its_event_is_deleted_and_republished(world, run, monkeypatch, tmp_path):
     monkeypatch.chdir(tmp_path)
     world.fail()
     world.replace(csv_file(row2=7))
@@ -291,7 +289,7 @@ def test_repeating_replace_does_not_affect_another_tenant_that_uses_the_same_eve
     run(*command, "--tenant", "other")
 
 
-def test_an_event_id_needs_a_tenant_if_some_messages_could_not_be_received(world):
+def test_dlq_replace_requires_the_tenant_option_when_it_cannot_read_the_whole_dlq(world):
     world.fail()
     (dead,) = world.dead_ids()
     dlq = world.dlq()
@@ -346,7 +344,7 @@ def test_replace_warns_if_the_new_file_is_much_smaller(world, run):
         assert "WARNING: The new file is much smaller" in run("replace", "file", world.file(csv_file(5)), mode)
 
 
-def test_replace_warns_if_the_dropped_file_has_a_newer_upload(world, run):
+def test_dlq_replace_warns_when_a_newer_file_was_uploaded_to_the_same_s3_key(world, run):
     world.options["load_from"] = LOCATIONS
     world.send_body(notification(world.drop("acme/orders.csv", BROKEN)))
     world.work()
@@ -571,7 +569,7 @@ def test_an_event_older_than_the_inbox_ttl_cannot_be_replaced(world):
         ("send_batch", PublishError("denied"), "sqs:SendMessage"),
     ],
 )
-def test_a_denied_step_names_the_missing_permission(world, call, error, action):
+def test_dlq_replace_names_the_missing_iam_permission_when_an_aws_call_is_denied(world, call, error, action):
     world.fail()
     world.faults.fail(call, error)
     with pytest.raises(Unfinished, match=action):

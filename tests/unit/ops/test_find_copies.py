@@ -72,7 +72,7 @@ def test_find_marks_a_dead_letter_as_obsolete_after_its_payload_is_loaded_by_dlq
     assert lines(world) == [("COMPLETED", None, OBSOLETE, None)]
 
 
-def test_find_lists_only_the_new_error_when_a_payload_from_dlq_replace_fails_too(world):
+def test_the_find_command_shows_only_the_latest_error_after_a_replacement_payload_fails(world):
     still_wrong = csv_file(row8=-1)
     world.fail()
     world.fail(still_wrong)

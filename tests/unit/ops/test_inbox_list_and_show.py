@@ -103,7 +103,7 @@ def test_list_filters_rows_and_puts_the_longest_idle_first(command: Command) -> 
     assert command.listed("--tenant", "t-2")[0] == ["b"]
 
 
-def test_a_list_reports_whether_all_rows_were_read(command: Command) -> None:
+def test_the_inbox_list_command_reports_whether_it_read_all_rows(command: Command) -> None:
     command.rows(*(row("FAILED", f"e{number}") for number in range(7)))
     assert command.listed("--max-rows", "7")[1:] == (7, True)
     assert command.listed("--max-rows", "6")[1:] == (6, False)

@@ -158,7 +158,7 @@ def test_rerun_selects_events_by_its_filters_and_scans_only_if_needed(
     assert ("There is nothing to send." in command.run(*options)) == (count == 0)
 
 
-def test_a_before_time_in_the_future_is_rejected(command: Command) -> None:
+def test_rerun_rejects_a_cutoff_time_in_the_future(command: Command) -> None:
     """The same command again would select what the corrected handler has completed."""
     sent = command.world.send()
     command.complete(sent)
@@ -350,7 +350,7 @@ def test_an_id_that_selects_nothing_is_reported(command: Command) -> None:
     assert command.world.effects(sent) == 1
 
 
-def test_an_id_that_several_tenants_have_needs_its_tenant(command: Command) -> None:
+def test_rerun_rejects_an_event_id_as_ambiguous_when_two_tenants_use_it(command: Command) -> None:
     envelope = command.world.envelope(b"{}", identity="1001", inline=True)
     command.world.send(replace(envelope, tenant_id="t-2"))
     command.complete(command.world.send(envelope))
@@ -438,7 +438,7 @@ def test_the_outbox_still_rejects_a_duplicate_during_the_rerun_of_a_skipped_even
     assert bookings == ["left out"]
 
 
-def test_a_completed_event_can_be_rerun_with_side_effects_after_an_operator_skips_a_failed_rerun(
+def test_a_second_rerun_can_stage_outbox_events_after_the_first_rerun_was_skipped(
     command: Command,
 ) -> None:
     world, bookings = command.world, []

@@ -31,7 +31,7 @@ def test_object_keys_and_urls_are_redacted_from_error_messages(text: str | None,
     assert redacted(row("FAILED", "a", last_message=text)) == shown
 
 
-def test_a_row_document_omits_the_object_key_fingerprint_and_lease_token() -> None:
+def test_the_json_for_an_inbox_row_omits_the_s3_key_the_fingerprint_and_the_lease_token() -> None:
     one = row("FAILED", "a", last_message=f"no {KEY}", last_code="MissingPayload", redriven=2)
     shown = row_document(one, now=START)
     text = json.dumps(shown)

@@ -87,7 +87,7 @@ def test_queue_metrics_include_functions_from_later_pages(emulator):
     assert {datum["Dimensions"][0]["Value"] for datum in data} == {"orders", "handle-orders"}
 
 
-def test_batch_actions_are_added_to_role_policies_from_later_pages():
+def test_granting_sqs_batch_permissions_continues_past_an_empty_page_of_iam_policies():
     iam = boto3.client("iam", "us-east-1", aws_access_key_id="test", aws_secret_access_key="test")
     role = {"Path": "/", "RoleName": "r", "RoleId": "i" * 16, "Arn": "a" * 20, "CreateDate": datetime.now(UTC)}
     policy = {"RoleName": "r", "PolicyName": "second"}

@@ -82,7 +82,7 @@ def test_send_prints_a_line_for_each_published_file_and_exits_with_0(command: Co
     assert [(one.tenant_id, one.event_type) for one in envelopes] == [("t-1", "DocumentUploaded")] * 2
 
 
-def test_with_json_standard_output_is_a_single_json_document(command: Command, pdf: str) -> None:
+def test_the_json_option_makes_the_send_command_print_a_single_json_document(command: Command, pdf: str) -> None:
     result = command.run(pdf, *WHO, "--json", "--id", "doc-1", "--idempotency-key", "doc-1-v3")
     found = json.loads(result.stdout)
     assert (found["published"], found["failed"]) == (1, 0)

@@ -160,7 +160,7 @@ def test_the_region_is_named_even_if_sts_fails(aws):
         (None, "us-west-2", "us-west-2", "the profile work"),
     ],
 )
-def test_boto3_region_overrides_aws_region_with_a_warning(
+def test_the_region_from_a_profile_or_default_region_variable_is_preferred_with_a_warning(
     monkeypatch, profile, caplog, *, default_region, of_profile, used, source
 ):
     profile(f"region = {of_profile}" if of_profile else "output = json")

@@ -45,7 +45,7 @@ def block(pipeline, *, inline=True, age=0):
     return sent, published
 
 
-def test_rerun_fails_if_the_event_is_skipped_again_but_a_second_rerun_succeeds(pipeline):
+def test_rerun_reports_a_failure_when_an_operator_skips_the_event_again(pipeline):
     world = pipeline.world
     block(pipeline)
     pipeline.run("inbox", "skip", "e-1", "--go")
@@ -183,7 +183,7 @@ def test_a_redrive_plan_does_not_call_a_skipped_event_completed():
     assert (step.action, step.text) == ("done", "its event was skipped")
 
 
-def test_a_dlq_group_shows_only_the_text_that_its_errors_have_in_common():
+def test_a_summary_of_similar_dlq_errors_shows_only_the_text_that_they_share():
     world = DlqWorld()
     world.dead(3)
     texts = "line 2: column 'amount' is bad", "line 3: column 'qty' is bad", "line 2: column 'qty' is bad"

@@ -85,7 +85,7 @@ def test_errors_at_different_lines_or_tables_are_separate_causes(command):
     ]
 
 
-def test_rows_of_deleted_or_purged_messages_are_not_counted_as_causes(command):
+def test_status_ignores_deleted_and_purged_messages_when_it_lists_dead_letter_errors(command):
     deleted = dead_rows(3, "deleted", last_code="Deleted", last_message="a note", updated_at=START)
     purged = dead_rows(5, "purged", last_code="Old", updated_at=START - 9000)
     present = dead_rows(2, **KEY_ERROR)

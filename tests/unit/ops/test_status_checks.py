@@ -144,7 +144,7 @@ def test_message_older_than_stuck_after_is_a_problem() -> None:
     assert problems(seen(metrics=late)) == [], "it was received since the last minute"
 
 
-def test_long_worker_job_is_only_a_note_unless_other_messages_are_waiting() -> None:
+def test_status_reports_a_long_worker_job_as_a_problem_only_if_other_messages_are_waiting() -> None:
     job = row("IN_PROGRESS", "long", first_seen_at=START - 7200)
     (finding,) = seen(job, function=None, queues={QUEUE: IN_FLIGHT}).findings
     assert (finding.what, finding.severity) == ("1 long job is running", "note")

@@ -27,7 +27,7 @@ def described(explanation):
     ],
     ids=["denial", "character", "body", "part of the body", "quoted value", "attribute", "cannot be stored"],
 )
-def test_an_explanation_is_stored_without_the_message_content_it_quotes(explanation, kept):
+def test_message_content_is_redacted_from_the_error_text_of_a_failed_send(explanation, kept):
     assert described(explanation) == f"Code ({kept})"
 
 

@@ -253,7 +253,7 @@ class History:
 
 
 @pytest.mark.parametrize("part", range(PARTS))
-def test_random_histories_publish_every_committed_event_in_order(part: int) -> None:
+def test_the_outbox_publishes_every_committed_event_in_order_despite_random_failures(part: int) -> None:
     for seed in range(part, HISTORIES, PARTS):
         try:
             History(seed).run()

@@ -664,7 +664,7 @@ def test_a_sweep_sends_what_the_stream_missed(world: OutboxWorld) -> None:
     }
 
 
-def test_a_sweep_does_not_send_a_row_that_is_only_a_few_seconds_old(world: OutboxWorld) -> None:
+def test_the_periodic_scan_for_unsent_rows_skips_a_row_that_is_only_seconds_old(world: OutboxWorld) -> None:
     world.stage("o-1")
     world.clock.advance(5)
     swept = world.sweep()

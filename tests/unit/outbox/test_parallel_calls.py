@@ -30,7 +30,7 @@ def meet(world: OutboxWorld, call: str, count: int) -> None:
 
 
 @pytest.mark.parametrize("fifo", [False, True], ids=["standard", "fifo"])
-def test_the_relay_leases_sends_and_records_rows_in_parallel(fifo) -> None:
+def test_the_relay_makes_its_database_calls_and_sqs_calls_in_parallel(fifo) -> None:
     world = staged(fifo=fifo, rows=40, groups=40)
     meet(world, "lease_group" if fifo else "lease_row", 16)
     meet(world, "send_batch", 4)

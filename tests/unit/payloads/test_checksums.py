@@ -30,7 +30,7 @@ def test_each_algorithm_matches_its_published_check_value(algorithm: Algorithm) 
 
 
 @given(st.binary(max_size=3000), st.integers(0, 3000), st.integers(1, 3))
-def test_the_folded_crc_matches_zlib_crc32(content: bytes, cut: int, times: int) -> None:
+def test_the_pure_python_crc_implementation_matches_zlib_crc32(content: bytes, cut: int, times: int) -> None:
     """The folded blocks give what byte after byte gives: here that of the C library, for the one CRC it has."""
     content *= times
     ours = checksums._ReflectedCrc(0xEDB88320, 32)

@@ -143,7 +143,7 @@ class Counting(io.BytesIO):
 
 
 @pytest.mark.parametrize("size", [1, 7, CHUNK_BYTES, CHUNK_BYTES + 1, 10**6, 10**9])
-def test_one_pass_hashes_the_whole_and_its_parts(size: int) -> None:
+def test_a_file_is_read_only_once_to_compute_its_hash_and_the_hash_of_each_part(size: int) -> None:
     content = os.urandom(100) if size < 10 else os.urandom(1_000_001)
     file = Counting(content)
     with payload_source.opened(cast("BinaryIO", file), max_bytes=GIB, part_size=lambda _: size) as source:
@@ -421,7 +421,7 @@ def test_a_rejected_request_is_not_retried_and_leaves_nothing_in_s3(name: str, p
     assert setup.nothing_left()
 
 
-def test_when_a_part_fails_the_others_end_before_the_abort() -> None:
+def test_a_failed_multipart_upload_is_aborted_only_after_all_part_uploads_have_stopped() -> None:
     """What is on its way ends at its next read, and what waits never begins: no part arrives after the abort."""
     setup, begun, arrived = Setup(parallel=2), threading.Event(), list[int]()
 

@@ -66,7 +66,7 @@ def deliver(world, read, content=LARGE, **settings):
 
 
 @pytest.mark.parametrize("name", FORMATS)
-def test_common_libraries_can_read_a_payload_in_a_pipeline_an_ingester_and_a_store(name):
+def test_common_libraries_can_read_the_payload_streams_of_pipelines_s3_ingest_and_payload_store(name):
     make, read, expected = FORMATS[name]
     content = make()
     assert len(content) > MIB
