@@ -71,10 +71,11 @@ def receives_for_retries(seconds: int, *, max_attempts: int, fifo: bool, crash_s
 
     Args:
         seconds: The value of ``retry_for``.
-        max_attempts: The consumer's attempt limit. It's added to the count, because a handler that raises `RetryLater`
-            can use that many attempts with no delay between them.
-        fifo: Whether the queue is a FIFO queue. In a FIFO queue, the message can wait behind nine other messages, each
-            of which keeps failing for ``seconds``.
+        max_attempts: The consumer's attempt limit. A handler that raises `RetryLater` can use this many attempts with
+            no delay between them, so the result includes this many extra receives.
+        fifo: Whether the queue is a FIFO queue. If so, the attempts are multiplied by ten, the size of an SQS batch.
+            The message may be last in its batch, and is then received again each time an earlier message fails. Each of
+            the nine earlier messages can keep failing for ``seconds``.
         crash_seconds: The shortest time until the message is redelivered after a crash, when no backoff delay could be
             set. By default, crashes aren't counted.
     """

@@ -226,11 +226,11 @@ class DirectClient:
 
 
 class DirectSender(DirectClient):
-    """A `DirectClient` that also sends SQS messages. The caller is responsible for retrying.
+    """A `DirectClient` that also sends SQS messages.
 
-    A failed send is repeated through the regular client only if the send had no effect. Any other failure is raised as
-    if the response had been lost. The caller then knows that the messages may have been sent, and keeps its retries
-    within the FIFO deduplication interval.
+    If a send fails and certainly had no effect, this class falls back to the regular boto3 client. After any other
+    failure, the messages may have been sent, so this class raises `HTTPClientError`, as for a lost response. The caller
+    must then retry the send itself, within the FIFO deduplication interval.
     """
 
     send_message_batch = partialmethod(DirectClient._call, "SendMessageBatch")  # noqa: SLF001 - defined in the base class

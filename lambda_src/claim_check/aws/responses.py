@@ -1,6 +1,7 @@
 """Turns a response that didn't come from AWS, such as a proxy's HTML page, into an error that callers handle.
 
-Otherwise, botocore raises whatever its parser does, such as `KeyError`, and treats a 200 page as an empty result.
+Without this check, botocore mishandles such a response in two ways. Its parser may raise an arbitrary exception, such
+as `KeyError`. Or, if the HTTP status is 200, botocore may report success with an empty result.
 """
 
 from __future__ import annotations

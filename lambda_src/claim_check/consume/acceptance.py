@@ -31,9 +31,16 @@ def read(
 ) -> Reading[Envelope]:
     """Decode a message, and check its tenant, event type and version, age, and payload location.
 
-    ``translate`` calls the custom decoder, if the settings name one. If the message is an S3 notification that doesn't
-    list exactly one file, the result has neither content nor an error. `claim_check.foreign.drop_processor` handles
-    such notifications.
+    Args:
+        delivery: The received SQS message.
+        settings: The consumer's settings.
+        runtime: Provides the clock and telemetry.
+        translate: A function that runs the application's own decoder, if the settings name a decoder.
+
+    Returns:
+        A `Reading` that holds the decoded envelope. If a check failed, its ``error`` field says why. For an S3
+        notification that lists no files or several files, the envelope and the error are both None.
+        `claim_check.foreign.drop_processor` handles such notifications.
     """
     envelope = None
     try:

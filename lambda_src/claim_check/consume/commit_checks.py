@@ -97,9 +97,10 @@ class LeftOut:
 
     @contextmanager
     def watching(self, item: Hashable, *, is_write: bool) -> Iterator[None]:
-        """Wrap one read or write of ``item``, and record it as left out if the block raises `TransactionLimit`.
+        """Wrap one read or write of ``item``, to record whether it exceeded the transaction's limits.
 
-        That error means that the read or write didn't fit in the transaction. The error is raised again.
+        If the ``with`` block raises `TransactionLimit`, the error is recorded for a later log message and then
+        re-raised.
         """
         try:
             yield
@@ -112,7 +113,10 @@ class LeftOut:
             raise
 
     def settle(self, item: Hashable) -> None:
-        """Clear any limit error recorded for ``item``. Call this when a later write of the item does fit."""
+        """Forget any `TransactionLimit` error that was recorded for ``item``.
+
+        Call this when a later write of the same item has been added to the transaction successfully.
+        """
         if self._errors.pop(item, None) is not None:
             del self._writes[item]
             self._reads.discard(item)

@@ -36,8 +36,9 @@ class DuplicateEvents:
 
     Attributes:
         transaction: The transaction most recently passed to the handler, or to a load's ``apply`` function.
-        has_loaded_nothing: True if ``tx.load`` has committed at least one batch of input items, and every batch so far
-            was committed without any writes from ``apply``.
+        has_loaded_nothing: True if ``tx.load`` has committed batches in this attempt, but ``apply`` wrote nothing in
+            any of them. A load may skip duplicate events only if it has written no other data. If the handler is called
+            again, this flag tells the load that the earlier batches wrote none.
     """
 
     def __init__(self, telemetry: Telemetry, log_fields: Mapping[str, str | float | None]) -> None:

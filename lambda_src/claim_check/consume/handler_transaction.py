@@ -196,11 +196,11 @@ def note_event_without_id(transaction: object) -> None:
 
 
 def note_done_work(transaction: object) -> None:
-    """Record on a transaction that ``outbox.stage`` raised `AlreadyStaged`.
+    """Set a flag on a transaction to show that ``outbox.stage`` raised `AlreadyStaged`.
 
-    ``tx.load`` checks this record after it passes a batch of items to the application's ``apply`` function. If
-    ``apply`` caught the error, it may have skipped the remaining items. So ``tx.load`` doesn't commit a batch of
-    several items that has this record.
+    ``tx.load`` passes each batch of items to the application's ``apply`` function, and then checks the flag on the
+    batch's transaction. If ``apply`` caught the error, it may have returned without processing the rest of the batch.
+    So when the flag is set, ``tx.load`` commits the batch only if the batch has a single item.
     """
     if isinstance(transaction, BaseTransaction):
         transaction._has_done_work = True  # noqa: SLF001 - same module

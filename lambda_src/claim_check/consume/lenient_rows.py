@@ -1,9 +1,13 @@
-"""Resumes a load that an earlier release began, even if `rows()` accepts different rows in this release.
+"""Resumes a load that an earlier release began, even if that release parsed files differently.
 
-The committed rows can't be taken back, so the rest of the file has to be parsed by the same rules. An inbox row doesn't
-say which release began its load. So the handler first runs under the current rules. If the load can't be resumed that
-way, the handler is called again under the rules of earlier releases. The inbox row stores hashes of the file, the
-committed rows, and their parsed values. Nothing is written under earlier rules unless those hashes match.
+Releases differ in which cell values `rows()` accepts, and in how it interprets them. Committed rows can't be taken
+back, so a load must finish with the parsing rules that it began with.
+
+The inbox row doesn't say which release began the load, so the rules are found by trial. The handler runs with the
+current rules first. If the load can't be resumed, the handler runs again with the rules of earlier releases.
+
+The inbox row stores hashes of the file, the committed rows, and their parsed values. With an earlier release's rules,
+the load continues only if all of those hashes match.
 
 Release 0.4 guessed the meaning of many values that later releases reject. Releases 0.5 and 0.6 differ from the current
 rules only in how they read whole numbers with an exponent.
@@ -23,7 +27,10 @@ _PARTS_OF_DIGEST_IN_0_4: Final = 3
 
 @dataclass(slots=True)
 class RowRules:
-    """Which release's parsing rules `rows()` follows, and flags that record what happened during parsing.
+    """The file-parsing state for one call of a handler.
+
+    ``release`` selects the parsing rules that `rows()` uses. The other attributes are flags that are set as the handler
+    runs. They help to decide whether a resumed load needs the rules of an earlier release.
 
     Attributes:
         release: The earlier release whose rules are followed, or None for the current rules.
@@ -53,11 +60,11 @@ class RowRules:
 
     @property
     def cannot_resume(self) -> bool:
-        """Whether resuming a load failed in a way that another release's parsing rules might fix.
+        """Whether a load failed to resume with these parsing rules, so an earlier release's rules are worth trying.
 
-        A resumed load first rereads the items that earlier attempts committed, and checks them against a hash in the
-        inbox row. Two failures count: the file is invalid, or the reread items differ from the committed items. Once
-        the hash has matched, the rules are known to be right, so later failures don't count.
+        A resumed load first rereads the items that it has already committed, and compares their hash with the hash in
+        the inbox row. This property is true if the file was invalid or the hashes differed. Once the hashes have
+        matched, the rules are known to be right, so the property stays false even if the load fails later.
         """
         return self.have_failed and not self.are_confirmed
 

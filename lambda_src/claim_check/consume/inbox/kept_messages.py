@@ -89,12 +89,18 @@ def message_of(row: InboxRow) -> str:
 
 
 def has_message(row: InboxRow) -> bool:
-    """Whether a row stores its message, either in the form that `shortened` returns or as a full copy."""
+    """Whether an inbox row stores a readable version of its SQS message.
+
+    That can be a compressed copy of the whole message, or just the fields that the rest of the row doesn't hold.
+    """
     return copy_in(row) is not None or bool(message_of(row))
 
 
 def why_not_kept(row: InboxRow) -> str:  # noqa: PLR0911 - one return for each reason
-    """Explain why `message_of` returns an empty string for a row, as far as the row's fields show."""
+    """Return the reason why an inbox row has no usable stored message, to show to an operator.
+
+    The reason is inferred from the row's other fields, so the text may list several possible causes.
+    """
     limit = f"{KEPT_MESSAGE_BYTES // KIB} KiB"
     if row.message == TOO_LARGE:
         return f"its message is larger than {COPY_BYTES // KIB} KiB even when compressed"

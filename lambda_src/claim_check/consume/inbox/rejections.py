@@ -60,9 +60,13 @@ class Rejections:
         return True
 
     def withdraw(self, delivery: Delivery) -> bool:
-        """Withdraw the record of a message's earlier rejection, if there is one.
+        """Cancel the record of a message's earlier rejection, so that the consumer can try the message again.
 
-        Return True if the message was already skipped, erased, or dead-lettered.
+        The record, if there is one, is marked as withdrawn rather than deleted.
+
+        Returns:
+            True if it's too late to cancel, because the message has already been skipped, erased, or dead-lettered. The
+            consumer must then not process the message. Otherwise, False.
         """
         withdrawn = replace(self._row(delivery), state="COMPLETED", last_code=WITHDRAWN)
         refused = self.table.replace(withdrawn, guard=Guard(owner=_OWNER, state="FAILED"))

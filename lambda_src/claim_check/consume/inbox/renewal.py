@@ -1,8 +1,10 @@
 """Updates the message that is stored in a completed inbox row when a newer duplicate arrives.
 
 The claim and publish time are taken from the duplicate. Its payload expires later than the original's, so a rerun
-should read the newer payload. All other fields stay as the handler first saw them, because the fingerprint doesn't
-cover them, and any sender can set them.
+should read the newer payload.
+
+All other fields keep the values that the handler first saw. The inbox doesn't compare those fields when it recognizes a
+duplicate. If they were updated too, any sender could change them by sending a duplicate.
 """
 
 from __future__ import annotations
@@ -32,9 +34,13 @@ def with_claim_of(row: InboxRow, envelope: Envelope) -> InboxRow:
 
 
 def renewed(row: InboxRow, duplicate: Envelope) -> InboxRow:
-    """Return the row with its stored message updated from a duplicate.
+    """Return a completed inbox row, updated with the claim and publish time from a later message for the same event.
 
-    The row is returned unchanged if the updated message wouldn't fit, or if the stored message is in another format.
+    The row is returned unchanged in these cases:
+
+    - The later message has an earlier publish time or a different content type.
+    - The updated message would be too large to store in the row.
+    - The row's stored message can't be decoded as an envelope.
     """
     try:
         return _renewed(row, duplicate)

@@ -75,7 +75,8 @@ class InboxRow:
 
     Two other kinds of row share the table:
 
-    - A *rejection* stands for a message that can't be matched to an event (see `is_rejection`).
+    - A *rejection* stands for a message that can't be matched to an event (see `is_rejection`). If the message stays in
+      a FIFO queue and holds up its message group, the row is a *blocking rejection*.
     - A *marker* records that a payload was replaced, or redirects one event ID to another (see `is_replaced_record`). A
       marker that redirects is called a *link*, and its ``message_id`` is the ID of the target event.
 
@@ -85,17 +86,18 @@ class InboxRow:
         - Normally, `Envelope.fingerprint`, which tells a duplicate from a conflict.
         - After a load has committed a batch, that value followed by the load's position. Read the two parts through
           `event_fingerprint` and `position`.
-        - In a rejection, the hash of the idempotency key if the message blocks its group and could be decoded.
-          Otherwise, it's empty.
-        - In a marker, the fingerprint of the replaced payload, or `REPLACING` for a link.
+        - In a blocking rejection, the hash of the idempotency key, if the message could be decoded. In any other
+          rejection, an empty string.
+        - In a marker, the fingerprint of the replaced payload. In a link, the constant `REPLACING`.
 
     ``owner``
-        - Normally, the random token that the gate stored. A new token is stored when dead-lettering starts, and by
-          `Inbox.rerun`, `Inbox.skip`, and `Inbox.erase`.
-        - After a load has committed a batch, the gate's token followed by the number of loads begun and the number of
-          items committed, as in ``<token>/1/500``.
-        - While the row waits for a replacement message, `REPLACING` followed by a token.
-        - In a marker, `REPLACING` alone. In a rejection that blocks its group, ``rejected``.
+        - Normally, a random token that identifies the attempt that took the lease. A new token is stored when
+          dead-lettering starts, and by `Inbox.rerun`, `Inbox.skip`, and `Inbox.erase`.
+        - After a load has committed a batch, the attempt's token followed by the number of loads begun and the number
+          of items committed, as in ``<token>/1/500``.
+        - While the row waits for a replacement message, the constant `REPLACING` followed by a token.
+        - In a marker, the constant `REPLACING` with no token.
+        - In a blocking rejection, the string ``rejected``.
 
     ``attempts_spent``
         - In a dead-lettered row, the number of attempts that were made. ``attempts`` is then reset for a redrive.
@@ -109,15 +111,15 @@ class InboxRow:
         - In a marker, always `ERASED`, because a marker contains no event data.
 
     ``message``
-        - In a row that the handler completed, the message fields that aren't stored elsewhere in the row. A rerun
-          rebuilds the message from them. See `kept_messages`.
+        - In a row that the handler completed, a shortened form of the message. It omits values that the row already
+          has, such as the tenant ID. A rerun rebuilds the full message. See `kept_messages`.
         - In a row that blocks its FIFO group, or was dead-lettered or skipped, a compressed copy of the whole message,
-          or a note that it was too large. See `message_copies`.
+          or a note that the message was too large. See `message_copies`.
 
     ``first_seen_at``
         - Normally, when the event first passed the gate.
         - With ``retry_for`` or a webhook's retry schedule, when the current series of failures began.
-        - In a rejection that blocks its group, when the message was sent.
+        - In a blocking rejection, when the message was sent.
     """
 
     key: str
@@ -248,8 +250,10 @@ def awaits_replacement(row: InboxRow) -> bool:
 def is_replaced_record(row: InboxRow) -> bool:
     """Whether a row is a bookkeeping marker instead of an event's own row.
 
-    One kind of marker records that an event's payload was replaced (see `replaced_key`). The other kind points from an
-    uploaded file's event to the event of an earlier upload of that file (see `linked_id`).
+    There are two kinds of marker:
+
+    - One kind records that an event's payload was replaced (see `replaced_key`).
+    - The other kind redirects a new event ID to the original ID, for a file that was uploaded before (see `linked_id`).
     """
     return row.state == "COMPLETED" and row.owner == REPLACING
 

@@ -153,8 +153,8 @@ class InboxReader(Protocol):
         In DynamoDB, the rows come from a sharded secondary index. Within each shard, the least recently changed rows
         come first.
 
-        A consumer process that has been continuously busy stops adding rows to that index on their first attempt. Such
-        a row is missing from the results until the attempt fails or its lease is extended.
+        Under sustained load, the results can omit events that the consumer is processing for the first time. To save
+        DynamoDB write units, a busy consumer doesn't index such a row until the attempt fails or the lease is extended.
         """
 
     def completed_rows(self, consumer: str, *, after: float, before: float) -> Iterator[InboxRow]:

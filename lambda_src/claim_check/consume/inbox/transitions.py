@@ -110,7 +110,7 @@ class HeldLease:
 
     @property
     def lease(self) -> Lease:
-        """The lease as it was last written."""
+        """The current lease, including any changes that heartbeats and batch commits have made to its inbox row."""
         return self._lease
 
     def advance(self, writes: Any, position: Position, *, receive_count: int = 0) -> int | None:
@@ -262,7 +262,8 @@ class Inbox:
             lease: The lease from `gate` or `advance`.
             writes: The result of `HandlerTransaction.end`.
             at: The time of completion.
-            message: The result of `kept_message`, which the row keeps for a `rerun`.
+            message: The SQS message, encoded by `kept_message`. It's stored in the row so that an operator can `rerun`
+                the event later.
             number: Counts the commits within this attempt, so that each call of the handler gets its own client token.
 
         Returns:
@@ -346,8 +347,11 @@ class Inbox:
 
         Return the new lease, or the index of a rejected write.
 
-        The load has made progress, so the commit resets the count of failures. The commit also changes the owner token,
-        so repeating the commit can't apply the batch twice.
+        The load has made progress, so the commit resets the count of failures.
+
+        The commit is conditional on the row's ``owner`` field, which identifies the lease holder. The commit also
+        writes the new position into that field. So a repeat of the commit fails its condition, and can't apply the
+        batch twice.
         """
         row = self._changed(
             lease.row,
@@ -604,9 +608,14 @@ class Inbox:
             raise LostLease("the row of an earlier upload has just changed")
 
     def link(self, key: str, row: InboxRow, *, message_id: str, replacing: InboxRow | None = None) -> None:
-        """Store a marker under ``key`` that links to the event ``message_id``. See `linked_id`.
+        """Store an inbox row that redirects an uploaded file's new event ID to its original ID. See `linked_id`.
 
-        If a row already exists under ``key``, pass that row as ``replacing``. It must not be leased.
+        Args:
+            key: The row key for the new event ID.
+            row: The inbox row of the original event.
+            message_id: The original event ID.
+            replacing: The row to overwrite, if a row already exists under ``key``. No attempt may hold a lease on that
+                row.
         """
         link = dataclasses.replace(self._record_of(row, REPLACING), key=key, message_id=message_id, ttl=NEVER)
         guard = None if replacing is None else _guard(replacing, replacing.state, with_lease=True)
@@ -624,12 +633,14 @@ class Inbox:
         return kept_message(envelope, row, delivery) if self._keep_messages else None
 
     def _with_copy(self, lease: Lease, envelope: Envelope, delivery: Delivery) -> Lease:
-        """Arrange for the row to keep a copy of a message that could block its FIFO group.
+        """Return the lease, set up to save a copy of the SQS message in the event's inbox row.
 
-        A first attempt stores the copy only if the attempt fails, so success costs nothing extra.
+        This applies only if attempts are unlimited and ``keep_messages`` is on. A failing message then stays in the
+        queue and blocks its FIFO group. The copy lets an operator inspect or export that message.
 
-        A retry begins without a copy, because taking the lease overwrites the row's ``message`` field. So a retry
-        stores the copy again before the handler runs, in case the handler crashes.
+        A first attempt saves the copy only if the attempt fails, so success costs nothing extra. A retry saves the copy
+        before the handler runs, in case the handler crashes. The retry can't rely on an earlier copy, because taking
+        the lease overwrites the row's ``message`` field.
         """
         if self.max_attempts != UNLIMITED_ATTEMPTS or not self._keep_messages:
             return lease
@@ -759,5 +770,9 @@ def _is(row: InboxRow | None, owner: str, state: str) -> bool:
 
 
 def _attempt_of(row: InboxRow) -> str:
-    """Return the token that the gate stored, without the position that a load appends to it."""
+    """Return the random token that identifies the attempt that leased an inbox row.
+
+    The token is in the ``owner`` field. A resumable load appends its progress to that field, as in ``<token>/1/500``,
+    so any such suffix is removed.
+    """
     return row.owner.partition("/")[0]

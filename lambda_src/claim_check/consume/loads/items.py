@@ -42,7 +42,11 @@ class RowSource(Protocol):
         """
 
     def __claim_check_rebuild__(self, sources: list[str], lines: list[int]) -> list[Any]:
-        """Build new items from the raw cells of these lines."""
+        """Parse rows again from their raw cells (``sources``) and line numbers, and return the new row objects.
+
+        ``tx.load`` needs fresh rows to retry a batch, because the application's ``apply`` function may have modified
+        the original rows.
+        """
 
     def __claim_check_format__(self) -> str:
         """Return the file format that the handler specified, or an empty string if it didn't."""
@@ -81,7 +85,11 @@ class Batch:
 
     @property
     def readings(self) -> bytes:
-        """The values that the rows' ambiguous dates and numbers were parsed as."""
+        """The strings in ``row_readings``, joined and encoded for hashing.
+
+        A resumed load uses the hash to check that an ambiguous cell, such as ``01/02/2026``, still parses to the same
+        value.
+        """
         return "".join(self.row_readings).encode()
 
 

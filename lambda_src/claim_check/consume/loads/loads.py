@@ -107,8 +107,9 @@ class _Digest(NamedTuple):
             in January or February.
         file: A hash of the payload that the last committed item came from.
         formats: A hash of the formats passed to ``message.rows()``. It's omitted if there were none.
-        staged_only: The encoded `StagedOnly` state. It's appended to ``formats``, because release 0.5 rejects a digest
-            that has five parts.
+        staged_only: Records that the load has written only outbox events so far, and so may skip duplicate events. In
+            the digest string, this value is appended to ``formats``, because release 0.5 rejects a digest that has five
+            parts.
     """
 
     items: str
@@ -159,9 +160,11 @@ class Loads:
             progress.failure = duplicate_with_other_writes(None)
 
     def place_of_write(self, index: int) -> None:
-        """Return None, because no item of ``tx.load`` is responsible for a write in the handler's final commit.
+        """Return None always, because ``tx.load`` adds no writes to the handler's final commit.
 
-        Each batch of items is committed in its own transaction. See `Loader.place_of_write`.
+        In the `Loader` protocol, `Loader.place_of_write` returns a label such as ``item 7`` for the item that caused a
+        write in that commit. ``tx.load`` commits each batch of items in a separate transaction, so there is no item to
+        name.
         """
 
     def run(self, items: Iterable[Any], apply: Callable[..., object], size: int | None) -> int:
@@ -243,7 +246,11 @@ class Loads:
     def _forget_duplicates_now_caught(self, skipped: Batch, apply: Callable[..., object]) -> None:
         """Check whether the handler has been fixed to catch `AlreadyStaged`, and if so, clear the recorded duplicates.
 
-        To find out, this calls ``apply`` once more on each item that is recorded as having staged a duplicate event.
+        While it processes an item, ``apply`` may stage an event that is already in the outbox. If ``apply`` doesn't
+        catch the resulting error, the load skips the event and records the item's index. That record forbids any later
+        write other than an outbox event, so it must be cleared once the handler is fixed.
+
+        This method calls ``apply`` again on each recorded item in ``skipped``, to see whether the error is now caught.
         The call uses a transaction that is never committed.
         """
         if self._staged_only is None or not self._progress.has_failed_before:
@@ -287,8 +294,10 @@ class Loads:
     ) -> bool:
         """Try to commit a batch. Return True if it was committed, or False if it must be retried in smaller batches.
 
-        Before a retry, the items are put back into ``source`` and ``size`` is reduced. The same happens after a race
-        with another writer or a transaction conflict, but then the error is raised.
+        Before returning False, this method puts the items back into ``source`` and reduces ``size``.
+
+        If the commit fails because of a concurrent writer (`LostRace` or `TransactionConflict`), this method also puts
+        the items back and reduces ``size``. It then re-raises that exception, and leaves any retry to the caller.
         """
         progress = self._progress
         put_back = source.preserve(batch)

@@ -1,8 +1,11 @@
 """Checks whether a load's items are whole records, rather than offsets or keys that only refer to data.
 
-A load that resumes with a replaced file compares a hash of its committed items, to prove that their data is unchanged.
-That works only for whole records. An offset or a key can stay the same while the data that ``apply`` looks up with it
-changes.
+A file can be replaced after part of it has been loaded. Before the load resumes, it must prove that the committed part
+is the same in the new file. So the load hashes the items that it reads from that part, and compares the result with the
+hash in the inbox row.
+
+That proof works only for whole records. An offset or a key can stay the same even though the data that it refers to has
+changed.
 """
 
 from __future__ import annotations
@@ -20,7 +23,14 @@ def are_lines_of_payload(items: Iterable[object]) -> bool:
 
 
 def carries_data(item: object) -> bool:
-    """Whether an item is a record or a list of cells, or is a list or tuple that contains either."""
+    """Whether a load's item contains the data itself, rather than an offset or a key that refers to the data.
+
+    These items qualify:
+
+    - A record, such as a dict, a dataclass, a named tuple, or a pydantic model.
+    - A list of cells, such as ``["a", "1"]``. A list of only integers doesn't qualify, because they may be indexes.
+    - A list or tuple that contains a qualifying item.
+    """
     if isinstance(item, Mapping) or is_dataclass(item):
         return True
     if any(hasattr(type(item), name) for name in ("model_dump", "_fields", "to_csv")):  # pydantic, NamedTuple, pandas

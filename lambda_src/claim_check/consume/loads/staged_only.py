@@ -1,11 +1,15 @@
 """Lets a load skip outbox events that were already staged, provided that the load writes nothing but events.
 
-If the handler also wrote other data, in a batch or after the last batch, that data could be applied twice.
+An event that is already in the outbox suggests that the same work was done before. Skipping the event is harmless, but
+the handler's other writes would repeat that work. So skipping isn't allowed if the handler writes other data, whether
+in a batch or after the last batch.
 
 A load can span several attempts, so a flag in the inbox row tells later attempts that only events have been written so
 far. The flag is appended to the load's saved position when the first event is committed. A load that stages no events
-never gets the flag, so its position keeps the usual format. An attempt that resumes a load without the flag assumes
-that other data was written, even if the load just hadn't reached its first event.
+never gets the flag, so its position keeps the usual format.
+
+A missing flag can mean that the load wrote other data, or that it has written nothing yet. A later attempt can't tell
+which, so it assumes that other data was written.
 """
 
 from __future__ import annotations
@@ -35,15 +39,18 @@ class Duplicate(NamedTuple):
 
 
 class StagedOnly(NamedTuple):
-    """The state of a handler's loads while they have committed nothing but outbox events with explicit IDs.
+    """Records that a handler's ``tx.load`` calls have written only outbox events so far.
 
-    Such loads can tolerate duplicate events. If the handler doesn't catch `AlreadyStaged`, the library catches the
-    error and skips the event. For loads that have other writes, None is used in place of this state.
+    Such a load may skip duplicate events. If the handler doesn't catch `AlreadyStaged`, the library catches the error
+    and skips the event.
+
+    Only events with explicit IDs count. As soon as a load writes anything else, this record is replaced by None.
 
     Attributes:
         has_events: Whether the loads have committed any events.
-        duplicates: For each event type, the first item whose event the library skipped. Types are tracked separately,
-            because a later version of the handler may catch the error for only some types.
+        duplicates: One entry for each event type that had a duplicate skipped. The entry holds the index of the first
+            item that produced such a duplicate. Types are tracked separately, because a later version of the handler
+            may catch the error for only some types.
     """
 
     has_events: bool
@@ -54,10 +61,12 @@ NOTHING_WRITTEN: Final = StagedOnly(has_events=False)
 
 
 def with_state(text: str, state: StagedOnly | None) -> str:
-    """Append a `StagedOnly` value to ``text``, so that the value can be stored in the inbox row.
+    """Append a suffix to ``text`` to record that a load has written only outbox events so far.
 
-    ``text`` is the last of the dot-separated hashes in `Position.digest`. It's returned unchanged if ``state`` is None
-    or has no events.
+    ``text`` is the last hash in `Position.digest`, which is saved in the inbox row. The suffix is ``+``, followed by a
+    list of the skipped duplicate events in ``state``.
+
+    Nothing is appended if the load has written other data (``state`` is None), or hasn't committed any events yet.
     """
     if state is None or not state.has_events:
         return text
@@ -77,13 +86,14 @@ def without_state(stored: str) -> tuple[str, StagedOnly | None]:
 def state_after(state: StagedOnly | None, batch: BaseTransaction, *, first_index: int, items: int) -> StagedOnly | None:
     """Return the state to save with a batch, which says whether the handler has written only outbox events so far.
 
-    The result is ``state``, updated with the batch's events and skipped duplicates. The result is None if this batch or
-    an earlier batch has *other writes*, meaning anything except outbox events with explicit IDs.
+    The result is ``state``, updated with the batch's events and with any duplicate events that were skipped. The result
+    is None once any batch has written *other data*, meaning anything except outbox events with explicit IDs.
 
     Raises:
-        AlreadyStaged: The handler has other writes, and also a duplicate event that would have to be skipped. The error
-            is also raised if a batch of several items contains the first duplicate of an event type. The caller then
-            splits the batch to find the item responsible.
+        AlreadyStaged: The load both skipped a duplicate event and wrote other data. A duplicate suggests that the work
+            was done before, so the other data might be written twice. This error is also used to make the caller split
+            a batch of several items. That is needed the first time that an event type has a duplicate, because the
+            state must record exactly which item produced the duplicate.
     """
     event_types = sorted(batch._uncaught_duplicates)  # noqa: SLF001 - private to hide it from handlers
     if state is None or batch._writes_more_than_events():  # noqa: SLF001 - private to hide it from handlers
@@ -99,11 +109,14 @@ def state_after(state: StagedOnly | None, batch: BaseTransaction, *, first_index
 
 
 def state_after_trial(state: StagedOnly, trial: BaseTransaction, item_index: int) -> StagedOnly:
-    """Return ``state`` without an item's recorded duplicates, if the handler has been fixed to catch `AlreadyStaged`.
+    """Update a load's state after testing whether the handler now catches `AlreadyStaged` for one item.
 
-    An earlier attempt recorded the item because the handler didn't catch that error. A fixed handler may have been
-    deployed since then. To find out, the caller has applied the item again in ``trial``, a transaction that is never
-    committed.
+    In an earlier attempt, the item at ``item_index`` produced an event that was already in the outbox. The handler
+    didn't catch the error, so the item was recorded in ``state.duplicates``. A fixed handler may have been deployed
+    since then. To find out, the caller has applied the item again in ``trial``, a transaction that is never committed.
+
+    If the handler caught the error this time, return ``state`` without the item's entries. Otherwise, return ``state``
+    unchanged.
     """
     if trial._uncaught_duplicates or not trial._has_done_work:  # noqa: SLF001 - private to hide it from handlers
         return state
