@@ -195,7 +195,7 @@ def test_the_details_dashboard_has_the_expected_rows(sample: Sample) -> None:
     assert sample.titles(1) == [*common, "Outbox", "Dead letters"]
 
 
-def test_the_overview_fits_on_one_screen_with_numbers_first(sample: Sample) -> None:
+def test_the_overview_fits_on_one_screen_and_shows_key_figures_above_the_graphs(sample: Sample) -> None:
     widgets = sample.overviews[0]["widgets"]
     rows = [
         [one["properties"].get("title") for one in row] for _, row in itertools.groupby(widgets, lambda one: one["y"])

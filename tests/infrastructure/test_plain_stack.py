@@ -54,7 +54,7 @@ def test_a_copied_stack_runs_its_own_handler_without_the_examples_package(
     assert "ledger.handler:handle" in json.dumps(resources(Template.from_stack(stack), "AWS::Lambda::Function"))
 
 
-def test_editing_the_plain_stack_also_changes_the_documents_stack(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_documents_stack_picks_up_a_constant_changed_in_its_base_stack_module(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(plain_stack, "TABLE_VARIABLE", "EDITED_TABLE")
     app = cdk.App(context={"aws:cdk:bundling-stacks": []})
     stack = documents_extras.DocumentsStack(app, "Documents", settings=Settings(environment="development"))

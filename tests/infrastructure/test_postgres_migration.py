@@ -54,7 +54,7 @@ def named(resources, prefix, resource_type):
     return name
 
 
-def test_the_migration_depends_on_the_database_network_and_its_policy(resources):
+def test_the_migration_is_deployed_after_the_database_the_network_and_the_iam_policy(resources):
     needed = {"AWS::RDS::DBInstance", "AWS::EC2::VPCEndpoint", "AWS::EC2::SecurityGroupIngress"}
     expected = {name for name, resource in resources.items() if resource["Type"] in needed}
     expected.add(named(resources, "Migration", "AWS::IAM::Policy"))

@@ -315,7 +315,7 @@ def test_the_database_name_defaults_to_the_servers_initial_database() -> None:
     assert PostgresStore(proxy, vpc=vpc, user="app").identity == PostgresStore(cluster).identity
 
 
-def test_a_default_database_that_differs_from_0_2_warns_until_database_name_is_passed() -> None:
+def test_omitting_database_name_warns_when_release_0_2_would_have_used_another_database() -> None:
     stack = make_stack()
     cluster = make_cluster(stack, default_database_name="archive")
     attached = secretsmanager.Secret(stack, "Attached").attach(cluster)
@@ -396,7 +396,7 @@ def test_the_endpoint_warning_lists_each_service_missing_from_the_functions_vpc(
     assert missing_endpoints(stack) == ["dynamodb, events, s3, sns, sqs, sts"]
 
 
-def test_a_users_function_gets_the_endpoint_warning_unless_it_has_a_nat_gateway() -> None:
+def test_a_function_with_no_nat_gateway_gets_a_warning_to_add_a_secrets_manager_endpoint() -> None:
     stack = make_stack()
     secret = secretsmanager.Secret(stack, "Secret")
     for name, vpc in {"Isolated": isolated_vpc(stack), "Routed": ec2.Vpc(stack, "Nat")}.items():

@@ -142,7 +142,7 @@ def test_the_role_can_read_but_not_write_outbox_rows() -> None:
     assert [one for one in findings(stack) if one[1].startswith(made.node.path)] == []
 
 
-def test_keep_completed_grants_s3_delete_and_passes_key_patterns_for_each_consumer(sample: Sample) -> None:
+def test_the_keep_completed_option_lets_the_reconciler_delete_s3_objects(sample: Sample) -> None:
     stack = make_stack()
     payloads = PayloadBucket(stack, "Payloads")
     all_types, one_type = (
@@ -169,7 +169,7 @@ def test_keep_completed_grants_s3_delete_and_passes_key_patterns_for_each_consum
     assert [one for one in findings(stack) if one[1].startswith(made.node.path)] == []
 
 
-def test_keep_completed_fails_synthesis_if_an_unlisted_construct_uses_the_bucket() -> None:
+def test_payload_deletion_fails_synthesis_when_the_reconciler_omits_a_user_of_the_bucket() -> None:
     stack = make_stack()
     payloads = PayloadBucket(stack, "Payloads")
     webhooks = WebhookDelivery(stack, "Webhooks", bucket=payloads, alarms=False)

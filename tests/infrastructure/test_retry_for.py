@@ -138,7 +138,7 @@ def test_a_fifo_message_behind_nine_poison_messages_still_survives_an_outage() -
 
 
 @pytest.mark.parametrize("minutes, kind", [(10, "dependency"), (10, "retry-after"), (10, "s3"), (12 * 60, "crash")])
-def test_s3_ingest_processes_an_object_after_an_outage_as_long_as_the_retry_period(minutes: int, kind: str) -> None:
+def test_s3_ingest_recovers_from_an_outage_that_lasts_the_whole_retry_period(minutes: int, kind: str) -> None:
     deployment = deployed(minutes, ingest=True)
     world: Any = ingest_world.IngestWorld()
     deployment.create_queue(world, ingest_world.QUEUE, ingest_world.DLQ)

@@ -43,7 +43,7 @@ def logical_id(construct):
     return cdk.Stack.of(construct).get_logical_id(construct.node.default_child)
 
 
-def test_each_route_depends_on_the_function_and_all_payload_role_policies():
+def test_rules_and_subscriptions_are_deployed_after_the_function_and_the_s3_access_policies():
     stack = make_stack()
     pipeline = pipeline_with_routes(stack, partners=30, handler=HANDLER, isolate_tenants=True)
     routes = needs_of_routes(stack)
@@ -110,7 +110,7 @@ def test_consumers_that_depend_on_each_others_rules_cause_no_cycle():
     assert all(logical_id(first.function) in needs for name, needs in routes.items() if name.startswith("First"))
 
 
-def test_a_route_does_not_depend_on_a_conditional_function():
+def test_rules_and_subscriptions_do_not_depend_on_a_function_with_a_cfn_condition():
     stack = make_stack()
     pipeline = pipeline_with_routes(stack, handler=HANDLER)
     is_on = cdk.CfnCondition(stack, "IsOn", expression=cdk.Fn.condition_equals(stack.region, "eu-west-1"))

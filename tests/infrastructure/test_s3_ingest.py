@@ -462,7 +462,7 @@ def test_the_template_does_not_hard_code_the_aws_partition(region: str) -> None:
 # --- Derived objects ------------------------------------------------------------------------------------------------
 
 
-def test_grant_handler_objects_allows_writes_outside_the_filters() -> None:
+def test_the_handler_can_be_granted_write_access_to_a_prefix_that_is_not_ingested() -> None:
     stack = make_stack()
     made = ingest(stack, filters=[KeyFilter(prefix="in/")])
     made.grant_handler_objects(made.bucket, prefix="thumbnails/")
@@ -565,7 +565,7 @@ def test_an_unnamed_bucket_in_another_stack_is_rejected() -> None:
         ingest(cdk.Stack(app, "Stack"), bucket=bucket)
 
 
-def test_a_stack_name_in_a_bucket_name_resolves_to_the_buckets_own_stack() -> None:
+def test_the_event_rule_resolves_a_bucket_name_in_the_stack_that_defines_the_bucket() -> None:
     app = cdk.App(context=flags())
     bucket = s3.Bucket(cdk.Stack(app, "storage"), "Inbox", bucket_name=f"{cdk.Aws.STACK_NAME}-inbox")
     stack = cdk.Stack(app, "processing")
@@ -596,7 +596,7 @@ def test_a_bucket_name_computed_from_another_stacks_name_is_imported_from_that_s
     assert "-inbox" not in json.dumps(template.to_json()), "a grant or setting computes the name in the wrong stack"
 
 
-def test_s3_notifications_reject_a_bucket_name_computed_from_another_stacks_name() -> None:
+def test_s3_ingest_rejects_a_cross_stack_bucket_whose_name_is_built_with_fn_sub() -> None:
     app = cdk.App(context=flags())
     bucket = s3.Bucket(cdk.Stack(app, "storage"), "Inbox", bucket_name=cdk.Fn.sub("${AWS::StackName}-inbox"))
 

@@ -134,7 +134,7 @@ def test_retention_is_preserved_when_a_pipeline_is_given_the_underlying_cdk_buck
     assert (payload_days(Template.from_stack(stack), payloads), row_days(pipeline)) == (365, 400)
 
 
-def test_dlq_archive_added_through_a_second_queue_construct_extends_payload_and_row_retention():
+def test_retention_grows_when_a_dlq_archive_is_added_via_another_construct_for_the_same_queue():
     stack = unbundled_stack()
     pipeline = make_pipeline(stack)
     add_archive(stack, MessageQueue(stack, "Wrapped", queue=pipeline.queue.queue))
@@ -172,7 +172,7 @@ def test_fifo_options_are_preserved_when_a_pipeline_is_given_the_underlying_cdk_
     assert payload_days(Template.from_stack(stack), wrapped.bucket) == queue.retention_plan().days
 
 
-def test_the_error_for_a_short_lifecycle_rule_includes_the_subscriptions_delivery_time():
+def test_synthesis_fails_when_a_subscribed_bucket_expires_payloads_too_early():
     stack = unbundled_stack()
     subscribe_foreign(stack, s3.Bucket(stack, "Theirs", lifecycle_rules=[s3.LifecycleRule(expiration=days(38))]))
     with pytest.raises(RuntimeError, match="= 38 d: must be at least 113 d"):
@@ -275,7 +275,7 @@ def test_a_pipeline_preserves_the_expiration_set_by_an_older_copy_of_the_bucket_
     assert payload_days(Template.from_stack(stack), payloads) == 365
 
 
-def test_bucket_construct_lists_the_queues_that_reconcilers_from_older_releases_check():
+def test_the_bucket_construct_lists_its_queues_for_compatibility_with_older_reconcilers():
     """A copy of an earlier release's reconciler fails if one of them isn't among its consumers."""
     stack = unbundled_stack()
     first = make_pipeline(stack)

@@ -88,7 +88,7 @@ def test_a_bus_gets_no_policy_for_a_role_that_may_be_in_its_own_account(env, is_
     assert "iam.ArnPrincipal" in warning
 
 
-def test_a_bus_without_an_environment_allows_an_arn_principal():
+def test_an_external_role_may_publish_to_an_event_bus_in_an_environment_agnostic_stack():
     stack = make_stack()
     bus = events.EventBus(stack, "Bus")
     pipeline = without_function(stack)

@@ -72,7 +72,7 @@ def test_canary_strings_in_payloads_and_file_names_do_not_leak_from_their_storag
     assert canaries.names.leaks(places) == []
 
 
-def test_leak_search_covers_the_expected_failure_cases(places: Texts) -> None:
+def test_the_logs_and_metrics_scanned_for_data_leaks_contain_every_expected_error_code(places: Texts) -> None:
     """Without failures, the search would find nothing. `test_error_lines.py` has the other codes."""
     assert unreported(places) == []
 

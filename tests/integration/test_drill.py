@@ -33,7 +33,7 @@ def drilled(reads: list[Read], *, moved: int = 1) -> DrillRun:
     return run
 
 
-def test_replay_load_test_passes_if_payload_reads_stay_within_the_rate_limits() -> None:
+def test_the_redrive_drill_reports_no_problems_when_s3_reads_stay_within_the_rate_limits() -> None:
     assert drilled([Read(float(number), MIB) for number in range(30)]).problems == []
 
 

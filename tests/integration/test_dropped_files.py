@@ -163,7 +163,7 @@ def test_a_dead_lettered_file_can_be_shown_exported_and_redriven(deployed, tmp_p
     assert deployed.messages("DLQ") == 0
 
 
-def test_reuploading_a_file_name_is_a_correction_a_duplicate_or_a_conflict(deployed, tmp_path, monkeypatch):
+def test_reuploading_a_file_fixes_a_failed_load_but_cannot_change_a_completed_load(deployed, tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)  # for the copies of deleted messages
     key = "acme/again.csv"
     deployed.drop(key, NOT_UTF_8)

@@ -158,7 +158,7 @@ def test_application_works_with_iam_enforced(scenarios: dict[str, Scenario], tit
     assert scenarios[title].problems == []
 
 
-def test_every_kind_of_document_was_sent(scenarios: dict[str, Scenario]) -> None:
+def test_the_documents_demo_sends_every_kind_of_document_with_iam_enforced(scenarios: dict[str, Scenario]) -> None:
     names = {row.name for row in scenarios["Documents"].rows}
     assert len(names) == 14 + ("Extended Client" in names)  # sent where Amazon's client is installed
 
@@ -251,7 +251,9 @@ def _not_needed(function: Function, rights: list[Any]) -> list[str]:
 
 
 @pytest.mark.parametrize("label", FUNCTIONS)
-def test_every_permission_is_required_by_its_use_case(not_needed: dict[str, list[str]], label: str) -> None:
+def test_removing_a_permission_from_a_function_makes_a_scenario_fail(
+    not_needed: dict[str, list[str]], label: str
+) -> None:
     assert not_needed[label] == []
 
 

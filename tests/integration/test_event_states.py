@@ -94,7 +94,7 @@ def test_from_stack_rejects_a_stack_without_the_required_outputs(aws, name, outp
         EventStates.from_stack(name)
 
 
-def test_the_grant_allows_reading_states(aws):
+def test_a_role_with_the_read_state_grant_can_look_up_the_status_of_an_event(aws):
     inbox = DynamoDbInbox(aws.session_as("web").client("dynamodb"), table_of("Invoicing"))
     states = EventStates(inbox.state_row, consumer="Invoicing")
     assert states.get("order-1", tenant_id="t-1").status == "completed"

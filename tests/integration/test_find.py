@@ -155,7 +155,7 @@ def gaps(found):
     return {gap["kind"]: gap for gap in found["notSearched"]}
 
 
-def test_each_event_is_listed_once_per_component_with_a_working_command(any_account):
+def test_find_lists_an_event_once_for_each_consumer_or_outbox_that_has_the_event(any_account):
     account = any_account
     outbox = wiring.outbox(account.relay, clients=account.clients, runtime=Runtime())
     with outbox.transaction() as tx:

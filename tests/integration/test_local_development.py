@@ -99,7 +99,7 @@ def contents(*folders: Path):
     return {path: path.read_bytes() for folder in folders for path in folder.rglob("*") if path.is_file()}
 
 
-def test_next_message_runs_the_saved_code_without_modifying_project_files(project):
+def test_editing_the_handler_source_takes_effect_on_the_next_message_without_a_rebuild(project):
     built = contents(project.folder / ".build", project.assembly)
     assert project.code() == "Deployed"
 
@@ -123,7 +123,7 @@ def test_next_message_runs_the_saved_code_without_modifying_project_files(projec
     assert contents(project.folder / ".build", project.assembly) == built
 
 
-def test_a_process_stays_warm_until_a_file_changes(project):
+def test_the_local_handler_process_is_reused_while_the_source_code_is_unchanged(project):
     starts = project.folder / "starts.log"
     project.save("codes.py", f'CODE = "Warm"\nprint("x", end="", file=open({str(starts)!r}, "a"), flush=True)\n')
     assert project.invoke() == {"batchItemFailures": []}

@@ -114,7 +114,7 @@ def test_rerun_grant_allows_finding_and_reopening_completed_rows(looked: Looked)
     assert [one.last_code for one in allowed.open_rows("orders")] == [RERUN]
 
 
-def test_rerun_grant_allows_replacing_a_payload(looked: Looked) -> None:
+def test_a_role_with_permission_to_rerun_events_can_replace_a_payload(looked: Looked) -> None:
     row = row_of("DEAD_LETTERED", key="files#t-1#1", consumer="files")
     looked.aws.dynamodb.put_item(TableName=looked.table, Item=to_dynamodb(inbox_item(row)))
     with pytest.raises(ClaimCheckError, match="AccessDenied"):
@@ -167,7 +167,7 @@ def without(policy: dict[str, Any], action: str) -> dict[str, Any]:
     return {**policy, "Statement": statements}
 
 
-def test_operator_grant_denies_all_other_actions(looked: Looked) -> None:
+def test_the_operator_role_cannot_scan_query_or_modify_the_inbox_table(looked: Looked) -> None:
     key, item = {"pk": {"S": f"{CONSUMER}#t-1#FAILED"}}, {"pk": {"S": "new"}}
     client, table = looked.client, looked.table
     values = {":key": key["pk"]}

@@ -118,7 +118,7 @@ def classes(report: Mapping[str, Any]) -> dict[str, int]:
     return {name: report[name] for name in CLASSES}
 
 
-def test_the_deployed_function_skips_young_payloads_and_finds_dead_pointers(stand: Stand) -> None:
+def test_the_reconciler_skips_recent_payloads_and_reports_rows_with_a_missing_payload(stand: Stand) -> None:
     with stand.settings(CLAIM_CHECK_RECONCILER_PAYLOAD_PREFIX=PREFIX, CLAIM_CHECK_RECONCILER_EVERY_SECONDS="1"):
         report = stand.invoke()
     assert report["status"] == "finished"

@@ -114,7 +114,9 @@ def test_verify_fails_and_keeps_payloads_if_nothing_polls_the_queue(documents: D
     assert document["left"] == ["documents: an event that can still be processed, with its payload"] * 5
 
 
-def test_verify_passes_for_working_ingests(embedded_aws: EmbeddedAws, outputs_of: OutputsOf) -> None:
+def test_verify_passes_for_correctly_deployed_s3_ingest_constructs(
+    embedded_aws: EmbeddedAws, outputs_of: OutputsOf
+) -> None:
     """One that S3 notifies, and one behind EventBridge; as `make run` shows it."""
     outputs_of("ingest")
     scenario = Verification(embedded_aws, [INGEST])
