@@ -313,8 +313,8 @@ class InvalidPayload(PermanentError, ValueError):
     You can raise this in your handler too. The error message is logged, so name the line or field but not its value.
 
     Attributes:
-        rejects: If ``rows()`` found more invalid rows than ``max_rejects`` allows, the ones it had found when it
-            stopped, each with a ``line``, a ``reason``, and its ``cells``. Otherwise empty.
+        rejects: The invalid rows that ``rows()`` found before it stopped. Each row has a ``line``, a ``reason``, and
+            ``cells``. This attribute is empty unless the error was raised because ``max_rejects`` was exceeded.
     """
 
     code = ErrorCode.INVALID_PAYLOAD

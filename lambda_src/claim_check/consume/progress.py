@@ -96,7 +96,9 @@ class Progress:
         failure: The error that ended a load. The call fails even if the handler catches it.
         has_only_staged: Whether the committed items wrote nothing except outbox events with explicit IDs.
         row_rules: The rules that `rows()` follows in this call.
-        duplicates: The attempt's duplicate events, for threads that don't inherit its context variables.
+        duplicates: Tracks the outbox events that the handler stages in this attempt although they were already staged.
+            The tracker is copied here from a context variable, because a thread that the handler starts may not see
+            that variable.
     """
 
     start: Position
@@ -229,9 +231,15 @@ class Progress:
         return self.deadline.stopping or self.deadline.remaining() < PAUSE_SECONDS + 2 * slowest_seconds
 
     def pause(self) -> None:
-        """Stop the handler by raising `Paused`, if this handler call has committed any items.
+        """Stop the handler between batches, so that the next delivery of the message can resume the load.
 
-        Otherwise, raise an error only if the worker is stopping or the deadline has passed.
+        A pause doesn't use up an attempt. So a handler call may pause only after it has committed some items, or else
+        the load could pause forever without progress. If none of the errors below applies, the load continues.
+
+        Raises:
+            Paused: This handler call has committed some items.
+            WorkerStopped: This call has committed nothing, and the worker is stopping.
+            DeadlineExceeded: This call has committed nothing, and the deadline has passed.
         """
         if self.has_advanced:
             raise Paused(f"resumes after item {self.committed.items}")

@@ -2,10 +2,11 @@
 
 A repeated call doesn't use up an attempt. The handler is called again in these cases:
 
-- It lost a race with another writer, or its transaction had a conflict.
-- It staged an outbox event that was already staged.
+- The handler lost a race with another writer, or its transaction had a conflict.
+- The handler staged an outbox event that was already staged.
 - The payload's checksum didn't match, for the first time in this attempt.
-- It was stopped because it couldn't safely wait for memory, disk space, or another download of the payload.
+- The handler was aborted because waiting for memory or disk space could have caused a deadlock.
+- The handler was aborted to avoid downloading the payload again while a SQL transaction was open.
 """
 
 from __future__ import annotations
@@ -35,7 +36,11 @@ _Result = TypeVar("_Result")
 
 
 class Repeats:
-    """Tracks the calls of a handler within one attempt, or the calls of ``apply`` for one batch of a load."""
+    """Retries a handler within one attempt, for example after the handler loses a race with another writer.
+
+    This class counts the races and transaction conflicts, to decide how long to wait and when to give up. A load also
+    uses this class, to retry its ``apply`` function for one batch.
+    """
 
     def __init__(self, deadline: Deadline, runtime: Runtime, log_fields: Mapping[str, str | float | None]) -> None:
         self._deadline = deadline

@@ -24,7 +24,11 @@ _MARK: Final = f'"{REPLACEMENT}":{{'
 
 
 def replacement_note(delivery: Delivery) -> Mapping[str, Any] | None:
-    """Return the message's `REPLACEMENT` field, or None if it isn't a replacement."""
+    """Return the field that ``claim-check dlq replace`` adds to a message, or None if the message has no such field.
+
+    That command gives an event a new payload, and marks the new message with the `REPLACEMENT` field. The field is a
+    dict that is either empty or says where the original payload is stored.
+    """
     if _MARK in delivery.body:  # avoids parsing ordinary messages a second time
         with suppress(ValueError, RecursionError, AttributeError):
             note = json.loads(delivery.body).get(REPLACEMENT)

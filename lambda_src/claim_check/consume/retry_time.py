@@ -61,9 +61,9 @@ class ScheduledRetry(RetryLater):
     If the delivery's retry schedule has run out, `after` turns this error into a permanent error.
 
     Attributes:
-        cutoff: A time in seconds since the epoch. A delivery is out of retries if it first failed before this time.
-            None means that there is no limit. None is used when a delivery is postponed because its endpoint is slow,
-            since that isn't a failure.
+        cutoff: The time limit for retries, in seconds since the epoch. If the delivery's first failure is older than
+            the cutoff, the delivery isn't retried again. None means no limit. For example, a delivery that is postponed
+            because of a slow endpoint has no cutoff, because the delivery hasn't failed.
     """
 
     def __init__(self, text: str, *, seconds: float, cutoff: float | None) -> None:
@@ -85,7 +85,7 @@ class ScheduledFailure(ScheduledRetry, EndpointFailed):
 
 
 class ScheduledPause(ScheduledRetry, EndpointPaused):
-    """The delivery is postponed because its endpoint is paused."""
+    """An error that postpones a webhook delivery, because all deliveries to the target endpoint are paused for now."""
 
 
 class ScheduleOver(PermanentError):

@@ -269,10 +269,11 @@ class DeadLetterJob:
                 return
 
     def _note_rows(self, state: _Pass) -> None:
-        """Lower ``state.deadline`` if the inbox row of a dead-lettered message expires before that time.
+        """Shorten the redrive deadline if the inbox row of a dead-lettered message expires before the deadline.
 
-        ``state.deadline`` is the earliest time by which one of the remaining messages must be redriven. The job reports
-        it in a metric. A row can expire first if it was written when the retention period was shorter.
+        ``state.deadline`` is the time by which the most urgent of the remaining messages must be redriven. The job
+        reports this deadline in a metric. An inbox row can expire sooner than its message if the row was written when
+        the retention period was shorter.
         """
         if self._inbox is None or not state.original_ids or self._late(state):
             return

@@ -35,8 +35,9 @@ class Retentions:
     def last_chance(self, expires_at: float, *, in_s3: bool) -> float:
         """Return the last time to redrive an event that expires at ``expires_at``.
 
-        A payload in S3 must exist for as long as the redriven copy can be in a queue. So if ``in_s3`` is true, the
-        result is `queued` seconds earlier.
+        If the payload isn't in S3, the result is ``expires_at``. A payload in S3 must still exist while the redriven
+        message waits in its queue, and then in the dead-letter queue. So in that case, the longest possible wait
+        (``self.queued``) is subtracted from ``expires_at``.
         """
         return expires_at - self.queued if in_s3 else expires_at
 

@@ -41,7 +41,10 @@ _VERSION: Final = 1
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ExportedEvent:
-    """An exported event: its envelope, and details of its last attempt, such as the attempt number and effect token."""
+    """A dead-lettered event that ``claim-check dlq export`` saves to a folder, with details of its last attempt.
+
+    ``effect_token`` is the idempotency key that the handler was given for its calls to external systems.
+    """
 
     envelope: Envelope
     attempt: int
@@ -62,9 +65,10 @@ class ExportedEvent:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ExportedChange:
-    """An exported change to an S3 object, as an ingester received it.
+    """A dead-lettered S3 ingest event, such as an upload, that ``claim-check dlq export`` saves to a folder.
 
-    ``has_content`` is false if the object was removed, or if the handler never opens objects.
+    ``has_content`` says whether the folder includes the S3 object's content. It's false if the object was removed, or
+    if the handler never opens objects.
     """
 
     change: ObjectChange

@@ -1,11 +1,16 @@
 """Tracks the items that ``tx.get`` has read, and builds the conditions that verify them at commit time.
 
-A condition can only test attributes by name; it can't require that an item has no others. So this module records which
-absent attributes the handler looked up, and turns a put into an update, which preserves attributes that another writer
-has added.
+The commit must detect whether another writer has changed an item since the handler read it. A DynamoDB condition can
+only test the attributes that it names, so it can't detect every added attribute. This module makes up for that in two
+ways:
 
-Because a put can become an update, granting ``get`` and ``put`` also grants ``UpdateItem``. That permission allows
-nothing that reading and putting items don't already allow.
+- It records each missing attribute that the handler looks up. The commit checks that those attributes are still
+  missing.
+- It turns a put into an update, so that attributes added by another writer are preserved.
+
+A put that becomes an update needs the ``UpdateItem`` permission. So a handler with ``get`` and ``put`` access is also
+given ``UpdateItem``. This is safe, because the handler could already make the same changes by reading an item and
+putting it back.
 
 The usual alternative is optimistic locking with a version number in each item. This module doesn't use that, because it
 would add an attribute to the user's items, and would miss any writer that doesn't increment the number. Comparing the
@@ -151,13 +156,24 @@ class Read:
         )
 
     def guarded(self, write: TableWrite) -> TableWrite:
-        """Add the condition from `check` to a write of this item."""
+        """Return a copy of ``write`` that succeeds only if the item hasn't changed since ``tx.get`` read it.
+
+        A put of an existing item is turned into an update, to preserve any attributes that another writer has added.
+        """
         if write.item is not None and self._item is not None:
             write = self._as_update(write, before=self._item, after=write.item)
         return _with_check(write, self.check(_written_by(write)))
 
     def check_that_fails(self, write: TableWrite) -> TableWrite:
-        """Build a check that the item is unchanged, and that the condition of ``write`` is false for the item."""
+        """Build a DynamoDB condition check that confirms why ``write`` was rejected at commit.
+
+        The check passes if both of these are true:
+
+        - The item still has the values that ``tx.get`` read.
+        - The handler's own condition on ``write`` is still false.
+
+        Comparing the values isn't enough, because another writer may have changed the item and then changed it back.
+        """
         negation = replace(condition_alone(write), condition=f"NOT {parenthesized(write.condition or '')}")
         return _with_check(negation, self.check(_written_by(write)))
 

@@ -1,4 +1,4 @@
-"""Builds a transaction's writes, and validates them as DynamoDB does before it accesses the table."""
+"""Builds a transaction's writes, and validates them locally with the same rules that DynamoDB applies to a request."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ PLACEHOLDER: Final = re.compile(r"[#:]\w+", re.ASCII)
 
 
 class _Model(Protocol):
-    """A pydantic model."""
+    """The type of a pydantic model that is passed as an item or key. Using a protocol avoids importing pydantic."""
 
     def model_dump(self) -> dict[str, Any]: ...
 

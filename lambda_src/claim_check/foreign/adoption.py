@@ -17,7 +17,11 @@ if TYPE_CHECKING:
 
 
 class History(Enum):
-    """What the inbox knows about earlier uploads of a file, judging by the row for the file's name or content."""
+    """What the inbox knows about earlier uploads of a file.
+
+    With ``once_per``, a file's event ID is derived from its name or content. Each member describes the inbox row that
+    is stored under that ID.
+    """
 
     SETTLED = auto()
     """The row never expires, and either has committed something or was adopted."""
@@ -44,8 +48,8 @@ def history_of(file: KnownFile, notified: Envelope) -> History:
     """Classify what the inbox knows about earlier uploads of a file.
 
     Args:
-        file: What `look_up` returned for ``notified``. Its event ID differs from that of ``notified`` only if the inbox
-            links the file to an earlier upload.
+        file: The file's event and inbox row, as found in the inbox. If the inbox links the file to an earlier upload,
+            the event has the ID of that upload. Otherwise, the event has the same ID as ``notified``.
         notified: The event from the S3 notification. Its ID is derived from the file's name or content.
     """
     is_linked = file.event.message_id != notified.message_id
@@ -61,7 +65,8 @@ def history_of(file: KnownFile, notified: Envelope) -> History:
 def event_to_adopt(history: History, file: KnownFile, found: KnownFile | None) -> KnownFile | None:
     """Return the earlier event whose ID and inbox row should be reused for an uploaded file, or None.
 
-    If ``history.needs_search`` is true, ``found`` is the result of searching the file's earlier uploads.
+    If ``history.needs_search`` is true, the caller must first search for an earlier upload of the file that has an
+    inbox row. ``found`` is that upload, or None if the search found nothing or wasn't needed.
     """
     match history:
         case History.SETTLED:

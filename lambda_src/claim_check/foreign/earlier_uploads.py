@@ -1,4 +1,8 @@
-"""Finds the event ID and inbox row that an uploaded file got before ``once_per`` was set on its S3 prefix."""
+"""Finds the inbox rows of a file's earlier uploads, so that the file isn't loaded twice.
+
+The ``once_per`` option loads a file only once per name or once per content. Turning the option on changes how event IDs
+are computed. So an upload from before the change may have an inbox row under a different ID.
+"""
 
 from __future__ import annotations
 
@@ -55,9 +59,11 @@ class EarlierUploads:
         self._read_at: float | None = None
 
     def find(self, file: KnownFile, *, by_name: bool) -> KnownFile | None:
-        """Return the latest earlier event for the file's name or content, or None.
+        """Find an earlier upload of ``file`` that has an inbox row, and return its event and row, or None.
 
-        An event that has committed data takes precedence over one that hasn't.
+        If ``by_name`` is true, any upload to the same S3 key matches. Otherwise, the upload must also have the same
+        ETag. If several uploads match, those that have committed data are preferred, and then the most recent is
+        chosen.
         """
         found = [(earlier, earlier.row) for earlier in self._candidates(file, by_name=by_name) if earlier.row]
         if file.claim.content_length:  # an empty placeholder that was loaded doesn't count as an event for this content

@@ -65,11 +65,12 @@ _CHUNK_BYTES: Final = 256 * KIB
 
 @dataclass(frozen=True, slots=True)
 class Found:
-    """The result of reading a message.
+    """An envelope that was parsed from an SQS message, and the metric that counts such messages.
 
     Attributes:
-        envelope: The message as an envelope.
-        counter: The metric that counts messages of this format, or None if no metric counts them.
+        envelope: The message, converted to this library's envelope.
+        counter: The name of the metric to increment. The name depends on the message's wire format, such as an Extended
+            Client pointer to S3. None if the format isn't counted, as for this library's own envelopes.
     """
 
     envelope: Envelope

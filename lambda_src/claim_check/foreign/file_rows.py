@@ -58,7 +58,11 @@ class KnownFile(NamedTuple):
 
     @property
     def is_own_upload(self) -> bool:
-        """Whether the event's ID identifies this upload, rather than the file's name, content, or an earlier upload."""
+        """Whether the event's ID was derived from this upload's S3 version ID (or its ETag, in an unversioned bucket).
+
+        The ID can also come from elsewhere. With ``once_per``, it's derived from the file's name or content, or is
+        taken over from an earlier upload.
+        """
         return self.event.message_id == identity_of(self.claim, "upload")
 
     @property
@@ -88,7 +92,11 @@ def with_id(event: Envelope, identity: str) -> Envelope:
 
 
 def as_upload(event: Envelope) -> Envelope:
-    """Return a copy of an uploaded file's event, with the ID and claim that apply when ``once_per`` isn't set."""
+    """Return a copy of an uploaded file's event that treats the upload as a separate event, ignoring ``once_per``.
+
+    The copy's ID is derived from the object's bucket, key, and version ID. In an unversioned bucket, the ETag is used
+    instead of the version ID. The copy's payload is a plain `PinnedClaim`.
+    """
     claim = PinnedClaim(**asdict(event.payload))
     return replace(with_id(event, identity_of(claim, "upload")), payload=claim)
 

@@ -140,7 +140,8 @@ class _Standing(Enum):
 class _StillDenied(PermanentError):
     """Dead-letters a message when S3 still denies access after all retries.
 
-    The code is that of `AccessDenied`, but this error is permanent. The uploaded file's inbox row is left unchanged.
+    This error has the same error code as `AccessDenied`, but is permanent. The uploaded file's inbox row is left
+    unchanged.
     """
 
     code = ErrorCode.ACCESS_DENIED
@@ -235,11 +236,19 @@ class RepeatedUploads:
     def _continue(
         self, reading: Reading[Envelope], file: KnownFile, row: InboxRow, *, is_current: bool
     ) -> Reading[Envelope] | Outcome:
-        """Prepare an existing inbox row for processing an upload, and return ``reading``, the parsed message.
+        """Decide whether an upload can be processed with the file's existing inbox row.
 
-        If the row was created for different content, the row is updated to point to this upload. If processing the
-        upload might be unsafe, ``reading`` is returned with a `Conflict` error instead. If an operator has replaced
-        this upload and the replacement is fully loaded, the message is acknowledged as a duplicate.
+        Normally, return ``reading``, the parsed message. If the row was created for different content, first update the
+        row to point to this upload.
+
+        Return ``reading`` with a `Conflict` error in these cases:
+
+        - The row is for different content, which is fully loaded, or is partly loaded by ``tx.resumable``.
+        - The row is for different content, and this upload has since been deleted from S3.
+        - An operator deleted the message of a partly committed load, and this message isn't a redrive.
+        - An operator ran ``dlq replace`` on this upload, and the new payload hasn't finished loading.
+
+        If the new payload from ``dlq replace`` has finished loading, acknowledge the message as a duplicate.
         """
         problem = None
         if any(self._inbox.look(key) for key in file.replacement_records()):

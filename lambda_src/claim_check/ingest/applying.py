@@ -84,10 +84,12 @@ class _Step:
 
     @property
     def result_if_gone(self) -> str | None:
-        """The result of this attempt if the S3 object turns out to be gone: a metric name, or None to try again.
+        """The outcome to report if the S3 object is gone, or None to try the event again.
 
-        If ``exact`` is true, the version named in the S3 event is gone, so the event counts as superseded. Otherwise,
-        the object changed just after this attempt looked it up, so the event is tried again.
+        An outcome is identified by the name of the metric that counts it. There are two cases:
+
+        - This attempt applies the version named in the S3 event. That version is gone, so the outcome is "superseded".
+        - This attempt applies the bucket's current state. The object has just changed again, so the result is None.
         """
         return Metric.INGEST_SUPERSEDED if self.exact else None
 

@@ -1,20 +1,21 @@
 """The ledger, which records the last change applied to each object, and the rules that compare an event with it.
 
 S3 orders the events of one key by a value called the *sequencer*. A ledger row stores an event's sequencer and the
-object's state: either its version and ETag, or that it was deleted. A row never goes back to an older state.
+object's state. The state is either a version and an ETag, or "deleted". A row never goes back to an older state.
 
-The state in a row comes from one of two places:
+Usually the state is copied from the S3 event (see `LedgerRow.exact`). The object's current state is read from the
+bucket instead in cases such as these:
 
-- The S3 event itself (`LedgerRow.exact`). A later event can then be applied as it is.
-- A read of the bucket. The bucket may be ahead of the events received so far, so the next event needs another read.
+- The event has no sequencer.
+- A version was deleted. S3 sends no event for the older version that becomes current.
+- The row's state was itself read from the bucket. That state may be newer than the events received so far.
 
-The bucket is also read when an event has no sequencer. It's read after a version is deleted, too, because S3 sends no
-event for the older version that becomes current.
+In a versioned bucket, sequencers don't reliably show which version is newer. An old version can still be read, and its
+event can have a later sequencer than the event of the current version. This has two consequences:
 
-In a versioned bucket, an old version can still be read, and its event can have a later sequencer than the current
-version's event. So sequencers alone never decide between two versions (see `is_certainly_newer`). An event that looks
-stale by its sequencer may be for the current version, so it's checked against the bucket before it's dropped (see
-`Verdict.PROBABLY_STALE`).
+- The modification times of the versions are compared too (see `is_certainly_newer`).
+- An event that looks stale may be for the current version. So the bucket is checked before the event is dropped (see
+  `Verdict.PROBABLY_STALE`).
 """
 
 from __future__ import annotations

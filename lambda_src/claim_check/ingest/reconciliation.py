@@ -179,7 +179,12 @@ class LedgerReconciliation(Reconciliation):
             self._report_difference(run, Difference("changed", key, Seen(listed.etag, revision)))
 
     def _settle(self, run: Run, after: str) -> None:
-        """Recheck the missing objects after a delay, send the pending events, and save the progress up to ``after``."""
+        """Finish reconciling the keys up to ``after``, and save the progress.
+
+        Some objects may be in the ledger but not in the bucket listing. Their delete events may still be on the way, so
+        these objects are checked again after a delay, and reported only if nothing has changed. Then any buffered
+        synthetic events are sent to the queue.
+        """
         if self._missing:
             self._runtime.sleep(SETTLE_SECONDS)
         bucket = self._settings.bucket

@@ -59,7 +59,13 @@ class Variables:
         return values
 
     def warn_of_changes(self, before: dict[str, object]) -> None:
-        """Warn once about each variable that has been reassigned to new data since the snapshot ``before``."""
+        """Warn if the ``apply`` function of a load has reassigned one of its global or closure variables.
+
+        Such a variable, a running total for example, will be wrong after a batch is retried or the load is interrupted.
+        Each variable is reported only once, and only if its new value is data, such as a number, list, or dataclass.
+
+        ``before`` holds the values that the variables had before ``apply`` was called.
+        """
         for name, value in self.values().items():
             is_rebound = before.get(name, value) is not value
             if is_rebound and (isinstance(value, _DATA) or is_dataclass(value)) and name not in self._reported:
