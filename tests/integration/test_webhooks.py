@@ -104,7 +104,7 @@ def test_working_endpoint_gets_the_event_and_failing_endpoint_records_attempts(
         assert run("webhooks", "list")["endpoints"] == []
 
 
-def test_tenants_sharing_a_receiver_get_distinct_ids_except_for_legacy_endpoints(embedded_aws, tmp_path):
+def test_each_tenant_gets_a_distinct_webhook_id_header_when_tenants_share_a_url(embedded_aws, tmp_path):
     with https_server(tmp_path) as (server, certificate):
         stack = deploy(embedded_aws, synthesize(tmp_path / "app", certificate, name="Mall"))["Mall"]
         (function,) = (one for name, one in stack.resources.items() if "ConsumerFunction" in name)

@@ -27,7 +27,7 @@ def event(payload: bytes, **fields: Any) -> Event:
     return Event(tenant_id=TENANT, event_type=EVENT_TYPE, payload=payload, content_type="text/plain", **fields)
 
 
-def test_receipt_handles_with_hyphens_stay_whole() -> None:
+def test_a_receipt_handle_is_not_truncated_at_a_hyphen() -> None:
     """awslabs/amazon-sqs-python-extended-client-lib#28: only what follows the last '-' is left of a handle."""
     handle = "AQEB-..s3Key..-abc-def"
     delivery = from_api({"MessageId": "m", "ReceiptHandle": handle, "Body": "x"}, queue="q")

@@ -43,7 +43,7 @@ def test_the_handler_gets_the_payload_of_each_golden_message(path: Path) -> None
     assert world.telemetry.counts[Metric.FOREIGN_OBJECT if bare else Metric.FOREIGN_POINTER] == 1
 
 
-def test_the_golden_messages_cover_every_attribute_and_pointer_class_pair() -> None:
+def test_the_golden_messages_combine_each_size_attribute_with_each_pointer_class() -> None:
     pairs = set()
     for path in GOLDEN:
         delivery = from_lambda(record(path))

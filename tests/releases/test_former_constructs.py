@@ -234,7 +234,7 @@ def test_the_deprecated_imported_bucket_construct_rejects_an_expiration_that_is_
         template_of(stack)
 
 
-def test_grant_read_includes_the_key_of_an_imported_extended_client_bucket():
+def test_grant_read_allows_kms_decrypt_for_an_imported_extended_client_bucket():
     stack = new_stack()
     theirs = library.ExtendedClientBucket(
         stack,
@@ -256,7 +256,7 @@ def test_grant_consume_lets_the_consumer_use_the_kms_key_of_an_imported_dlq():
 
 
 @pytest.mark.parametrize("tenant_groups", [True, False])
-def test_tenant_groups_variable_is_set_on_every_producer_only_when_the_option_is_false(tenant_groups):
+def test_every_producer_gets_an_environment_variable_when_tenant_groups_are_disabled(tenant_groups):
     stack = new_stack()
     fifo = FifoOptions(on_poison="block", tenant_groups=tenant_groups)
     pipeline = ClaimCheckPipeline(stack, "Pipeline", fifo=fifo, alarms=False, **HANDLER)

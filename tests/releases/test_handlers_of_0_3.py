@@ -48,7 +48,7 @@ def sum_in(database):
 
 
 @pytest.mark.parametrize("adds_first", [False, True])
-def test_a_payment_that_is_announced_twice_is_credited_once(adds_first):
+def test_a_payment_is_credited_once_when_two_messages_stage_the_same_outbox_event(adds_first):
     outbox = InMemoryOutbox()
 
     def credit(_, tx):
@@ -63,7 +63,7 @@ def test_a_payment_that_is_announced_twice_is_credited_once(adds_first):
     assert (second.dead_lettered, total_of(outbox.writes + second.writes)) == ("AlreadyStaged", 500)
 
 
-def test_staging_a_duplicate_event_before_a_resumable_loop_dead_letters_with_no_writes():
+def test_a_message_goes_to_the_dlq_when_a_duplicate_event_is_staged_before_a_resumable_loop():
     outbox = InMemoryOutbox()
 
     def count(_, tx):
@@ -105,7 +105,7 @@ def test_sum_computed_in_a_short_resumable_loop_is_correct_after_a_transient_err
 
 @pytest.mark.integration
 @pytest.mark.parametrize("fails_at", [30, "after the loop"])
-def test_a_transient_error_does_not_change_the_total_of_a_small_file_in_postgresql(database, url, fails_at):
+def test_a_resumable_loop_writes_the_correct_sum_to_postgresql_after_a_transient_error(database, url, fails_at):
     handle = summing_handler(lambda tx, _: insert(tx, 1), insert, fails_at=fails_at)
     assert (run(handle, database=url, interruptions=0).attempts, sum_in(database)) == (2, 3 + 60)
 

@@ -70,7 +70,7 @@ def summary(item):
 
 
 @pytest.mark.parametrize("name", FILES)
-def test_the_load_ends_with_the_rows_that_0_4_would_have_stored(pipeline, releases, name):
+def test_a_load_keeps_the_old_parsing_rules_when_it_is_resumed_after_an_upgrade(pipeline, releases, name):
     expected = begin(pipeline, releases, name)
     resume(pipeline, FILES[name])
     assert stored(pipeline) == expected

@@ -29,7 +29,7 @@ class Account:
     balance: int
 
 
-def test_integers_with_an_r_style_exponent_are_not_rejected():
+def test_csv_integers_in_scientific_notation_are_accepted():
     def save(accounts, tx):
         for account in accounts:
             tx.put(ACCOUNTS, account)

@@ -257,7 +257,7 @@ def writing_iterator(tx):
         (writing_iterator, "write in the body"),
     ],
 )
-def test_a_loop_that_could_not_be_resumed_is_rejected_immediately(misuse, text):
+def test_misusing_the_resumable_iterator_fails_the_handler_before_any_write_is_committed(misuse, text):
     result = run(lambda _, tx: misuse(tx))
     assert text in str(result.error)
     assert (result.dead_lettered, result.writes) == ("HandlerFailed", [])

@@ -71,7 +71,7 @@ def test_an_interrupted_load_continues(database, url, load, committed):
         ("SELECT pg_advisory_xact_lock(1)", "would end with the first commit"),
     ],
 )
-def test_a_resumable_load_is_rejected_after_a_sql_write_lock_or_local_setting(database, url, statement, text):
+def test_a_resumable_loop_is_rejected_when_earlier_sql_left_state_in_the_transaction(database, url, statement, text):
     database.execute(b"INSERT INTO written VALUES (-5)")
 
     def handle(_, tx):
@@ -208,7 +208,7 @@ def test_a_resumable_loop_finishes_despite_raising_retry_later_every_20_items(da
     assert written(database) == list(range(60))
 
 
-def test_an_interrupted_resumable_loop_commits_its_last_items_as_soon_as_the_loop_ends(database, url):
+def test_a_resumed_loop_commits_its_last_items_before_the_handler_returns(database, url):
     def handle(_, tx):
         for number in tx.resumable(range(3)):
             insert(tx, number)

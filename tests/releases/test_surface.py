@@ -186,7 +186,7 @@ def test_the_public_api_of_each_release_still_exists(release):
     assert differences(recorded(release)) == exceptions(release)
 
 
-def test_only_release_0_1_has_allowed_api_differences():
+def test_only_the_oldest_release_has_exemptions_from_the_api_compatibility_check():
     assert [release for release in RELEASES if exceptions(release)] == ["0.1"]
 
 

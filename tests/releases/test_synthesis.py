@@ -230,7 +230,7 @@ def test_synthesis_reports_that_it_allowed_a_recursive_loop():
     assert infos_of(stack).count("RecursiveLoop = Allow") == 1
 
 
-def test_lambda_recursion_is_allowed_when_an_alias_becomes_a_publisher_and_then_a_consumer():
+def test_recursion_is_allowed_when_a_lambda_alias_publishes_to_and_consumes_from_one_pipeline():
     stack = new_stack()
     queue = MessageQueue(cdk.Stack(stack.node.root, "Data"), "Queue", function_timeout=cdk.Duration.minutes(3))
     pipeline = ClaimCheckPipeline(stack, "Pipeline", queue=queue)

@@ -120,7 +120,7 @@ def test_a_write_still_denied_after_one_retry_with_encryption_headers_raises():
 
 
 @pytest.mark.parametrize("error", [(403, "AccessDenied"), (501, "NotImplemented")])
-def test_no_encryption_is_guessed_if_the_default_cannot_be_read(error):
+def test_publishing_fails_when_the_default_encryption_of_the_bucket_cannot_be_read(error):
     bucket = Bucket(SSE_KMS)
     bucket.lookup_error = error
     with pytest.raises(PublishError, match="s3:GetEncryptionConfiguration"):

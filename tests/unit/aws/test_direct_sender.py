@@ -31,7 +31,7 @@ def producer(**variables: str) -> Producer:
 
 
 @pytest.mark.parametrize("setting, sender", [("true", "direct"), ("false", "client")])
-def test_a_send_is_one_request_and_logs_only_metrics(
+def test_publishing_an_event_makes_one_request_and_emits_one_metric_record(
     server: Server, capsys: pytest.CaptureFixture[str], caplog: pytest.LogCaptureFixture, setting: str, sender: str
 ) -> None:
     server.answers = [ACCEPTED]
@@ -60,7 +60,7 @@ def test_a_rejection_after_a_lost_response_is_not_final(server: Server, lost: tu
         producer().publish(EVENT)
 
 
-def test_publishing_raises_an_error_when_sqs_denies_the_send_and_the_botocore_fallback(server: Server) -> None:
+def test_publishing_fails_when_both_the_direct_request_and_the_botocore_retry_are_denied(server: Server) -> None:
     server.answers = [DENIED, DENIED]
     with pytest.raises(PublishError, match=r"the queue rejected the message.*AccessDenied"):
         producer().publish(EVENT)

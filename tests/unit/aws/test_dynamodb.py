@@ -201,7 +201,7 @@ URL = "https://dynamodb.eu-west-1.amazonaws.com"
     ],
     ids=lambda error: type(error).__name__,
 )
-def test_no_response_raises_unavailable(
+def test_the_inbox_raises_unavailable_when_dynamodb_does_not_respond(
     inbox: DynamoDbInbox, monkeypatch: pytest.MonkeyPatch, call: str, error: Exception
 ) -> None:
     def unanswered(**_: object) -> None:

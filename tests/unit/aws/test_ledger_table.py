@@ -186,7 +186,7 @@ class _Dead:
 
 
 @pytest.mark.parametrize("kind", [ConnectTimeoutError, ReadTimeoutError])
-def test_no_response_raises_unavailable(kind: Any) -> None:
+def test_the_ledger_and_the_object_store_raise_unavailable_when_a_request_times_out(kind: Any) -> None:
     dead: Any = _Dead(kind(endpoint_url="https://x"))
     ledger, source = DynamoDbLedger(dead, "ledger"), S3ObjectStore(dead)
     for call in (

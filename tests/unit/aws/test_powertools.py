@@ -99,7 +99,7 @@ def test_flush_resets_the_metrics_and_emits_nothing_when_there_are_none(capsys: 
     assert [document["Processed"] for document in emitted(capsys.readouterr().out)] == [[1.0], [2.0]]
 
 
-def test_counting_is_safe_from_several_threads(capsys: pytest.CaptureFixture[str]) -> None:
+def test_incrementing_a_metric_is_thread_safe(capsys: pytest.CaptureFixture[str]) -> None:
     telemetry, _ = make()
 
     def count() -> None:

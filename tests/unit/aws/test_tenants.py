@@ -130,7 +130,7 @@ def test_the_session_policy_allows_the_tenant_prefix_in_the_bucket_of_another_pr
     ]
 
 
-def test_the_policy_allows_only_the_tenants_own_drop_location() -> None:
+def test_the_session_policy_of_a_tenant_excludes_the_upload_prefixes_of_other_tenants() -> None:
     services = Services()
     load_from = [DropLocation(bucket="drops", prefix=f"{tenant}/", tenant_id=tenant) for tenant in ("t-1", "t-2")]
     services.objects_of = tenant_objects(services.clients, role=ROLE, bucket="bucket", load_from=load_from)

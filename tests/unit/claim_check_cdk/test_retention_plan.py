@@ -50,7 +50,7 @@ def test_two_14_day_queues_with_one_redrive_round_need_58_days() -> None:
     assert plan.days == 58
 
 
-def test_the_error_for_a_short_expiration_includes_the_plans_table() -> None:
+def test_the_error_for_a_too_short_expiration_shows_how_the_minimum_is_calculated() -> None:
     plan = RetentionPlan(source=4 * DAY, dlq=14 * DAY, processing=1080, name="queue 'documents'")
     refusal = plan.refusal(argument="expiration", given=3 * DAY)
     assert refusal is not None
@@ -66,7 +66,9 @@ def test_archive_time_is_added_to_the_required_retention_once_per_redrive_round(
 
 
 @pytest.mark.parametrize("archive, rounds", [(0, 1), (31 * DAY, 0)], ids=["no archive", "no redrive"])
-def test_archive_time_adds_no_retention_without_an_archive_or_without_a_redrive(archive: int, rounds: int) -> None:
+def test_the_dlq_archive_does_not_extend_payload_retention_when_archiving_or_redrive_is_off(
+    archive: int, rounds: int
+) -> None:
     plan = RetentionPlan(source=4 * DAY, dlq=14 * DAY, archive=archive, redrive_rounds=rounds)
     assert "dead-letter archive" not in plan.table()
     assert plan.seconds == replace(plan, archive=0).seconds

@@ -533,7 +533,7 @@ def test_metrics_are_emitted_once_per_batch(world: Fakes) -> None:
 
 
 @pytest.mark.parametrize("fifo", [False, True], ids=["standard", "FIFO"])
-def test_a_visibility_timeout_over_twice_the_lease_is_shortened(*, fifo: bool) -> None:
+def test_the_visibility_timeout_is_shortened_when_it_is_more_than_twice_as_long_as_the_lease(*, fifo: bool) -> None:
     """A message whose function crashes is visible again soon."""
     world = Fakes(fifo=fifo)
     world.send()

@@ -55,7 +55,7 @@ def test_using_a_closed_event_loop_from_an_earlier_message_raises_invalid_settin
     assert (type(error), str(error.__cause__)) == (InvalidSetting, "Event loop is closed")
 
 
-def test_an_unrelated_runtime_error_is_not_converted():
+def test_an_ordinary_runtime_error_from_an_async_handler_keeps_its_type():
     async def handle(*_):
         raise RuntimeError("confidential")
 

@@ -139,7 +139,7 @@ def test_a_message_behind_many_failing_ones_needs_a_higher_max_receive_count(fif
     assert applied(fifo) == (["good"] if allowed else [])
 
 
-def test_the_max_receive_count_adds_the_attempts_of_nine_earlier_messages_in_a_fifo_batch() -> None:
+def test_the_max_receive_count_allows_for_retries_of_the_earlier_messages_in_a_fifo_batch() -> None:
     standard, attempts = retry.receive_count_for(Backoff()), DEFAULT_MAX_ATTEMPTS
     assert retry.receive_count_for(Backoff(), attempts_ahead=attempts) == standard + (BATCH - 1) * attempts
 
@@ -336,7 +336,7 @@ def test_order_is_preserved_when_a_handler_overruns_the_deadline(fifo: Fakes, mo
     assert applied(fifo) == ["slow", "b"]
 
 
-def test_visibility_is_unchanged_for_a_group_whose_first_message_loses_its_lease(fifo: Fakes) -> None:
+def test_no_visibility_timeout_is_changed_when_the_first_message_of_a_group_loses_its_lease(fifo: Fakes) -> None:
     head, tail = send(fifo, "head", "tail")
     fifo.faults.on("open", lambda: fifo.seed_row(head, "IN_PROGRESS", owner="thief", lease_until=1e12))
     assert len(fifo.deliver()) == 2
@@ -530,7 +530,7 @@ def test_a_blocked_group_is_retried_at_least_every_15_minutes(fifo: Fakes) -> No
         fifo.pass_time()
 
 
-def test_a_partly_dead_lettered_message_is_processed_after_dead_lettering_is_turned_off(fifo: Fakes) -> None:
+def test_a_consumer_without_a_dlq_processes_a_message_after_an_interrupted_move_to_the_dlq(fifo: Fakes) -> None:
     """A deployment may turn `dead-letter` into `block` while a dead-lettering was left half done."""
     bad, _ = send(fifo, "bad", "b")
     fifo.seed_row(bad, "DEAD_LETTERING", lease_until=0.0, attempts=0, attempts_spent=5, last_code="Unreadable")
@@ -539,7 +539,7 @@ def test_a_partly_dead_lettered_message_is_processed_after_dead_lettering_is_tur
 
 
 @pytest.mark.parametrize("when", ["before", "after"])
-def test_a_consumer_without_a_dlq_processes_a_partly_dead_lettered_message_despite_an_inbox_error(
+def test_a_message_stuck_in_the_dead_lettering_state_is_processed_despite_an_inbox_error(
     fifo: Fakes, when: Any
 ) -> None:
     bad, _ = send(fifo, "bad", "b")

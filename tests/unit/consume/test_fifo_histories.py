@@ -372,7 +372,7 @@ BROKEN = [
 
 
 @pytest.mark.parametrize("broken", BROKEN, ids=lambda broken: broken.__name__.strip("_"))
-def test_the_random_histories_detect_each_injected_bug(
+def test_the_randomized_fifo_simulation_detects_each_injected_bug(
     broken: Callable[[pytest.MonkeyPatch], None], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     broken(monkeypatch)
