@@ -42,7 +42,11 @@ def is_event_bus(destination: str) -> bool:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class MessageAttribute:
-    """An SQS message attribute."""
+    """The data type and value of one SQS message attribute.
+
+    ``data_type`` is the SQS type name, such as ``String``, ``Number``, or ``Binary``. ``value`` is bytes for a binary
+    type, and a string for any other type, including ``Number``.
+    """
 
     data_type: str
     value: str | bytes

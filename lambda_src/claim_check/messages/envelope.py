@@ -1,11 +1,13 @@
 """The envelope, which is the body of an SQS message. Its version is 1, or 2 if the payload is compressed.
 
-`decode` is the inverse of `encode`; it raises one error that names the invalid field.
+`encode` serializes an envelope, and `decode` parses it. If a field is invalid, `decode` raises one error that names the
+field.
 
-Fields have length limits, because DynamoDB rejects very long strings and numbers. That failure would look like an
-outage and be retried forever, so a string over 1,024 characters or an integer over 64 bits is an ``InvalidEnvelope``.
+A string over 1,024 characters or an integer over 64 bits raises ``InvalidEnvelope``, because DynamoDB rejects very long
+strings and numbers. Without these limits, a rejected write would look like an outage and be retried forever.
 
-``UnverifiedClaim`` has no ``sha256`` attribute, so a type checker catches code that relies on one.
+This module also defines the claims that point to payloads in S3. A `Claim` includes the payload's SHA-256, but an
+`UnverifiedClaim` has no ``sha256`` attribute. So a type checker reports code that assumes that every claim has a hash.
 """
 
 from __future__ import annotations

@@ -196,11 +196,14 @@ class Relay:
         return TOO_OLD, f"staged {age:.0f} s ago, more than before_send = {limit:.0f} s; to send it, {fix}"
 
     def _is_retried(self, row: OutboxRow, run: Run) -> bool:
-        """Return whether an operator has retried this overdue row, or the row that blocked its FIFO group.
+        """Return whether an overdue row may be sent because an operator has requested a retry.
 
-        The ``before_send`` setting is the longest time that a row may wait to be sent. A row that has waited longer is
-        overdue, and the relay marks it as failed. So if a row was set to pending when it was already overdue, an
-        operator must have retried it.
+        A row is overdue once it has waited longer than the ``before_send`` setting. The relay marks overdue rows as
+        failed, and only an operator's retry makes them pending again. So a pending row counts as retried if it has an
+        error code and was last updated after it became overdue.
+
+        A retry also covers the later rows of the same FIFO group in this run, because they were waiting behind the
+        retried row.
         """
         group = row.group_key or row.key
         if row.last_code is not None and row.updated_at - row.staged_at > self._settings.before_send_seconds:

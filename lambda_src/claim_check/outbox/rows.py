@@ -353,13 +353,17 @@ class OutboxStore(StagingStore, Protocol):
 def retry_limit(settings: RelaySettings) -> int:
     """Return the maximum age at which a row can be retried, in seconds.
 
-    An older row's payload could expire before the message has made one pass through the queues.
+    After a row is sent, its message may wait in the destination queue and then in the dead-letter queue. If an older
+    row were sent, its payload could expire from S3 during that wait.
     """
     return settings.before_send_seconds + settings.late_seconds
 
 
 def own_destinations(store: OutboxStore, settings: RelaySettings) -> Collection[str] | None:
-    """Return the destinations whose rows belong to this outbox, or None if every row in the store does."""
+    """Return the destination names that select this outbox's rows in a store that is shared with other outboxes.
+
+    Return None if the store isn't shared, because its rows then need no filtering.
+    """
     return settings.destinations.keys() if store.shared else None
 
 

@@ -123,8 +123,8 @@ class Outbox:
             InvalidEvent: The event is invalid, or ``tx`` has no open transaction. Nothing was written.
             PublishError: The upload failed, or its outcome is unknown. It's safe to retry.
             TransactionLimit: The outbox row doesn't fit in the transaction.
-            Unavailable: The outbox table didn't respond. If you catch this error, you must stage the event again.
-                Otherwise, if this library manages ``tx``, it refuses to commit. The same applies if you catch a
+            Unavailable: The outbox table didn't respond. If you catch this error, you must stage the event again. A
+                transaction that this library manages refuses to commit until you do. The same applies if you catch a
                 `PublishError` that an S3 outage caused.
         """
         name = self._destination(destination)

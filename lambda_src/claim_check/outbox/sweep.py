@@ -82,7 +82,11 @@ def _records(event: Mapping[str, Any]) -> Sequence[Mapping[str, Any]]:
 
 
 def _is_staged_row(record: Mapping[str, Any]) -> bool:
-    """Return whether a record is the insertion of an outbox row, rather than an update, a deletion, or a group item."""
+    """Return whether a DynamoDB stream record reports the insertion of an outbox row.
+
+    The table also has one item for each FIFO group, which lists the group's rows in order. Those items aren't outbox
+    rows, so inserting one doesn't count.
+    """
     return record.get("eventName") == "INSERT" and not _key(record).startswith(OUTBOX_GROUP_MARK)
 
 

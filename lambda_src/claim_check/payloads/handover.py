@@ -85,16 +85,18 @@ def borrowed(payload: Content | Section, *, max_bytes: int) -> Iterator[Section]
 
 
 class Handover:
-    """Guards a batch's payloads when the caller yields events from a generator, which may reuse a file after a yield.
+    """Prevents ``publish_batch`` from uploading the wrong content when the application reuses a file.
 
-    A file on disk is checked for modification before it's uploaded. Other payloads are copied into memory, unless
-    they're too large. Each payload stays readable until the ``cleanup`` ExitStack, which is passed to the constructor,
-    is closed.
+    The application can pass ``publish_batch`` a generator of events. That generator might overwrite one event's file
+    with the next event's payload before the first upload has started.
+
+    So a file on disk is checked for modification before it's uploaded. Other payloads are copied into memory, unless
+    they're too large. Each payload stays readable until the constructor's ``cleanup`` stack is closed.
 
     Attributes:
         held_bytes: The size of the payloads that are held in memory.
-        is_borrowing: Whether the most recent payload was too large to copy, and so must be read from the caller's own
-            file object. If so, the generator must not resume until ``cleanup`` is closed.
+        is_borrowing: Whether the most recent payload was too large to copy, and so must be read from the application's
+            own file object. If so, the generator must not resume until ``cleanup`` is closed.
     """
 
     def __init__(self, cleanup: ExitStack, *, max_bytes: int) -> None:
@@ -108,13 +110,14 @@ class Handover:
         """Capture an event's payload, so that later writes to its file can't silently change what is uploaded.
 
         The application may yield its events from a generator that reuses a file. Call this method right after each
-        yield.
+        yield. What it does depends on the payload:
 
-        A file on disk isn't copied. Instead, its state is recorded, so that a modification can be detected later. That
-        lets the generator flush the file after the yield, and lets files of any size be uploaded concurrently.
-
-        Any other file object is copied into memory if it's no larger than `COPIED_BYTES`. For a larger one,
-        ``is_borrowing`` is set. Bytes and ``BytesIO`` buffers of any size are simply held in memory.
+        - Bytes and ``BytesIO`` buffers of any size are held in memory.
+        - A file on disk isn't copied, so files of any size can be uploaded concurrently. Its size and hash are
+          recorded, and the upload fails if the file was overwritten. Appended bytes are allowed, because the generator
+          may flush the file after the yield.
+        - Any other file object is copied into memory if it's no larger than `COPIED_BYTES`. A larger one must be
+          uploaded before the generator resumes. This method signals that by setting ``is_borrowing``.
         """
         if isinstance(payload, bytes):
             self.held_bytes += len(payload)

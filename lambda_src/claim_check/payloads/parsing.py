@@ -129,9 +129,10 @@ def _text_memory(content: bytes) -> int:
 
 
 def _json_memory(content: bytes) -> int:
-    """Estimate the memory needed to parse JSON.
+    """Estimate the memory needed to parse JSON, in bytes.
 
-    Records need about ten times the size of the JSON text, and long strings need about twice the size.
+    An array of small JSON objects needs about ten times the size of its text. JSON that consists mostly of long strings
+    needs about twice the size of its text.
     """
     dicts = content.count(b"{")
     lists = content.count(b"[")

@@ -5,8 +5,9 @@ Sequential reads are streamed from S3. Any other read first copies the payload t
 Sequential reads have to work for payloads larger than the disk. The first MiB stays in memory for readers that inspect
 a header. If a reader has gone past the first MiB, seeking back to the start downloads the payload again.
 
-The second download must repeat the bytes that were already read. Otherwise, the handler could use corrupt bytes from
-the first download, and the checksum of an intact second download would still pass.
+The start of the second download is compared with the bytes that the handler has already read, and a mismatch is an
+error. The checksum alone isn't enough, because it covers only the second download. It wouldn't reveal that the handler
+had read corrupt bytes from the first.
 """
 
 from __future__ import annotations

@@ -94,8 +94,8 @@ class Section(io.RawIOBase):
     def report(self, on_sent: Callable[[int], object]) -> None:
         """Register a progress callback, which is called after each read.
 
-        ``on_sent`` receives the total number of bytes read from this byte range so far. In a multipart upload, that
-        total includes the bytes read for every part.
+        ``on_sent`` receives the total number of bytes read so far. A multipart upload splits this section into parts,
+        and reads from all of those parts add to the same total.
         """
         self._reported = 0
         self._file.on_sent = on_sent

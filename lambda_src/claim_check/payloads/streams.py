@@ -143,7 +143,10 @@ def _history_of(stream: BinaryIO) -> _History:
 
 
 def _pin(stream: BinaryIO) -> None:
-    """Keep a reference to a stream, so that its `id` isn't reused while its history is on record.
+    """Keep a reference to a stream, so that Python can't give the stream's `id` to another object.
+
+    ``_histories`` records how much of each stream has been read, keyed by `id`. A new stream with a reused ID would
+    appear to have been read already.
 
     Also release the pinned streams that nothing else refers to, which frees their files and buffers.
     """

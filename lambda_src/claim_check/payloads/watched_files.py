@@ -28,13 +28,15 @@ _START_BYTES: Final = 64 * KIB
 
 @dataclass(frozen=True, slots=True)
 class WatchedFile:
-    """A file on disk, and its state when a generator yielded it.
+    """A payload file that is waiting to be uploaded, with a snapshot of its size and hash for detecting changes.
 
-    The default field values describe a file that doesn't exist yet.
+    The application can pass ``publish_batch`` a generator of events. The snapshot is taken when that generator yields
+    the event that has this file as its payload. The default field values describe a file that doesn't exist yet.
 
     Attributes:
         file: The path or open file to publish.
-        events_by_file: How many events of the batch refer to each file, including events that were yielded later.
+        events_by_file: For each path, how many of the events being published together use that file. The counts include
+            events that were yielded after the snapshot.
         sha256: The hash of the file's first ``hashed_bytes`` bytes.
     """
 
@@ -47,9 +49,9 @@ class WatchedFile:
     sha256: str = hashlib.sha256().hexdigest()
 
     def check_not_deleted(self) -> None:
-        """Raise `InvalidEvent` if the payload's file was removed after the caller's generator yielded its event.
+        """Raise `InvalidEvent` if the payload file has been deleted or moved since ``publish_batch`` received its path.
 
-        This applies only to a payload that was given as a path, and whose file existed at the time of the yield.
+        The check is skipped if the payload is an open file, or if the file didn't exist when the path was received.
         """
         if isinstance(self.file, Path) and self.version is not None and file_version(self.file) is None:
             raise InvalidEvent(
@@ -60,9 +62,10 @@ class WatchedFile:
             )
 
     def check_unchanged(self, content: Section, sha256: str) -> None:
-        """Raise `InvalidEvent` if the payload's file has changed since the caller's generator yielded its event.
+        """Raise `InvalidEvent` if the payload file has been overwritten since ``publish_batch`` received it.
 
-        ``content`` is the file's current content, and ``sha256`` is the hash of that content.
+        Appended bytes are allowed, unless another event uses the same file. ``content`` is the file's current content,
+        and ``sha256`` is the hash of that content.
         """
         if sha256 == self.sha256 and content.length == self.length:
             return

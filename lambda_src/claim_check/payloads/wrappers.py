@@ -1,4 +1,7 @@
-"""Finds the files underneath a caller's file, such as the archive that a tar member reads from."""
+"""Finds the file objects that another file object wraps.
+
+For example, a file from `gzip.open` wraps the compressed file, and a tar member wraps the open archive.
+"""
 
 from __future__ import annotations
 
@@ -22,7 +25,10 @@ def layers_of(file: object) -> list[object]:
 
 
 def wrapped_file(file: object) -> BinaryIO | None:
-    """Return the file that ``file`` decodes or buffers, found through the standard library's attribute names."""
+    """Return the file object that ``file`` wraps, or None if there isn't one.
+
+    This looks in two attributes: ``raw``, which `io.BufferedReader` uses, and ``fileobj``, which `gzip.GzipFile` uses.
+    """
     raw = _file_in(file, "raw")
     return _file_in(file, "fileobj") if raw is None else raw
 

@@ -1,15 +1,15 @@
 """Compares a bucket's payloads with the inbox and outbox rows that point to them, and classifies each object.
 
-=============  =======================================================================================================
-``young``      It's younger than the grace period, so it isn't compared.
-``open``       An unfinished row points to it: in progress, failed, dead-lettered, or not yet received.
-``completed``  Every consumer that received it has completed it, or ``dlq replace`` has replaced it.
-``unknown``    No row points to it: published directly and not yet received, discarded, filtered out, or never sent.
-``foreign``    Its key doesn't have this library's format.
-=============  =======================================================================================================
+- ``young``: The object is younger than the grace period, so it isn't compared.
+- ``open``: An unfinished row points to the object. The event is in progress, has failed, was dead-lettered, or hasn't
+  been received yet.
+- ``completed``: Every consumer that received the event has completed it, or ``dlq replace`` has replaced the payload.
+- ``unknown``: No row points to the object. Its message may have been discarded, filtered out, or never sent. Or the
+  message was published without an outbox and hasn't been received yet.
+- ``foreign``: The object's key doesn't have this library's format.
 
-A row counts only for the exact key that it names. An unfinished row whose payload is gone is a *dead pointer*.
-Optionally, the reconciliation also deletes payloads that every consumer completed long ago.
+A row points to an object only if the row stores that object's exact key. An unfinished row whose payload is gone is a
+*dead pointer*. Optionally, the reconciliation also deletes payloads that every consumer completed long ago.
 """
 
 from __future__ import annotations
@@ -320,7 +320,7 @@ class PayloadReconciliation(Reconciliation):
 
 
 def unknown_percent(counts: Mapping[str, int]) -> float:
-    """Return the percentage of unknown payloads among all payloads that were compared."""
+    """Return the percentage of the compared S3 payloads that no inbox or outbox row points to."""
     compared = sum(counts.get(name, 0) for name in ("open", "completed", "unknown"))
     return 100 * counts.get("unknown", 0) / compared if compared else 0.0
 

@@ -102,9 +102,12 @@ class _LeaseLost(Exception):
 class Run:
     """The part of a reconciliation run that one invocation performs.
 
+    A run goes through a bucket's S3 object keys in order, and counts what it finds.
+
     Attributes:
-        progress: The last consistent state. Its counters cover exactly the keys up to ``progress.after``.
-        counts: The run's current counters, including keys after ``progress.after``.
+        progress: The state to save in the checkpoint, so that the next invocation can resume. It holds the last
+            finished S3 key (``progress.after``) and the counters as they were at that key.
+        counts: The run's current counters, which may already include S3 keys after ``progress.after``.
     """
 
     def __init__(

@@ -45,7 +45,11 @@ def is_unreceived(key: str, rows: Iterable[InboxRow | OutboxRow]) -> bool:
 
 
 def newest_of_each_event(payloads: Iterable[tuple[ListedObject, KeyParts]]) -> list[tuple[ListedObject, KeyParts]]:
-    """Return only the newest payload of each event."""
+    """Return the most recently written S3 object for each event.
+
+    An event that was published more than once can have several objects. Objects belong to the same event if their keys
+    have the same tenant and ID hash.
+    """
     by_age = sorted(payloads, key=lambda payload: (payload[0].last_modified, payload[1].generation))
     return list({(parts.tenant_id, parts.id_hash): (listed, parts) for listed, parts in by_age}.values())
 

@@ -263,9 +263,12 @@ class CellReaders:
         return match["before"] + match["number"].replace(mark, "") + match["after"]
 
     def _raw_reader(self, field: Field) -> CellReader:
-        """Return the reader for a field that the model parses itself.
+        """Return a function that prepares a field's cells for pydantic to parse.
 
-        The reader leaves cells unchanged, unless the `FileFormat` specifies the format of the field's numbers or dates.
+        This is for number and date fields that need the raw cell, such as a field with a ``before`` validator. By
+        default, the function returns each cell unchanged. If the `FileFormat` specifies the decimal mark or date
+        format, the function applies that format first. For example, with a decimal comma, ``2,5`` becomes the number
+        2.5.
         """
         notation = field.raw_notation
         assert notation is not None  # noqa: S101 - only fields with a raw notation get this reader
@@ -316,10 +319,13 @@ def _clue(field: Field, notation: Notation, cell: str, readings: dict[str, Any])
 
 
 def _reading(meant: object, readings: dict[str, Any]) -> str:
-    """Return the string that a parsed number or date adds to the hash of a resumable load's rows.
+    """Return text that records how an ambiguous cell was parsed, or an empty string if the cell isn't ambiguous.
 
-    The hash lets a resumed load detect that a cell such as ``1,250`` is now parsed differently. The string is empty if
-    the cell has only one possible value. Stored hashes depend on this exact string. The string is the same whether the
-    number or date format was specified or guessed.
+    For example, ``1,250`` can mean 1250 or 1.25. ``meant`` is the chosen value, and ``readings`` holds the possible
+    values.
+
+    A resumable load includes this text in the hash of its committed rows, so it can detect on resuming that a cell is
+    now parsed differently. Don't change the text's format, because stored hashes depend on it. A value gives the same
+    text whether its number or date format was specified or guessed.
     """
     return "" if set(readings.values()) == {meant} else f"{meant};"

@@ -63,10 +63,14 @@ class ColumnEvidence:
 
     @property
     def chooses_values(self) -> bool:
-        """Whether the number or date format that is inferred from the column's cells is also used to parse them.
+        """Whether the column's inferred format, such as a decimal comma, determines how its cells are parsed.
 
-        This is false for dates written with dots, and for fields that the model parses itself. Those cells are always
-        parsed the same way, so the inferred format is used only to accept or reject the file.
+        This is false in two cases:
+
+        - The column has dates with dots, such as ``01.02.2026``, which are always parsed with the day first.
+        - The cells are passed unconverted to the application's pydantic model, which parses them.
+
+        In those cases, the inferred format is used only to accept or reject the file.
         """
         return self._field.raw_notation is None and self._notation is not DOTTED_DATES
 
@@ -96,9 +100,10 @@ class ColumnEvidence:
                 self._only_whole_readings.update(whole)
 
     def add_rejected(self, line: int, clue: Clue) -> None:
-        """Record what a cell from a rejected row suggests about the column's decimal mark or day and month order.
+        """Record what a cell from a rejected row suggests about how its column writes numbers or dates.
 
-        Such a cell can count against a choice, but can't prove that a choice is right.
+        A rejected row is unreliable, so its cell is used only as evidence against a format. For example, ``01.13.2026``
+        is evidence against reading the column's dates with the day first.
         """
         if self._notation is DOTTED_DATES and DAY_FIRST not in clue.readings:
             self.add(line, clue)
@@ -158,10 +163,14 @@ class ColumnEvidence:
         )
 
     def _can_be_guessed(self, convention: str) -> bool:
-        """Return whether a decimal mark or date order may be chosen for this column without an explicit format.
+        """Return whether ``convention``, a decimal mark or date order, may be inferred for this column.
 
-        If pydantic parses the field, only a decimal point may be chosen, because pydantic always assumes a decimal
-        point. For dates written with dots, only day first may be chosen, because such dates are always parsed that way.
+        Any convention may be inferred, with two exceptions:
+
+        - If pydantic parses the field, ``convention`` must be `DECIMAL_POINT`, because pydantic always assumes a
+          decimal point.
+        - If the column has dates with dots, such as ``01.02.2026``, ``convention`` must be `DAY_FIRST`, because such
+          dates are always parsed that way.
         """
         if self._field.raw_notation is not None:
             return convention == DECIMAL_POINT

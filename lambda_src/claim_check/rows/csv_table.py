@@ -171,7 +171,7 @@ class CsvTable:
         return "\0".join(cells[: len(self._keys)])
 
     def record_of(self, source: str) -> list[str]:
-        """Split a string from `source` back into cells."""
+        """Split a serialized row back into its cells. This reverses the `CsvTable.source` method."""
         return source.split("\0")
 
     def _fitting_records(self, rejects: Rejects) -> Iterator[Record]:

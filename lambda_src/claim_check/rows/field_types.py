@@ -4,7 +4,8 @@ Cells are converted here even for Pydantic models. Pydantic isn't in the default
 ``1.234`` or the spreadsheet date ``45293`` without seeing the rest of the column. Using one set of conversions also
 gives dataclasses and Pydantic models the same values.
 
-An ambiguous cell fails the whole file rather than its row, because ``max_rejects`` would otherwise drop valid data.
+An ambiguous cell, such as ``1,250`` in a column with no clear decimal mark, fails the whole file. Rejecting only that
+row would be unsafe: the row may be valid, and a load that tolerates bad rows (``max_rejects``) would finish without it.
 """
 
 from __future__ import annotations

@@ -85,7 +85,7 @@ class Table(Protocol):
         """Serialize a record to a string. Records with different values give different strings."""
 
     def record_of(self, source: str, /) -> object:
-        """Convert a string from `source` back into a record."""
+        """Deserialize a record from a string. This reverses the `Table.source` method."""
 
 
 def open_table(file: TextFile, model: Model | None, file_format: FileFormat, *, is_lenient: bool) -> Table:

@@ -55,7 +55,10 @@ class InstancePlanner:
         self._readers = {field.name: readers.for_field(field) for field in model.fields}
 
     def __call__(self, columns: tuple[str, ...]) -> RowBuilder:
-        """Match each column to a field and a cell reader, and return the row builder."""
+        """Return a function that converts one row's cells to an instance of the application's dataclass or model.
+
+        Each name in ``columns`` is matched to a field of that class here, so the matching isn't repeated for every row.
+        """
         fields = fields_of(columns, self._model)
         if problem := self._problem_with([field.name for field in fields if field]):
             return partial(_reject, problem)

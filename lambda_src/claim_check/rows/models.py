@@ -36,7 +36,10 @@ class Field(NamedTuple):
 
     @property
     def raw_notation(self) -> Notation | None:
-        """The number or date notation, if the model parses this field itself."""
+        """The `Notation` (number or date syntax) of a field whose cells are passed to pydantic unconverted.
+
+        This is None if the library converts the field's cells itself, or if the field isn't a number or date.
+        """
         return self.declared_type.notation if self.declared_type else None
 
 

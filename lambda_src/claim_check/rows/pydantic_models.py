@@ -1,4 +1,8 @@
-"""Describes pydantic models and pydantic dataclasses. Pydantic is optional, so this module is imported on demand."""
+"""Inspects a pydantic model or pydantic dataclass to find the fields that a file's columns must fill.
+
+The result is a `Model`, which the row reader uses to convert each row to an instance. Pydantic is optional, so this
+module is imported on demand.
+"""
 
 from __future__ import annotations
 

@@ -59,13 +59,17 @@ def _pattern(cell: str) -> str:
 
 
 def _is_like(cell: str, other: str, *, is_alone: bool) -> bool:
-    """Return whether two cells are equal, or contain numbers and look alike.
+    """Return whether two cells look like values from the same column.
 
-    Cells with digits look alike if they have the same pattern of digits, letters, and punctuation, as ``A-17`` and
-    ``BC-4`` do. An amount such as ``$14`` also looks like a plain number or a date in ``other``.
+    That is the case if any of these is true:
 
-    The rule for amounts is skipped if ``cell`` is the only filled cell in its row (``is_alone``). Such a cell may be a
-    note, such as ``Exported on 2026-01-31``.
+    - The cells are equal.
+    - Both cells contain digits, and have the same pattern of digits, letters, and punctuation, as ``A-17`` and ``BC-4``
+      do.
+    - ``cell`` contains an amount, such as ``$14`` or ``14 kg``, and ``other`` is any number or date.
+
+    The last rule is skipped if ``cell`` is the only filled cell in its row (``is_alone``). Such a cell may be a note,
+    such as ``Exported on 2026-01-31``.
     """
     if cell == other:
         return True

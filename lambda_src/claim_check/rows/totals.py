@@ -58,7 +58,7 @@ class Totals:
     """
 
     def __init__(self, records: Iterator[Record], reject: Callable[[Record], None], *, is_lenient: bool) -> None:
-        """Prepare to detect the total rows among one file's ``records``.
+        """Prepare to search one file's ``records`` for summary rows, such as a "Total" or "Subtotal" line.
 
         If ``is_lenient`` is set, amounts with a currency sign count as text, as in release 0.4.
         """
@@ -172,7 +172,11 @@ class _Sum:
 
 
 class _ColumnSums:
-    """Running column sums, both since the header and since the last total. The file is read only as far as needed."""
+    """Keeps running sums of a file's columns, for recognizing summary rows such as a "Total" or "Subtotal" line.
+
+    Each column has two sums. One covers all data rows so far, and the other restarts after each summary row. The file
+    is read only as far as needed.
+    """
 
     def __init__(self, records: Iterator[Record], readings_of: Callable[[str], dict[str, Decimal]]) -> None:
         self._records = records
@@ -201,9 +205,10 @@ class _ColumnSums:
         return False
 
     def has_unknown_sum(self, record: Record) -> bool:
-        """Return whether this row has a number in a column whose sum is unknown.
+        """Return whether this row has a number in a column that can't be summed.
 
-        A column's sum is unknown if the rows since the last total have both amounts and text in that column.
+        A column can't be summed if it mixes numbers with text, such as ``12.50`` and ``n/a``. Only the rows between the
+        previous subtotal or total line (or the header) and this row are considered.
         """
         self._read_up_to(record)
         return any(key[0] in self._columns_with_text and self._of_group[key].rows for key, _ in self._numbers(record))
