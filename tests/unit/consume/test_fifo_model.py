@@ -46,5 +46,5 @@ def test_the_model_checker_cli_prints_a_counterexample_trace(capsys: pytest.Capt
     assert lines[1].strip() == "start"
 
 
-def test_a_single_worker_without_faults_has_a_small_state_space() -> None:
+def test_exploring_the_fifo_model_with_one_worker_visits_fewer_than_300_states() -> None:
     assert explore(Scenario(workers=1)).states < 300

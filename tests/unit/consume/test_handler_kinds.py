@@ -262,7 +262,7 @@ async def another_claim(envelope: Envelope) -> Claim:
 
 
 @pytest.mark.parametrize("wrap", [lambda one: one, functools.partial, plain])
-def test_a_message_is_dead_lettered_when_an_async_lookup_expects_a_different_claim(
+def test_a_claim_mismatch_is_dead_lettered_when_an_async_function_returns_the_expected_claim(
     wrap: Callable[..., Callable[..., object]],
 ) -> None:
     world = Fakes()
@@ -271,7 +271,7 @@ def test_a_message_is_dead_lettered_when_an_async_lookup_expects_a_different_cla
     assert world.dead_lettered() == [(sent.sqs_message_id, ErrorCode.CLAIM_MISMATCH)]
 
 
-def test_expecting_can_decorate_a_functools_partial() -> None:
+def test_the_expecting_decorator_checks_the_claim_when_the_handler_is_a_functools_partial() -> None:
     world = Fakes()
     sent = world.send()
     world.deliver(world.consumer(expecting(another_claim)(functools.partial(documents))))

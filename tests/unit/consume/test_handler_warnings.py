@@ -36,7 +36,7 @@ def test_accumulating_in_an_outer_variable_during_a_load_warns_with_its_name(for
     assert {warning.filename for warning in warnings} == {__file__}
 
 
-def test_a_lazily_created_client_or_iterator_state_causes_no_warning():
+def test_a_load_callback_can_cache_a_client_in_an_outer_variable_without_a_warning():
     def handle(_, tx):
         client = None
         latest = 0

@@ -191,7 +191,7 @@ def test_a_transition_raises_lost_lease_if_the_row_is_gone_or_has_another_owner(
     [{"state": "COMPLETED"}, {"fingerprint": "f"}, {"message_id": "m-1"}, {"lease_until": START + 1}],
     ids=["completed", "no load", "no file", "leased"],
 )
-def test_an_inbox_row_is_not_marked_deleted_unless_it_tracks_an_idle_partly_loaded_file(world, changes):
+def test_a_completed_or_leased_inbox_row_cannot_be_marked_as_deleted(world, changes):
     row = store(world, replace(TRANSITIONS["delete one that SQS has moved"].before, **changes))
     mark_deleted(world.inbox(), row)
     assert world.table.rows == {row.key: row}
@@ -217,7 +217,7 @@ def test_recording_a_replaced_payload_again_renews_its_ttl(world):
         assert world.table.rows[replaced_key(row.key, row.fingerprint)].ttl == int(world.clock.now()) + TTL_SECONDS
 
 
-def test_storing_a_link_to_another_event_is_idempotent_and_never_overwrites_an_unrelated_row(world):
+def test_writing_an_alias_row_to_the_inbox_is_idempotent_and_never_overwrites_an_unrelated_row(world):
     inbox, earlier, taken = world.inbox(), row_of("COMPLETED"), store(world, row_of("FAILED"))
     for _ in range(2):
         inbox.link("name", earlier, message_id="first")
@@ -234,7 +234,7 @@ def test_storing_a_link_to_another_event_is_idempotent_and_never_overwrites_an_u
     assert linked_id(world.table.rows[taken.key]) == "second"
 
 
-def test_erase_survives_a_concurrent_change_and_keeps_only_identifying_fields(world):
+def test_erasing_an_inbox_row_succeeds_even_if_another_worker_has_changed_the_row(world):
     seen = row_of("FAILED", fingerprint=PARTIAL)
     store(world, replace(seen, state="IN_PROGRESS", owner="another"))
     world.inbox().erase(seen)
@@ -265,7 +265,7 @@ def test_a_closed_lease_cannot_be_extended_until_a_load_commits_another_batch(wo
     assert world.table.rows[row.key].state == "FAILED"
 
 
-def test_a_rejected_commit_or_a_late_extension_leaves_the_in_memory_lease_unchanged(world):
+def test_the_in_memory_lease_is_unchanged_when_a_commit_or_a_lease_renewal_is_rejected(world):
     row = row_of()
     held = HeldLease(world.inbox(), lease_of(store(world, row)))
     world.table.refuse_write = 0
@@ -278,7 +278,7 @@ def test_a_rejected_commit_or_a_late_extension_leaves_the_in_memory_lease_unchan
 # --- The gate ---------------------------------------------------------------------------------------------------------
 
 
-def test_the_gate_keeps_the_last_error_for_the_handler(world):
+def test_the_gate_preserves_the_previous_error_in_the_inbox_row_when_a_retry_starts(world):
     envelope = world.envelope()
     before = store(world, row_of("FAILED", key=world.key(envelope), fingerprint=envelope.fingerprint))
     row = world.inbox().gate(envelope, DELIVERY, lease_seconds=30).row
@@ -309,7 +309,7 @@ def test_a_new_row_records_its_payload_location_and_can_be_set_never_to_expire(w
     ],
     ids=["no end", "no end, but progress", "no end since the progress", "failed", "crashed before"],
 )
-def test_the_gate_decides_from_the_previous_attempt_whether_to_suspect_a_crash(  # noqa: PLR0917 - a table
+def test_the_gate_suspects_a_crash_when_the_previous_attempt_recorded_no_outcome_or_progress(  # noqa: PLR0917 - a table
     world, state, attempts, position, last_code, is_suspect
 ):
     envelope = world.envelope()
@@ -384,7 +384,7 @@ def test_a_later_duplicate_extends_the_ttl_and_updates_the_payload_version(world
     assert later.message not in {None, "kept"}
 
 
-def test_a_duplicate_that_is_no_newer_writes_nothing(world):
+def test_a_duplicate_delivery_does_not_update_the_inbox_row_when_no_time_has_passed(world):
     envelope = world.envelope()
     completed_row(world, envelope)
     duplicate(world, envelope)

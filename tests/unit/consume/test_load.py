@@ -229,7 +229,7 @@ def test_a_paused_load_resumes_even_if_the_handler_catches_the_pause(replacement
     assert (result.attempts, result.dead_lettered) == (1, None)
 
 
-def test_the_position_is_kept_when_a_commits_response_is_lost_in_an_outage():
+def test_a_load_keeps_its_checkpoint_when_the_response_to_a_commit_is_lost_in_an_outage():
     world = Fakes()
     sent = world.send()
     world.faults.fail("complete", Unavailable("no answer"), when="after", times=10**6)

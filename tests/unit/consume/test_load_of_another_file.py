@@ -18,7 +18,7 @@ REFERENCES = [0, "ann", b"key", range(3), (0, 100), ("ann", "2026"), [0, 1], ("a
 
 
 @pytest.mark.parametrize("item", RECORDS + REFERENCES, ids=repr)
-def test_load_items_count_as_data_only_when_they_are_records_rather_than_ids_or_offsets(item):
+def test_the_carries_data_check_is_true_for_records_and_false_for_ids_and_offsets(item):
     assert carries_data(item) == any(item is record for record in RECORDS)
 
 
@@ -57,7 +57,7 @@ def test_a_load_resumes_only_with_the_same_file_when_its_items_are_just_row_numb
     assert world.written() == dict.fromkeys(range(1, 10), 1)
 
 
-def test_a_replacement_file_is_rejected_when_an_earlier_load_iterated_over_bare_row_ids(tmp_path):
+def test_a_replacement_file_is_rejected_when_the_handler_loaded_row_keys_instead_of_row_contents(tmp_path):
     def two_loads(message, tx):
         by_key(message, tx, forgiving)
         tx.load(message.rows(Row), save)
@@ -112,7 +112,9 @@ def sales(*lines):
     ],
     ids=["dates", "numbers"],
 )
-def test_a_corrected_file_is_rejected_if_committed_cells_would_parse_differently(tmp_path, first, bad, other, same):
+def test_a_corrected_file_is_rejected_if_it_changes_how_already_loaded_dates_or_numbers_are_parsed(
+    tmp_path, first, bad, other, same
+):
     world = ReplacementWorld(tmp_path, load_sales)
     world.fail(sales(first, bad))
     committed = world.written()

@@ -209,7 +209,7 @@ def test_reads_that_need_no_reservation_run_concurrently(world, read, content):
     deliver_together(world, handler, 40, content=content, memory_budget_bytes=MIB, temp_budget_bytes=0)
 
 
-def test_message_json_releases_unneeded_memory_so_that_handlers_can_run_concurrently(world):
+def test_handlers_can_run_concurrently_because_unneeded_memory_is_released_after_json_parsing(world):
     together = threading.Barrier(3, timeout=60)
 
     def handler(message, _):
@@ -235,7 +235,7 @@ def test_handlers_that_each_hold_what_the_other_needs_do_not_deadlock(world):
     assert len(calls) == 3
 
 
-def test_parsing_an_in_memory_payload_may_exceed_the_memory_budget_without_a_handler_restart(world):
+def test_concurrent_handlers_may_exceed_the_memory_budget_to_parse_payloads_already_in_memory(world):
     together = threading.Barrier(3, timeout=60)
 
     def handler(message, _):

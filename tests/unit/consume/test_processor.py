@@ -483,7 +483,7 @@ def test_a_message_stays_hidden_until_its_lease_ends_if_its_failure_cannot_be_re
 
 
 @pytest.mark.parametrize("open_before", [False, True])
-def test_the_function_raises_when_an_inbox_outage_prevents_recording_a_failure(world: Fakes, open_before: bool) -> None:  # noqa: FBT001 - a parameter
+def test_the_consumer_raises_when_an_inbox_outage_prevents_recording_a_failure(world: Fakes, open_before: bool) -> None:  # noqa: FBT001 - a parameter
     sent = world.send()
     if open_before:
         world.seed_row(sent, "IN_PROGRESS", lease_until=world.clock.now())

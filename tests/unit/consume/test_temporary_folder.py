@@ -9,7 +9,9 @@ from tests.support.harness import Fakes
 
 
 @pytest.mark.parametrize("was_found_once", [False, True])
-def test_a_missing_temporary_folder_is_named_in_the_error_and_uses_no_attempt(monkeypatch, tmp_path, was_found_once):
+def test_a_failure_due_to_a_missing_temporary_folder_does_not_count_toward_the_attempt_limit(
+    monkeypatch, tmp_path, was_found_once
+):
     def handle(message, _tx):
         message.rows()
 

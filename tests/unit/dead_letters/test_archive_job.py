@@ -73,7 +73,7 @@ def test_archived_message_keeps_the_original_fields_but_no_receipt_handle() -> N
     assert message.delivery.first_message_id == "first-1"
 
 
-def test_message_that_sqs_moved_to_the_dlq_is_archived_by_age() -> None:
+def test_a_message_moved_to_the_dlq_by_sqs_is_archived_once_it_is_old_enough() -> None:
     # A standard queue's message keeps the time of its first enqueue, and its retention ends by it.
     world = ArchiveWorld()
     world.queue.create(world.queue_url, visibility_timeout=1, dlq=world.dlq_url, max_receive_count=1)

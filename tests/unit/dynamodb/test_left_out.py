@@ -65,7 +65,7 @@ def test_a_failed_attempt_logs_only_the_handler_error_even_if_the_transaction_ov
     assert "KeyError" in line
 
 
-def test_an_ingest_handler_is_warned_about_omitted_writes():
+def test_a_warning_is_issued_when_an_s3_ingest_handler_swallows_transaction_write_errors():
     with pytest.warns(RuntimeWarning, match="out 51 writes"):
         run_ingest(lambda _, __, tx: put_all(range(150), tx), print, ("a", b""))
 

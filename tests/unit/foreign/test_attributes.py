@@ -110,7 +110,7 @@ def test_extended_client_and_plain_messages_expose_only_their_sqs_attributes():
     assert world.seen == [{"customerId": "c-7"}] * 2
 
 
-def test_a_field_does_not_hide_an_attribute_with_the_same_name():
+def test_a_handler_sees_both_values_when_a_body_field_and_an_sqs_attribute_share_a_name():
     world = Consumer()
     world.send_body(json.dumps(CLOUD_EVENT), attributes={"source": text("importer"), "id": text("e-1")})
     world.settle()

@@ -141,7 +141,7 @@ def test_a_forged_envelope_cannot_reload_an_uploaded_file_under_another_tenant_a
     assert (len(world.loaded()), world.reasons()) == (1, ["UntrustedReference"])
 
 
-def test_load_from_does_not_affect_other_messages(world):
+def test_a_consumer_of_s3_notifications_still_handles_envelopes_and_plain_json_messages(world):
     seen = []
     foreign = ForeignMessages(tenant_id="acme", event_type="Plain", allow_unverified=True)
     world.send()
@@ -227,7 +227,7 @@ def test_payload_key_is_the_files_key_and_raises_for_an_inline_payload(world):
     assert "message.payload_key" in world.telemetry.events("error")[0]
 
 
-def test_message_derive_logs_the_missing_grant_when_s3_denies_the_upload(world):
+def test_the_missing_iam_grant_is_logged_when_s3_denies_the_upload_of_a_derived_payload(world):
     world.faults.fail("put_if_absent", PublishError("S3 rejected the payload: AccessDenied. Fix: allow it"))
     world.receive(notification(world.drop(KEY)), handler=lambda message, _: message.derive(b"text"))
     assert "grant_put(pipeline.function)" in world.telemetry.events("error")[0]

@@ -48,7 +48,7 @@ def test_a_file_counts_as_committed_only_when_its_inbox_row_shows_loaded_data(fi
     assert file.has_committed == has_committed
 
 
-def test_a_file_needs_a_replacement_lookup_only_when_its_inbox_row_has_different_content():
+def test_dlq_replace_markers_are_looked_up_only_when_a_file_differs_from_its_inbox_row():
     assert not KnownFile(NAME, None).has_other_content
     assert KnownFile(NAME, None).replacement_records() == known(NAME).replacement_records() == []
     by_name, by_upload = known(NAME, fingerprint="other"), known(LINKED, fingerprint="other")
@@ -101,7 +101,7 @@ def test_finding_the_inbox_row_of_an_uploaded_file_takes_at_most_two_reads(store
         (known(LINKED_TO_OLDER, fingerprint=PINNED_FINGERPRINT), History.SETTLED),
     ],
 )
-def test_history_of_classifies_each_kind_of_row(file, history):
+def test_the_upload_history_of_a_file_is_classified_from_its_inbox_row(file, history):
     assert history_of(file, NAME) is history
 
 

@@ -122,7 +122,7 @@ def test_a_message_can_be_redriven_after_sqs_itself_moves_it_to_the_dead_letter_
     assert world.payloads == [CONTENT]
 
 
-def test_a_dead_letter_keeps_its_failure_reason_when_the_decoded_result_is_too_large_to_attach():
+def test_a_dead_letter_keeps_its_failure_reason_when_a_custom_decoder_returns_a_very_large_payload():
     world = Shop("x" * 600_000, decoder=lambda message: Decoded(message_id="1", event_type="A", payload=message.body))
     world.die(handler=broken)
     assert world.dead_message().reason == "HandlerFailed"

@@ -131,7 +131,7 @@ def test_a_slow_consumer_does_not_replace_newer_content_with_older(world):
     world.assert_loaded()
 
 
-def test_a_row_created_just_before_the_gate_causes_no_conflict(world):
+def test_a_corrected_file_is_loaded_when_the_inbox_row_of_an_older_upload_appears_concurrently(world):
     older = world.put(BROKEN)
     world.notify(older)
     row = event_row(world)
@@ -220,7 +220,7 @@ def test_a_paused_load_resumes_after_an_overwrite_of_its_file_is_undone(tmp_path
     assert (world.reasons(), world.catch_up()) == ([], ["loaded"])
 
 
-def test_the_notification_for_a_deleted_s3_version_is_dead_lettered_with_the_previous_version(tmp_path):
+def test_the_dead_letter_points_to_the_previous_s3_version_when_the_notified_version_was_deleted(tmp_path):
     world = PartnerWorld(tmp_path, versioned=True)
     world.upload(BROKEN)
     wrong = world.put(csv_file(row2=7))
@@ -230,7 +230,7 @@ def test_the_notification_for_a_deleted_s3_version_is_dead_lettered_with_the_pre
     assert world.reasons() == ["Negative", "Negative"]
 
 
-def test_deleting_the_newest_s3_version_only_logs_a_warning_when_no_load_has_begun(tmp_path):
+def test_a_notification_for_a_deleted_s3_version_logs_a_warning_and_loads_nothing(tmp_path):
     world = PartnerWorld(tmp_path, versioned=True)
     world.put(CORRECTED)
     wrong = world.put(BROKEN)
@@ -240,7 +240,7 @@ def test_deleting_the_newest_s3_version_only_logs_a_warning_when_no_load_has_beg
     assert "catch-up" in world.telemetry.events("warning")[-1]
 
 
-def test_an_older_s3_version_stays_unloaded_when_a_failed_upload_is_deleted(tmp_path):
+def test_deleting_an_invalid_s3_version_does_not_cause_the_previous_version_to_be_loaded(tmp_path):
     world = PartnerWorld(tmp_path, versioned=True)
     world.put(CORRECTED)
     wrong = world.upload(csv_file(row1=-1))
@@ -307,7 +307,7 @@ def test_a_reuploaded_file_is_not_loaded_twice_when_listing_its_s3_versions_is_d
 
 
 @pytest.mark.parametrize("once_per", ["name", "content"])
-def test_the_catch_up_command_prevents_a_later_reload_even_after_an_s3_permission_error(tmp_path, once_per):
+def test_a_reuploaded_file_is_not_loaded_twice_when_the_catch_up_command_ran_after_an_s3_denial(tmp_path, once_per):
     world = PartnerWorld(tmp_path, None, versioned=True)
     world.upload(CORRECTED)
     world.deploy(once_per)
@@ -322,7 +322,7 @@ def test_the_catch_up_command_prevents_a_later_reload_even_after_an_s3_permissio
 
 
 @pytest.mark.parametrize("retry_for_seconds", [0, 600])
-def test_a_reupload_that_s3_denies_access_to_is_dead_lettered_without_changing_the_inbox_row(world, retry_for_seconds):
+def test_a_reupload_is_dead_lettered_without_changing_the_inbox_row_when_s3_denies_access(world, retry_for_seconds):
     world.upload(BROKEN)
     row = event_row(world)
     world.options["retry_for_seconds"] = retry_for_seconds
@@ -408,7 +408,7 @@ def test_a_partial_load_resumes_with_the_same_event_id_after_the_once_per_option
     assert world.dead_ids() == []
 
 
-def test_a_file_that_was_fixed_and_loaded_is_not_reloaded_after_the_once_per_option_is_set(world):
+def test_enabling_file_deduplication_does_not_reload_a_previously_corrected_file(world):
     world.deploy(None)
     world.upload(BROKEN)
     world.upload(CORRECTED)
@@ -473,7 +473,7 @@ def test_a_file_fixed_with_dlq_replace_stays_loaded_after_the_once_per_option_is
     assert (world.reasons(), world.catch_up()) == ([], ["loaded"])
 
 
-def test_dlq_replace_finishes_a_load_when_the_deduplication_mode_changed_between_two_failures(world):
+def test_dlq_replace_finishes_a_load_when_deduplication_was_enabled_between_two_invalid_uploads(world):
     world.deploy(None)
     world.upload(BROKEN)
     world.deploy("name")
@@ -547,7 +547,7 @@ def test_once_per_content_loads_a_version_even_if_it_was_overwritten(tmp_path):
     assert sorted(contents(world)) == [b"a", b"b"]
 
 
-def test_an_unfinished_file_that_has_been_overwritten_is_not_continued(world):
+def test_a_paused_load_does_not_resume_after_its_file_is_overwritten(world):
     pause_after_five_rows(world)
     world.put(csv_file(12))
     world.work()
@@ -555,7 +555,7 @@ def test_an_unfinished_file_that_has_been_overwritten_is_not_continued(world):
     assert "overwritten" in world.telemetry.events("info")[-1]
 
 
-def test_a_deleted_empty_placeholder_is_ignored(world):
+def test_the_notification_for_an_empty_file_is_ignored_when_the_file_has_been_deleted(world):
     body = world.put(b"")
     world.objects.delete(DROPS, KEY)
     world.notify(body)
@@ -649,7 +649,7 @@ def test_a_reuploaded_file_is_not_processed_while_an_inbox_row_for_the_file_is_l
     world.assert_loaded()
 
 
-def test_a_reupload_is_linked_to_the_most_recently_processed_upload_that_committed_rows(tmp_path):
+def test_enabling_deduplication_permanently_keeps_the_inbox_row_of_the_last_loaded_upload(tmp_path):
     world = PartnerWorld(tmp_path, None, versioned=True)
     uploads = [csv_file(2), csv_file(3), csv_file(4, row1=-1)]
     older, newer, failing = (world.put(content) for content in uploads)
@@ -670,7 +670,7 @@ def test_an_upload_is_not_linked_to_the_inbox_row_of_a_file_with_another_name_or
     assert (world.written()[1], rows_by_size(world)[len(BROKEN)].ttl == NEVER) == (2, False)
 
 
-def test_switching_once_per_from_content_to_name_does_not_reload_a_file(world):
+def test_a_file_is_not_reloaded_when_the_deduplication_mode_changes_from_content_to_name(world):
     world.deploy("content")
     world.upload(CORRECTED)
     world.deploy("name")
@@ -717,7 +717,7 @@ def test_an_empty_file_loaded_before_the_once_per_option_was_set_is_not_loaded_a
     assert contents(world) == [b""]
 
 
-def test_a_reupload_with_content_completes_under_the_event_id_of_the_empty_file_that_failed(world):
+def test_a_corrected_upload_reuses_the_event_id_when_the_first_upload_was_empty(world):
     world.deploy(None)
     world.upload(b"")
     identity = event_row(world).message_id
