@@ -241,7 +241,7 @@ def test_the_whole_file_examples_read_json_csv_and_archives() -> None:
     [(lambda message: message.json(), 40), (lambda message: message.parse(list[dict]), 20)],
     ids=["json", "parse"],
 )
-def test_the_default_json_size_limit_matches_the_handlers_page(read, fits) -> None:
+def test_json_payloads_fit_in_the_default_memory_up_to_the_documented_size(read, fits) -> None:
     def outcome(megabytes):
         return testing.run(lambda message, _: read(message), documents.orders_json(megabytes * 10**6)).dead_lettered
 

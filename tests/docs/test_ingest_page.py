@@ -53,7 +53,9 @@ def outcomes(monkeypatch: pytest.MonkeyPatch, arrival: Sequence[int]) -> dict[in
     return found
 
 
-def test_the_worked_example_ends_the_same_in_both_orders(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_documented_outcomes_are_correct_when_s3_events_arrive_in_order_or_in_reverse(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     forwards = outcomes(monkeypatch, [0, 1, 2])
     backwards = outcomes(monkeypatch, [2, 1, 0])
     what = ("Written", "Overwritten", "Removed")

@@ -25,7 +25,7 @@ def test_the_readme_template_test_passes() -> None:
     load("readme/test_template.py").test_payloads_outlive_their_messages()
 
 
-def test_the_readme_retention_sum_matches_the_default_plan() -> None:
+def test_the_readme_gives_the_correct_number_of_days_for_the_default_payload_retention() -> None:
     queue = MessageQueue(cdk.Stack(), "Queue", function_timeout=cdk.Duration.minutes(3))
     (sentence,) = re.findall(r"With the defaults, that's (.*?)\*\*\.", TEXT)
     terms = re.findall(r"(?:source|dlq|processing|before_send|triage) +(\d+) ", queue.retention_plan().table())

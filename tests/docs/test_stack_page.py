@@ -7,7 +7,7 @@ from tests.support.examples import load
 from tests.support.templates import findings, make_stack
 
 
-def test_a_finding_is_acknowledged_as_the_page_says() -> None:
+def test_the_documented_example_suppresses_the_cdk_nag_finding_about_s3_access_logs() -> None:
     stack = make_stack()
     pipeline = ClaimCheckPipeline(stack, "Pipeline")
     Template.from_stack(stack)

@@ -225,7 +225,7 @@ def test_the_readme_example_counts_a_file_once(tutorial: Tutorial, monkeypatch: 
 
 
 @pytest.mark.parametrize("page", [PAGE, PROJECT / "README.md"], ids=lambda page: page.name)
-def test_the_documented_local_deployment_passes_the_local_context(page: Path) -> None:
+def test_the_first_documented_cdk_deploy_command_sets_the_context_flag_for_the_emulator(page: Path) -> None:
     options = " ".join(f"--context {name}={value}" for name, value in LOCAL_CONTEXT.items())
     first_deployment = next(line for line in page.read_text().splitlines() if line.startswith("npx aws-cdk@2 deploy"))
     assert first_deployment.endswith(options)

@@ -36,7 +36,7 @@ def test_the_deadline_is_when_the_message_expires_and_the_alarm_is_3_days_earlie
     assert (day_of_alarm(account), day_of(account, deadline)) == (day - 3, day)
 
 
-def test_a_dead_letter_must_be_redriven_before_its_payload_expires_after_a_failed_redrive(account, shop):
+def test_the_cli_prints_the_correct_deadline_for_a_dead_letter_after_a_failed_redrive(account, shop):
     shop.deploy(monitored)
     shop.dead_letter("order")
     account.wait_until(day=10)

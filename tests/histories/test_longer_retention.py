@@ -98,7 +98,7 @@ def test_redrive_skips_a_partly_loaded_file_when_the_inbox_row_expires_during_th
     assert "has just expired" in " ".join(result.output.split())
 
 
-def test_a_denied_inbox_ttl_extension_stops_a_redrive_only_if_the_row_has_already_expired(
+def test_redrive_needs_permission_to_extend_the_inbox_ttl_only_when_the_row_has_expired(
     account, shop, monkeypatch, store_url
 ):
     day, rows, exit_code = (41, 60, 1) if store_url else (38, 100, 0)

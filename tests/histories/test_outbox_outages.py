@@ -50,7 +50,7 @@ def test_the_outbox_retry_command_sends_a_fifo_group_in_order_after_a_relay_outa
     assert [decode(message.body).message_id for message in shop.queue.messages] == ["first", "second", "third"]
 
 
-def test_an_event_retried_on_the_last_allowed_day_keeps_its_payload_until_it_leaves_the_dlq(account, shop):
+def test_a_payload_outlasts_a_20_day_relay_outage_plus_the_queue_and_dlq_retention(account, shop):
     shop.deploy(with_outbox)
     stage_during_outage(account, event("order"), days=20)
     account.function("consumer").enabled = False

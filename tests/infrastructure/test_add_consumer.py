@@ -72,7 +72,7 @@ def test_a_function_with_the_wrong_timeout_and_memory_is_rejected() -> None:
         pipeline.add_consumer(function(stack))
 
 
-def test_an_alias_is_invoked_while_alarms_watch_its_function() -> None:
+def test_adding_a_lambda_alias_as_a_consumer_puts_the_alarms_on_the_underlying_function() -> None:
     stack = make_stack()
     version = function(stack, **FITTING).current_version
     pipeline = ClaimCheckPipeline(stack, "Scans")

@@ -132,7 +132,7 @@ def test_a_publisher_that_bypasses_a_shared_topic_gets_a_warning_even_with_the_s
     assert all(f"'Stack/{name}'" in warning for name in ("Publisher", "Topic", "Second"))
 
 
-def test_granting_publish_on_the_queue_warns_when_another_stack_subscribes_to_the_same_bus(stack):
+def test_a_direct_publish_grant_causes_a_warning_when_pipelines_in_two_stacks_share_an_event_bus(stack):
     first = make_pipeline(stack)
     subscribe_two(make_stack("Other", app=stack.node.root), first, events.EventBus.from_event_bus_name(stack, "B", "b"))
     first.grant_publish(iam.AccountPrincipal("444455556666"))

@@ -407,7 +407,7 @@ def test_argument_checks_tolerate_unsupported_annotations_in_a_forked_construct(
         Fork(str.upper, (1, "a"), ["b"], "2")
 
 
-def test_a_user_defined_construct_accepts_a_library_options_class_with_the_expected_name():
+def test_the_type_check_accepts_a_library_class_when_the_annotated_class_has_the_same_name():
     @checks_arguments()
     class TeamQueue:
         def __init__(self, fifo: dataclasses.make_dataclass("FifoOptions", ["on_poison"])):

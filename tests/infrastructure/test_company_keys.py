@@ -49,7 +49,7 @@ def test_alarms_can_publish_to_an_encrypted_topic_that_enforces_tls(own):
     assert rules_of(stack) == set()
 
 
-def test_an_alarm_topic_without_a_policy_keeps_its_default_policy():
+def test_a_pipeline_does_not_replace_the_default_sns_policy_of_an_alarm_topic():
     stack = notify(sns.Topic(new_stack(), "Topic"))
     assert resources(Template.from_stack(stack), "AWS::SNS::TopicPolicy") == {}
     assert rules_of(stack) == set()

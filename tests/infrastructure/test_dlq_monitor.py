@@ -243,7 +243,7 @@ def test_an_imported_archive_bucket_gets_a_warning_about_its_lifecycle_rules() -
 # --- Retention ------------------------------------------------------------------------------------------------------
 
 
-def test_payload_and_inbox_retention_include_the_archive(sample: Sample) -> None:
+def test_archiving_dead_letters_extends_the_retention_of_payloads_and_inbox_rows(sample: Sample) -> None:
     plan = sample.queue.retention_plan()
     assert (plan.archive, plan.triage) == (31 * DAY, DAY)
     without = make_stack()
@@ -360,7 +360,7 @@ def test_a_dlq_monitor_without_an_archive_is_granted_use_of_its_encryption_key()
     assert found["Action"] == ["kms:Decrypt", "kms:GenerateDataKey"]
 
 
-def test_a_monitor_for_a_blocking_fifo_queue_samples_only_the_inbox() -> None:
+def test_the_monitor_reads_only_the_inbox_when_poison_messages_block_their_fifo_group() -> None:
     stack = make_stack()
     queue = MessageQueue(stack, "Queue", fifo=FifoOptions(on_poison="block"))
     inbox = InboxTable(stack, "Inbox")

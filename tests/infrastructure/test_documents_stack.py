@@ -367,6 +367,6 @@ def test_a_finding_from_either_cdk_nag_pack_fails_synthesis(tmp_path: Path) -> N
     assert "Serverless-SQSRedrivePolicy" in result.stderr
 
 
-def test_the_app_rejects_an_unknown_environment_by_name(tmp_path: Path) -> None:
+def test_the_app_raises_an_error_when_the_environment_name_is_unknown(tmp_path: Path) -> None:
     with pytest.raises(ValueError, match="claim-check:environment = 'staging'"):
         call_app(tmp_path, **{ENVIRONMENT_CONTEXT: "staging"})

@@ -97,7 +97,7 @@ def test_environments_must_be_a_json_object(given):
         ({"alarmEmail": "a@x.test, oncall"}, {}, "oncall"),
     ],
 )
-def test_an_ignored_value_causes_a_warning(given, context, expected):
+def test_a_mistyped_context_key_or_an_invalid_alarm_email_causes_a_warning(given, context, expected):
     app = cdk.App(context=context_of(given) | context)
     Settings.from_context(app.node)
     (warning,) = (entry.data for entry in app.node.metadata if entry.type == "aws:cdk:warning")

@@ -223,7 +223,7 @@ def test_s3_ingest_rejects_a_write_grant_on_its_source_bucket_even_if_imported_b
 
 
 @pytest.mark.parametrize("name", [str, cdk.Fn.import_value], ids=["names", "exports"])
-def test_an_ingest_can_write_to_another_imported_bucket(name):
+def test_s3_ingest_allows_a_write_grant_when_the_source_and_target_are_different_imported_buckets(name):
     stack = make_stack(env=ENV)
     made = ingest(stack, bucket=by_name(stack, name("photos")), manage_notifications=False)
     assert made.grant_handler_objects(by_name(stack, name("thumbnails")), prefix="").success

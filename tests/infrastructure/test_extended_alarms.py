@@ -53,7 +53,7 @@ def test_each_load_from_rule_has_an_alarm_for_lost_events() -> None:
     ]
 
 
-def test_delivery_alarms_have_no_default_bus_dimension_and_skip_topics_in_other_accounts() -> None:
+def test_a_pipeline_creates_a_delivery_alarm_for_the_default_bus_and_none_for_a_cross_account_topic() -> None:
     stack = make_stack(env=cdk.Environment(account="111122223333", region="eu-west-1"))
     pipeline = ClaimCheckPipeline(stack, "Pipeline")
     pipeline.subscribe(events.EventBus.from_event_bus_name(stack, "Bus", "default"))

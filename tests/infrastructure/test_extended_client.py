@@ -140,7 +140,7 @@ def test_payload_access_none_grants_no_access_to_the_extended_client_bucket() ->
     assert "s3:GetObject" not in str(list(policies))
 
 
-def test_an_existing_bucket_is_reused_and_its_key_is_granted() -> None:
+def test_granting_read_access_to_an_imported_bucket_also_grants_kms_decrypt() -> None:
     stack = make_stack()
     key = kms.Key(stack, "Key", enable_key_rotation=True)
     there = s3.Bucket.from_bucket_attributes(stack, "There", bucket_name="old-clients", encryption_key=key)

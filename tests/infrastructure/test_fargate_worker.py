@@ -188,7 +188,7 @@ def change_of_tasks(template, *, visible=0, hidden=0, empty_receives=None):
         pytest.param({"empty_receives": 3}, [("ExactCapacity", 0)], id="idle"),
     ],
 )
-def test_the_service_scales_out_on_backlog_and_never_in_while_a_message_is_in_flight(template, queue, changes):
+def test_the_service_adds_tasks_for_a_backlog_and_removes_tasks_only_when_the_queue_is_idle(template, queue, changes):
     assert change_of_tasks(template, **queue) == changes
     target = only(template, "AWS::ApplicationAutoScaling::ScalableTarget")
     assert (target["MinCapacity"], target["MaxCapacity"]) == (0, 10)

@@ -449,7 +449,7 @@ def test_an_acknowledged_finding_is_neither_warning_nor_error() -> None:
     assert warnings_of(by_annotation) == warnings_of(by_validation) == []
 
 
-def test_an_unverifiable_value_stays_a_warning_in_strict_mode() -> None:
+def test_strict_mode_only_warns_when_a_property_value_is_an_unresolved_token() -> None:
     stack = new_stack(**STRICT)
     queue_alone(stack)
     cfn_at(stack, "Tested/Queue").add_property_override("VisibilityTimeout", TOKEN)
@@ -476,7 +476,7 @@ def test_references_are_followed_into_other_stacks(layout: str) -> None:
     assert rules_of(outer) == {"table-schema"}
 
 
-def test_stacks_with_the_same_names_in_two_regions_are_kept_apart() -> None:
+def test_template_checks_do_not_confuse_identically_named_stacks_in_different_regions() -> None:
     app = new_app(**STRICT)
     for region, minutes in (("us-east-1", 1), ("eu-west-1", 5)):
         env = cdk.Environment(account="111122223333", region=region)

@@ -195,7 +195,7 @@ def test_cdk_bucket_notifications_must_be_added_before_load_from(loads_first):
         assert configured.keys() == {"EventBridgeConfiguration", "TopicConfigurations"}
 
 
-def test_a_bucket_in_another_account_warns_that_its_owner_must_forward_events():
+def test_loading_from_a_cross_account_bucket_warns_that_the_owner_must_forward_s3_events():
     stack = make_stack(env=HERE)
     bucket = s3.Bucket.from_bucket_attributes(stack, "Drops", bucket_name="drops", account="444455556666")
     make_pipeline(stack).load_from(bucket, **ACME)

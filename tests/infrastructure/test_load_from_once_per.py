@@ -63,7 +63,7 @@ def with_s3_keys(stack):
         ("name", with_own_key, False),
     ],
 )
-def test_once_per_content_with_a_kms_encrypted_bucket_warns(once_per, bucket, warns):
+def test_synthesis_warns_when_files_in_a_kms_encrypted_bucket_are_deduplicated_by_content(once_per, bucket, warns):
     assert has_warning(loading(once_per, bucket), "content-etag") == warns
 
 

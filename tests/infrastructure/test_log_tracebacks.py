@@ -11,7 +11,7 @@ HANDLER = "claim_check.handlers:none"
 
 
 @pytest.mark.parametrize("options", [{}, {"log_tracebacks": True}], ids=["default", "on"])
-def test_log_tracebacks_sets_the_variable_for_pipelines_and_ingests(options):
+def test_the_log_tracebacks_option_is_passed_to_the_functions_as_an_environment_variable(options):
     stack = make_stack()
     ClaimCheckPipeline(stack, "Pipeline", handler=HANDLER, alarms=False, **options)
     S3Ingest(stack, "Ingest", apply_put=HANDLER, apply_delete=HANDLER, reconcile=False, **options)

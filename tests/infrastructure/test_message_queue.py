@@ -258,7 +258,7 @@ def test_grants_include_the_customer_managed_key(sample: Sample) -> None:
         assert statement["Action"] == ["kms:Decrypt", "kms:GenerateDataKey"]
 
 
-def test_a_consumer_of_a_blocking_queue_cannot_dead_letter(sample: Sample) -> None:
+def test_a_consumer_cannot_send_to_the_dlq_when_poison_messages_block_their_fifo_group(sample: Sample) -> None:
     assert all("sqs:SendMessage" not in found["Action"] for found in sample.policy(sample.blocked_consumer))
 
 
@@ -411,7 +411,7 @@ def test_a_queue_retention_given_as_a_cdk_token_counts_as_14_days_for_payload_re
     assert plan.source == 14 * DAY, "what is not known counts as the most that SQS has"
 
 
-def test_max_receive_count_grows_with_the_outage_and_has_a_minimum() -> None:
+def test_max_receive_count_has_a_minimum_and_increases_with_the_configured_outage_duration() -> None:
     stack = make_stack()
     patient = MessageQueue(stack, "Patient", outage=cdk.Duration.hours(48))
     assert patient.max_receive_count == receive_count_for(Backoff(), 48 * 3600) > MIN_RECEIVE_COUNT

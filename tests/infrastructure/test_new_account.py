@@ -65,7 +65,9 @@ def test_every_stack_can_be_deployed_to_a_new_account(stacks) -> None:
         assert [setting for setting in RESERVING if setting in text] == [], name
 
 
-def test_no_consumer_in_development_exceeds_the_concurrency_of_a_new_account(development: Path) -> None:
+def test_each_consumer_in_the_development_app_fits_the_lambda_concurrency_quota_of_a_new_account(
+    development: Path,
+) -> None:
     limits = [
         mapping["Properties"]["ScalingConfig"]["MaximumConcurrency"]
         for resources in generate_costs.stacks_of(development).values()

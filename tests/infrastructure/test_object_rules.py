@@ -77,7 +77,7 @@ def test_extra_s3_prefixes_go_into_new_eventbridge_rules_without_changing_the_fi
 
 
 @every_route
-def test_each_eventbridge_rule_for_a_bucket_depends_on_the_next_and_the_last_on_the_permissions(build):
+def test_the_eventbridge_rules_for_a_bucket_are_deployed_one_at_a_time_after_their_permissions(build):
     template = Template.from_stack(build(20))
     first, second, third = keys_by_rule(template)
     permissions = sources_by_permission(template)

@@ -385,7 +385,7 @@ def test_add_destination_rejects_an_invalid_or_duplicate_name() -> None:
         assert [mistake.argument for mistake in caught.value.mistakes] == ["name"]
 
 
-def test_stage_variables_and_grants_include_destinations_that_are_added_later() -> None:
+def test_a_producer_gets_the_settings_and_permissions_for_an_outbox_destination_added_later() -> None:
     stack = make_stack()
     outbox = Outbox(stack, "Outbox", destinations={"first": make_pipeline(stack)})
     function = make_function(stack)

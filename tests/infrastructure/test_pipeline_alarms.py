@@ -142,7 +142,7 @@ def test_each_configuration_creates_the_expected_alarms(sample: Sample) -> None:
 PARTS: Final = ("InFlight", "QueueAge", "InboxThrottles")
 
 
-def test_every_error_code_has_an_alarm_or_a_reason_not_to() -> None:
+def test_every_error_code_has_an_alarm_or_a_documented_exemption() -> None:
     """Codes without an alarm name the alarm that covers them."""
     codes = ERROR_CODES | {LostLease.code}
     assert ALARMED_CODES.keys() | UNALARMED_CODES.keys() == codes
@@ -272,7 +272,7 @@ def test_the_work_age_alarm_uses_the_consumers_metric(sample: Sample) -> None:
         assert alarm["Threshold"] == threshold
 
 
-def test_every_metric_and_dimension_exists(sample: Sample) -> None:
+def test_every_alarm_uses_a_known_metric_with_the_correct_dimensions(sample: Sample) -> None:
     for alarm in sample.found.values():
         dimensions = {dimension["Name"] for dimension in alarm["Dimensions"]}
         if alarm["Namespace"] == METRIC_NAMESPACE:
@@ -311,7 +311,7 @@ def test_the_topic_is_notified_on_alarm_and_on_ok(sample: Sample) -> None:
     assert "AlarmActions" not in sample.alarm("WorkAge", sample.blocking)
 
 
-def test_the_redrive_running_alarm_does_not_notify(sample: Sample) -> None:
+def test_the_alarm_for_a_redrive_in_progress_sends_no_notifications(sample: Sample) -> None:
     assert not {"AlarmActions", "OKActions"} & sample.alarm("RedriveRunning").keys()
 
 
