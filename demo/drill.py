@@ -210,7 +210,10 @@ class DrillRun:
                 )
 
     def _judge_effects(self, put: Sequence[Put], before: int) -> None:
-        """Check that each repairable event was committed exactly once, and is marked as redriven in the inbox."""
+        """Check that the consumer committed each event exactly once, except for the events that are meant to fail.
+
+        Also check that the inbox marks the "large claim" and "inline" events as redriven.
+        """
         wanted = sum(EXPECTED[sent.kind].processed for sent in put)
         with suppress(TimeoutError):
             wait_until(lambda: self._processed() - before >= wanted, what="the consumer's records", timeout=LOG_SECONDS)

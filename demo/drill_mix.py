@@ -163,7 +163,11 @@ class Filler:
     # --- Helpers ----------------------------------------------------------------------------------------------------
 
     def _sizes(self, kinds: list[Kind]) -> list[int]:
-        """Choose a payload size for each message. The large ones are spread evenly over the range, and shuffled."""
+        """Return a payload size in bytes for each message in ``kinds``.
+
+        The "large claim" messages get evenly spaced sizes from ``mix.smallest`` to ``mix.largest``, in random order.
+        Every other message gets 100,000 bytes.
+        """
         step = (self.mix.largest - self.mix.smallest) / max(1, self.mix.claims - 1)
         large = [round(self.mix.smallest + number * step) for number in range(self.mix.claims)]
         self._random.shuffle(large)
@@ -214,7 +218,7 @@ class Filler:
         self.put.append(Put("foreign bucket", message_id))
 
     def _by_hand(self) -> None:
-        """Send a valid event straight to the DLQ without a reason, as another tool might have moved it."""
+        """Simulate a message moved by another tool: send a valid event straight to the DLQ, with no failure reason."""
         message_id = f"{self._run}-{uuid.uuid4().hex}"
         content = self._small(message_id).decode()
         body = {

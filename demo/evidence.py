@@ -117,7 +117,11 @@ class Evidence(Scenario):
         self._sent[name] = "direct upload", file
 
     def look(self) -> list[Row]:
-        """Read each file's outcome from its rows and from the requests that the endpoint received."""
+        """Return one result row for each sample file that was sent.
+
+        The results come from the DynamoDB items that the pipelines wrote, and from the requests that the demo's webhook
+        server received.
+        """
         return [self._outcome(name, way, file) for name, (way, file) in self._sent.items()]
 
     def _outcome(self, name: str, way: str, file: File) -> Row:

@@ -59,10 +59,10 @@ class IngestDeployment:
 
 
 def find_ingests(aws: EmbeddedAws, outputs: Iterable[Mapping[str, str]]) -> list[IngestDeployment]:
-    """Find the ingests among the deployed stacks.
+    """Find the demo's `S3Ingest` constructs in the outputs of the deployed stacks.
 
     Raises:
-        LookupError: No stack has an ingest.
+        LookupError: No stack has the ``IngestBucketName`` output.
     """
     found = outputs_with(outputs, "IngestBucketName")
     return [_ingest(aws, found, prefix, way) for prefix, way in WAYS.items()]

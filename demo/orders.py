@@ -64,7 +64,7 @@ class Case:
 
 
 class Orders(Scenario):
-    """Places the orders, and checks their outbox rows and invoices."""
+    """The outbox demo, which places four sample orders and checks the outbox row and invoice for each order."""
 
     title: ClassVar[str] = "Orders"
     about: ClassVar[str] = "An outbox stores an order and its message together, or not at all."
@@ -84,7 +84,10 @@ class Orders(Scenario):
         self._placed: list[tuple[Case, tuple[str, ...]]] = []
 
     def phases(self) -> Iterator[Sequence[Step]]:
-        """Place a small order, a long one, a repeated one, and an invalid one. Then run the sweep."""
+        """Place four sample orders, and then run the scheduled job that sends overdue outbox messages.
+
+        The first order is small, the second has a 180 KB note, the third is placed twice, and the fourth is invalid.
+        """
         cases = [
             Case(name="small order", order=self._order("small", cents=1_250)),
             Case(name="long order", order={**self._order("long", cents=99), "note": "wrap it. " * 20_000}),
@@ -114,7 +117,7 @@ class Orders(Scenario):
         self._placed.append((case, tuple(answers)))
 
     def look(self) -> list[Row]:
-        """Read each order's outcome from its row, its outbox row, and its invoice."""
+        """Read each order, its outbox row, and its invoice from DynamoDB, and return one result row per order."""
         return [self._outcome(case, answers) for case, answers in self._placed]
 
     def _outcome(self, case: Case, answers: tuple[str, ...]) -> Row:

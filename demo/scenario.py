@@ -93,7 +93,7 @@ class Scenario(ABC):
 
     @property
     def problems(self) -> list[str]:
-        """Every difference from the expected outcomes. A scenario that sent nothing has a problem too."""
+        """A description of each unexpected outcome. If no messages were sent, the list includes "nothing was sent"."""
         found = [f"{row.name}: {problem}" for row in self.rows for problem in row.problems]
         return [*self._general, *found] if self.rows else [*self._general, f"{self.title}: nothing was sent"]
 

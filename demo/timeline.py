@@ -83,8 +83,8 @@ def _functions(deployment: Deployment) -> list[str]:
 def parse(output: Iterable[str]) -> Iterator[Line]:
     """Parse a Lambda function's log output, and yield a `Line` for each log entry that has a message ID.
 
-    The function prints its CloudWatch metrics at the end of each invocation. So a metrics entry yields a ``returned``
-    line for each message that the invocation received.
+    Also yield a `Line` for each received message when its invocation ends, with ``event`` set to ``"returned"``. The
+    end is recognized by the CloudWatch metrics entry, which the function prints last.
     """
     seen: set[str] = set()
     for text in output:

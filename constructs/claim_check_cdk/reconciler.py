@@ -44,7 +44,7 @@ class Inbox(Protocol):
 
     @property
     def table(self) -> dynamodb.ITable | PostgresStore:
-        """The DynamoDB table or PostgreSQL database that holds the rows."""
+        """The DynamoDB table or PostgreSQL database where the inbox records the messages that a consumer received."""
 
 
 class Consumer(Protocol):

@@ -173,7 +173,11 @@ class FormerMember:
         self._is_class_method = is_class_method
 
     def __get__(self, instance: object, _: type | None = None) -> object:
-        """Return the member's value or, when accessed on the class, an unbound callable."""
+        """Return the deprecated attribute or method of ``instance``.
+
+        For access on the class, return a callable that acts like an unbound method. The callable looks up the
+        deprecated method only when it's called.
+        """
         if instance is None:
             return _UnboundMember(self._read, is_class_method=self._is_class_method)
         return self._read(instance)

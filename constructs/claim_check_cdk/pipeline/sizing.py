@@ -77,7 +77,7 @@ class Sizing:
         return math.ceil(self.concurrent_records * self.max_payload * self.expansion)
 
     def memory_sum(self) -> str:
-        """Return the calculation of `memory_mib` as a string."""
+        """Return text that shows how `memory_mib` is calculated, with each term and the total in MiB."""
         if self.access == "none":
             return f"{FUNCTION_BASE_MEMORY_MIB} MiB for interpreter, clients and library = {self.memory_mib} MiB"
         each = self._product if self.access == "memory" else self._streams

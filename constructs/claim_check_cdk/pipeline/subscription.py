@@ -66,7 +66,7 @@ class Subscription(Construct):
         tenants: Collection[str] | None = None,
         filters: Mapping[str, Any] | None = None,
     ) -> None:
-        """Subscribe the queue.
+        """Subscribe ``queue`` to ``topic``, which is an SNS topic or an EventBridge event bus.
 
         Raises:
             InvalidSettingsError: The topic cannot deliver to the queue.

@@ -72,9 +72,10 @@ def check_declared_lifecycle(
 ) -> Iterator[Finding]:
     """Run `check_lifecycle` on the bucket's lifecycle rules, ignoring CDK escape hatches such as property overrides.
 
-    Only the properties in `_BASIC_RULE_PROPERTIES` are checked, and the rule whose ID is ``own_rule`` is skipped.
-    Callers use the findings to decide severity: a problem that exists even without escape hatches fails synthesis by
-    default, instead of causing a warning.
+    Only the properties in `_BASIC_RULE_PROPERTIES` are checked. The rule whose ID is ``own_rule`` is skipped.
+
+    Callers also check the final template, where a problem normally causes only a warning. If this function finds the
+    same problem, synthesis fails by default. See `errors_if_declared`.
     """
     if plan is None:
         return

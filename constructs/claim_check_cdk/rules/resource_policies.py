@@ -90,10 +90,11 @@ def check_tls(templates: Templates, resource: Resource, action: str) -> Iterator
 
 
 def check_single_policy(templates: Templates, resource: Resource) -> Iterator[Finding]:
-    """Check that a resource has only one policy resource in the templates, because several overwrite each other.
+    """Check that the templates attach at most one policy to ``resource``, such as a bucket or a queue.
 
-    Policy resources with different CloudFormation conditions pass, because they may never be deployed together.
-    `statements_on` warns about that case.
+    For example, two ``AWS::SQS::QueuePolicy`` resources for the same queue would overwrite each other. Policies with
+    different CloudFormation conditions are allowed, because they may never be deployed together. `statements_on` warns
+    about that case.
     """
     conditions = [policy.condition for policy in _policies_of(templates, resource)]
     if any(None in pair or pair[0] == pair[1] for pair in combinations(conditions, 2)):

@@ -25,9 +25,11 @@ SENDING_KEY_ACTIONS: Final = ("kms:Decrypt", "kms:GenerateDataKey")
 def check_service_can_send(
     templates: Templates, queue: Resource, service: str, *, knows_key: bool
 ) -> Iterator[Finding]:
-    """Check that a queue's policy and key let a service, such as ``sns.amazonaws.com``, send to it.
+    """Check that a queue's policy and KMS key let a service, such as ``sns.amazonaws.com``, send to the queue.
 
-    ``knows_key`` means that the construct was given the key, and so has already warned if the key is imported.
+    The policy of an imported key isn't in the templates, so it's reported as unverified. Pass ``knows_key=True`` to
+    skip that report if the queue's ``encryption_master_key`` is set. In that case, `let_service_encrypt` has already
+    warned that the key's policy must allow the service.
     """
     limit = f"must let {service} send, or its events never arrive"
     if not _allows(statements_on(templates, queue), service, "sqs:SendMessage"):

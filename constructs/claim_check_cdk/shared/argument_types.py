@@ -59,7 +59,13 @@ _IMPORTS: Final = {
 
 
 class Refused(Exception):
-    """Raised when a value doesn't match its annotation. The attributes have the same meaning as in `Mistake`."""
+    """Raised when a value doesn't match its type annotation.
+
+    Attributes:
+        value: A description of the value that was passed.
+        limit: The rule that the value breaks.
+        fix: How to correct the value.
+    """
 
     def __init__(self, value: str, limit: str, fix: str) -> None:
         super().__init__(value, limit, fix)

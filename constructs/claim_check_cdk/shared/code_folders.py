@@ -54,7 +54,11 @@ def how_to_find(reference: str, folder: Path | None) -> str:
 
 
 def child_with(folder: Path, module: str) -> Path | None:
-    """Return the subfolder, such as ``src``, that contains a module that isn't directly in ``folder``."""
+    """Return the subfolder of ``folder``, such as ``src``, that contains ``module``.
+
+    Return None if the module is directly in ``folder``, or if no subfolder contains it. Hidden folders and Python
+    packages aren't searched.
+    """
     if source_of(folder, module) is not None:
         return None
     children = [child for child in sorted(folder.glob("[!.]*")) if not (child / "__init__.py").is_file()]

@@ -1,4 +1,4 @@
-"""Finds the modules that a handler imports at startup but its asset lacks. The scan doesn't run any code.
+"""Scans a handler's imports, without running any code, to find modules that are missing from its Lambda asset.
 
 Only a module's top-level statements count. An import inside a function, or under ``if``, ``try``, or ``with``, is
 treated as optional.

@@ -64,7 +64,11 @@ def is_same_resource(first: IResource, second: IResource) -> bool:
 
 
 class ResourceFacts(Generic[_Fact]):
-    """Stores facts about resources. Any reference to a resource in the same stage can be used to look up its facts."""
+    """Maps each AWS resource to a list of values, such as a queue to the pipelines that receive its messages.
+
+    Within a CDK stage, all references to the same resource share one list. For example, a value that was added for a
+    queue can be looked up with an imported reference to that queue.
+    """
 
     def __init__(self) -> None:
         self._facts: list[tuple[IResource, _Fact]] = []
@@ -100,11 +104,11 @@ class Registry(Construct):
         foreign_readers: For each plain bucket in a pipeline's ``foreign.buckets``, the constructs that read it.
         blocking_options: The `FifoOptions` of each FIFO queue on which a failing message blocks its message group.
         database_inboxes: For each `PostgresStore`, the constructs that keep inbox rows in it.
-        archives: For each queue, how long each archive keeps its dead letters, in seconds.
+        archives: For each queue, the retention period of each of its dead-letter archives, in seconds.
         receivers: For each queue and topic, the pipelines that receive its messages.
-        used: The resources that constructs have reserved for their exclusive use, keyed by a purpose such as consuming
-            a queue. Each entry holds the construct's path, the resources, and the part of them that is reserved, such
-            as a key prefix. The part is None if the resources are reserved entirely.
+        used: Reservations that stop two constructs from using a resource for the same purpose, such as consuming a
+            queue. Each purpose maps to a list of ``(construct path, resources, part)`` tuples. ``part`` narrows a
+            reservation, for example to one key prefix of a bucket. It's None if the whole resource is reserved.
         staged: For each topic, the longest time that events can wait in an outbox, in seconds.
         connections: For each database, the path of each construct that uses it, and its number of connections.
         services: For each stack path and kind of construct, the service names that are taken.

@@ -88,7 +88,10 @@ class Mistakes:
             self.add(argument, f"{value:.15g}{suffix}", f"must be from {low:.15g} to {high:.15g}{suffix}", fix)
 
     def require_name(self, argument: str, name: str, fix: str) -> None:
-        """Record a mistake if a name can't be used in object keys and row keys. Tokens pass."""
+        """Record a validation error if ``name`` isn't valid in S3 object keys and database keys.
+
+        An unresolved CDK token isn't checked, because its value is unknown until deployment.
+        """
         ok = known(name) is None or is_name(name)
         self.require(
             ok, argument, repr(name), "must be 1 to 128 characters from A-Z a-z 0-9 . _ -, and not . or ..", fix

@@ -1,4 +1,7 @@
-"""Changes an object's class to that of an earlier release, for class names whose meaning has changed since then."""
+"""Gives an object, such as a `PayloadStore`, the behavior of an earlier release by reassigning its ``__class__``.
+
+This is needed when a class has kept its name but changed its behavior since that release.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Supports ``tx.resumable`` loops on PostgreSQL, by running several items' writes in one transaction per commit."""
+"""Supports ``tx.resumable`` loops on PostgreSQL, where the writes of several iterations share one transaction."""
 
 from __future__ import annotations
 

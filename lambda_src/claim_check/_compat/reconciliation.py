@@ -81,6 +81,10 @@ class FormerReconciliation(PayloadReconciliation):
 
 
 def make_former(reconciliation: Any) -> None:
-    """Make a newly created `PayloadReconciliation` collect sample findings and return reports in the 0.1 format."""
+    """Switch a newly created `PayloadReconciliation` to the report format of release 0.1.
+
+    That format includes examples of the problems found, so the object also starts keeping up to 20 findings of each
+    kind.
+    """
     become(reconciliation, FormerReconciliation, PayloadReconciliation)
     reconciliation._keep_samples()  # noqa: SLF001 - same module

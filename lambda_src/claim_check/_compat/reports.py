@@ -20,11 +20,13 @@ def _zeros() -> dict[str, int]:
 
 @dataclass(kw_only=True)
 class Tally:
-    """The counts from a payload reconciliation.
+    """The counts from a payload reconciliation, in the format of release 0.1.
 
-    Payloads that release 0.1 counted as ``unpublished`` are now counted as ``unknown``, so the counts of unpublished
-    payloads found and deleted are always 0. ``lists`` and ``reads`` are None if the reconciliation didn't count its
-    requests.
+    ``classes`` holds the number of payloads in each category. Its ``unpublished`` count is always 0, because those
+    payloads are now counted as ``unknown``. ``removed``, the number of deleted payloads, is always 0 too.
+
+    ``lists`` is the number of S3 list requests, and ``reads`` is the number of database read requests. Both are None if
+    the reconciliation didn't count its requests.
     """
 
     classes: dict[str, int] = field(default_factory=_zeros)

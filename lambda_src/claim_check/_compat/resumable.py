@@ -122,9 +122,10 @@ class Steps(Protocol):
         """
 
     def join_handlers_commit(self) -> bool:
-        """Add a ``tx.resumable`` loop's pending writes to the handler's final commit.
+        """Try to add a ``tx.resumable`` loop's pending writes to the handler's final commit.
 
-        Return False if the loop's writes must be committed separately.
+        Return True if the writes were added. Return False if they weren't, in which case the caller must commit them
+        separately.
         """
 
     def item_of_write(self, index: int) -> int:
@@ -141,11 +142,14 @@ class Steps(Protocol):
         """Clear the ``tx.resumable`` loop's pending writes, because they've just been committed."""
 
     def refusal(self, index: int) -> tuple[ConsumeError, int | None]:
-        """Return the error to raise for a write that the database rejected, and where the handler made that write.
+        """Describe a write that the database rejected, as an ``(error, iteration)`` tuple.
 
-        ``index`` is the write's position in the commit. The second return value is the number of the ``tx.resumable``
-        iteration that made the write. That number is 0 if the write was made outside the loop, and None if the
-        iteration is unknown.
+        Args:
+            index: The index of the rejected write among the writes that were being committed.
+
+        Returns:
+            The error to raise, and the number of the ``tx.resumable`` iteration that made the write. The number is 0 if
+            the write was made outside the loop, and None if the iteration is unknown.
         """
 
 
@@ -224,9 +228,9 @@ class Loops:
     def _mark(self) -> str:
         """A hash that identifies the file being read, so that a later attempt can check that it has the same file.
 
-        Releases differ in whether `rows()` rejects numbers such as ``1E+08``, so they can count a file's rows
-        differently. Earlier releases didn't save this hash, so its presence also shows that the rows were counted the
-        current way.
+        The hash also serves as a version marker. Some earlier releases counted rows differently, because `rows()` had
+        different rules for numbers such as ``1E+08``. Those releases never saved this hash. So if the saved progress
+        includes the hash, its row count follows the current rules.
         """
         return LOOP_MARK + sha256(self._progress.content_id().encode()).hexdigest()[:16]
 

@@ -36,7 +36,7 @@ class ParkingLot:
 
 @dataclass(frozen=True, kw_only=True)
 class PayloadBudget:
-    """The memory and disk budget that `Permits` takes."""
+    """Memory and disk limits for payloads. Code for release 0.1 passes an instance to the `Permits` constructor."""
 
     access: PayloadAccess
     memory_bytes: int
@@ -82,7 +82,7 @@ class Plan:
 
 @dataclass(frozen=True)
 class InboxSource:
-    """One entry in the ``inboxes`` argument of a 0.1 payload reconciliation."""
+    """An inbox reader and its consumer names. Code for release 0.1 passes these to a reconciliation as ``inboxes``."""
 
     reader: object
     consumers: tuple[str, ...]
@@ -90,7 +90,7 @@ class InboxSource:
 
 @dataclass(frozen=True)
 class OutboxSource:
-    """One entry in the ``outboxes`` argument of a 0.1 payload reconciliation."""
+    """An outbox table and its destinations. Code for release 0.1 passes these to a reconciliation as ``outboxes``."""
 
     table: object
     destinations: tuple[str, ...]

@@ -26,7 +26,7 @@ def warn_visibly(text: str) -> None:
 
 
 def without_tracer(former: str) -> None:
-    """Warn that a deprecated setting has no effect, and no longer turns on the X-Ray tracer."""
+    """Warn that the tracing setting named by ``former`` has no effect, because the X-Ray tracer was removed."""
     warn_visibly(
         f"{former} has no effect: the X-Ray tracer was removed. Fix: remove the setting, and set up OpenTelemetry in "
         "the process; the library then creates its spans"
