@@ -78,8 +78,9 @@ class Figure:
     def on_page(self, topic: Topic, *rows: Row) -> Self:
         """Mark this benchmark result for publication in docs/benchmarks.md, under the subheading ``topic``.
 
-        The page shows ``rows`` in a table, followed by `how`, the description of the measurement. A published result
-        doesn't fail the benchmark run by missing its threshold (`limit`). The miss is only reported.
+        The page shows ``rows`` in a table, followed by `how`, the description of the measurement. For a published
+        result, the threshold (`limit`) is only a goal. If the result doesn't meet that goal, the benchmark run reports
+        this and still passes.
 
         Results are immutable, so this method returns a new result.
         """
@@ -87,7 +88,11 @@ class Figure:
 
     @property
     def fails_the_run(self) -> bool:
-        """Whether the figure couldn't be measured, or is a regression check that missed its limit."""
+        """Whether this result makes the benchmark run fail.
+
+        The run fails if the value couldn't be measured. It also fails if the value doesn't meet its threshold
+        (`limit`), unless the threshold is only a goal (`is_goal`).
+        """
         return self.value is None or not (self.passed or self.is_goal)
 
     @property

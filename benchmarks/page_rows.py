@@ -11,7 +11,7 @@ _EQUAL: Final = (0.9, 1.1)
 
 
 class Section(StrEnum):
-    """The page's headings, in order."""
+    """The section headings of docs/benchmarks.md, in order."""
 
     CONSUMING = "Consuming"
     PUBLISHING = "Publishing"

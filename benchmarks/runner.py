@@ -77,7 +77,7 @@ BROKEN: Final = 1
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
-    """Run the groups that the command line selects.
+    """Run the benchmarks that are selected on the command line, or all of them by default, and print the results.
 
     Args:
         arguments: The command-line arguments. Defaults to `sys.argv`.
@@ -108,7 +108,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
 
 
 def with_progress(groups: Mapping[str, Measure]) -> list[Figure]:
-    """Measure each group, showing progress on standard error."""
+    """Run each group of benchmarks and return all the results, showing progress on standard error."""
     columns = (
         SpinnerColumn(),
         TextColumn("{task.description}"),
@@ -163,7 +163,10 @@ def as_document(figures: Iterable[Figure]) -> dict[str, Any]:
 
 
 def as_table(figures: Sequence[Figure]) -> Table:
-    """Return the figures as a table. Its last column refers to the footnote that describes each method."""
+    """Return the benchmark results as a table.
+
+    The last column holds a footnote number. The footnote explains how that row's result was measured.
+    """
     notes = how_notes(figures)
     table = Table(title="Figures and their limits", title_justify="left")
     for header in ("Figure", "Value", "Limit", "", "On the page", "Note"):

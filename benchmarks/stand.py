@@ -18,7 +18,10 @@ from claim_check_ops.local.postgres import EmbeddedPostgres
 
 
 class Stand:
-    """The shared servers, as a context manager. Leaving it stops them and deletes their temporary files."""
+    """A context manager for the servers that all benchmarks share: an AWS emulator, an S3 server, and PostgreSQL.
+
+    Each server starts on first use. Exiting the context stops the servers and deletes their temporary files.
+    """
 
     def __init__(self, say: Callable[[str], None] = lambda _: None) -> None:
         """Set up without starting any server. ``say`` is called with a description of each step, to show progress."""

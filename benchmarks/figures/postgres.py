@@ -82,7 +82,11 @@ def measure(stand: Stand) -> Iterator[Figure]:
 
 
 def round_trips(url: str) -> dict[str, int]:
-    """Handle two messages, and return the round trips in each step of the second, which reuses the connection."""
+    """Count the database round trips in each step of handling one message.
+
+    The steps are the inbox gate, ``BEGIN``, the handler's ``INSERT``, and the commit. A warm-up message is handled
+    first, so that opening the connection isn't counted.
+    """
     seen: list[int] = []
     with FarDatabase(url) as far:
 
@@ -103,7 +107,11 @@ def round_trips(url: str) -> dict[str, int]:
 
 
 def milliseconds(url: str, kind: str) -> dict[str, float]:
-    """Handle batches of ten with each implementation in turn, and return each one's median time."""
+    """Return the median time, in milliseconds, that each of three consumers takes to handle a batch of ten messages.
+
+    The consumers take turns. They are this library with a PostgreSQL inbox, this library with a DynamoDB inbox, and a
+    minimal consumer written with psycopg. Payloads are in S3 if ``kind`` is ``claims``, and inline otherwise.
+    """
     size = SQS_MAX_BATCH_ENTRIES
 
     def handler(message: Message, tx: Transaction) -> None:

@@ -50,7 +50,11 @@ asyncio.run(main())
 
 
 def measure(stand: Stand) -> Iterator[Figure]:
-    """Measure the log output per call, and then compare CPU times."""
+    """Measure the log output and the CPU time of publishing one small event.
+
+    Log output is measured in a long-running service and in a `ProducerFunction`. CPU time is compared with that of
+    fanferro, a third-party library.
+    """
     with far_services(sqs_seconds=SQS_SECONDS) as endpoint:
         environment = stand.bare_environment() | PRODUCER_SETTINGS | {"AWS_ENDPOINT_URL": endpoint}
         how = f"All that a process writes for {CALLS} calls in a row, metrics included"

@@ -57,7 +57,12 @@ def measure(stand: Stand) -> Iterator[Figure]:
 
 
 def read(bodies: list[str]) -> list[float]:
-    """Return the fastest read in seconds, and the growth in peak memory as a fraction of the read-ahead budget."""
+    """Send each message body to a worker, and measure how long the worker takes to read the message's payload.
+
+    Returns:
+        Two numbers. The first is the shortest read time, in seconds. The second is the growth in peak memory, divided
+        by the memory that the worker may use for reading ahead.
+    """
     durations: SimpleQueue[float] = SimpleQueue()
 
     def handle(message: Message, _: object) -> None:

@@ -55,7 +55,7 @@ class Listing:
         self.requests = 0
 
     def pages(self, *, bucket: str, prefix: str = "", start_after: str = "") -> Iterator[list[ListedObject]]:  # noqa: ARG002 - required by the interface
-        """Yield pages of a thousand objects, always from the start."""
+        """Yield the whole fake bucket listing in pages of a thousand objects. All arguments are ignored."""
         for start in range(0, self._count, THOUSAND):
             self.requests += 1
             yield [

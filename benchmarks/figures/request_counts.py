@@ -54,7 +54,10 @@ class RequestCounter:
 
 
 def measure(stand: Stand) -> Iterator[Figure]:
-    """Compare each step's requests with the expected ones."""
+    """Count the AWS requests in each publishing or consuming scenario, and yield one benchmark result per scenario.
+
+    A result passes only if the request counts are exactly those in `EXPECTED`.
+    """
     requests: dict[str, dict[str, int]] = child.run(f"{__name__}:count", environment=stand.environment())
     for step, expected in EXPECTED.items():
         yield Figure.exactly(step, as_text(requests[step]), as_text(expected), unit="requests", how=HOW)

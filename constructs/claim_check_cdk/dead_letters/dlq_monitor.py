@@ -390,10 +390,11 @@ def _archive_alarms(period: int, retention: int, margin: int) -> dict[str, Rule]
 
 
 def _running_alarm(period: int, retention: int) -> dict[str, Rule]:
-    """Return the rule for an alarm that fires if the function no longer reads all the way through the DLQ.
+    """Return the rule for an alarm that fires if the scheduled Lambda function stops archiving the whole DLQ.
 
-    The alarm uses the SQS metric ``NumberOfEmptyReceives``. SQS emits that metric, including zeros, while a queue has
-    messages, and for six hours after the queue was created or last used.
+    A complete run receives messages until SQS returns an empty response. So the alarm fires if the DLQ's
+    ``NumberOfEmptyReceives`` metric is zero for three periods in a row. SQS emits that metric, including zeros, while a
+    queue has messages, and for six hours after the queue was created or last used.
     """
     return {
         "ArchiveNotRunning": Rule(

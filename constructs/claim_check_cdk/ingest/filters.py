@@ -116,8 +116,11 @@ def _complexity(filters: Sequence[KeyFilter]) -> int:
 
     The complexity is the number of wildcard matches that EventBridge must track at once while it reads a key. At the
     start of the key, every wildcard pattern can still match. After a prefix has matched, only the patterns under that
-    prefix remain. Each remaining pattern counts once for its ``*``, and once for each occurrence of its suffix's first
-    character in the suffix. So ``.csv`` counts as two, and ``.csv.gz`` as three.
+    prefix remain.
+
+    Each remaining pattern scores one point for its ``*``. It scores more points for its suffix: take the suffix's first
+    character, usually a dot, and count how often the suffix contains it. So ``*.csv`` scores two (one ``*`` and one
+    dot), and ``*.csv.gz`` scores three.
     """
     wildcards = list(filter(_needs_wildcard, filters))
     after_prefixes = [

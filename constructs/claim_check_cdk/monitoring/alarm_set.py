@@ -1,7 +1,8 @@
 """Creates CloudWatch alarms from declarative `Rule` objects, and defines the rules that many constructs share.
 
-The pipeline's rules are in `pipeline_alarms.py`, and the ingest's are in `ingest_alarms.py`. Both also use the rules in
-`queue_alarms.py` and `route_alarms.py`. Every other construct defines its rules in its own module.
+The rules for `ClaimCheckPipeline` are in `pipeline_alarms.py`, and the rules for `S3Ingest` are in `ingest_alarms.py`.
+Both constructs also use the rules in `queue_alarms.py` and `route_alarms.py`. Every other construct defines its rules
+in its own module.
 """
 
 from __future__ import annotations
@@ -154,7 +155,11 @@ HOURLY_GAP: Final = 65
 
 @dataclass(frozen=True, slots=True)
 class Operand:
-    """A metric in a math expression. ``source`` defaults to the metrics that are passed to `AlarmSet.add`."""
+    """One input metric of a CloudWatch metric math expression.
+
+    ``source`` gives the metric's namespace and dimensions. If ``source`` is None, the metric uses the namespace and
+    dimensions that were passed to `AlarmSet.add`.
+    """
 
     metric: str
     statistic: str = "Sum"

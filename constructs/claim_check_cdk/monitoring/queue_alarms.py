@@ -79,9 +79,14 @@ def _expiring(retention: int) -> dict[str, Rule]:
     """Return the alarm rule for a DLQ that has held messages for half of its retention period.
 
     SQS's age metric can't be used, because it skips messages that have been received three times, and listing a DLQ
-    receives its messages. Half of the retention is at most seven days, which is CloudWatch's longest evaluation window.
-    With the defaults, an operator has three days to act, even on a message that spent four days in the source queue
-    before SQS moved it.
+    receives its messages. Instead, the alarm checks that the DLQ had messages in every hour.
+
+    SQS retention is at most 14 days, so the alarm looks back at most seven days. That just fits CloudWatch's longest
+    evaluation window.
+
+    Alarming halfway leaves an operator time to act. With the defaults, a message expires 14 days after it was sent, and
+    spends up to four of those days in the source queue. The alarm fires after seven more days, so at least three days
+    remain.
     """
     hours = max(1, retention // 2 // HOUR)
     return {

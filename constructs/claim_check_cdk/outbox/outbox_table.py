@@ -80,7 +80,10 @@ class OutboxTable(RetainedTable):
         return self._grant(grantee, "BatchGetItem", "ConditionCheckItem", "PutItem", "UpdateItem")
 
     def grant_sweep(self, grantee: iam.IGrantable) -> iam.Grant:
-        """Grant a sweep the relay's permissions, plus permission to query the index of unsent rows."""
+        """Grant the table permissions for the sweep, a scheduled function that sends any rows that the relay missed.
+
+        The grantee gets everything in `grant_relay`, and can also query the index of unsent rows.
+        """
         return self.grant_relay(grantee).combine(self._grant(grantee, "Query", index=OPEN_INDEX))
 
     def grant_operator(self, grantee: iam.IGrantable) -> iam.Grant:

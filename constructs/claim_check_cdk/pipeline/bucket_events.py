@@ -35,8 +35,9 @@ class BucketEvents(Construct):
 
     Attributes:
         bucket: The bucket to watch.
-        seen: The same bucket, for use in references. It's imported by name if that avoids a reference to another stack.
-            See `refer_by_name`.
+        seen: The watched bucket as this stack sees it. Take the bucket's name and ARN from this object. It's usually
+            ``bucket`` itself. If ``bucket`` is in another stack, `refer_by_name` may import it by name instead, to
+            avoid a cross-stack reference.
         filters: The key filters that have been passed to `select`.
         undelivered: The queue that keeps undelivered events for 14 days.
     """

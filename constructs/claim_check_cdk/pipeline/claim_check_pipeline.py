@@ -218,9 +218,10 @@ class ClaimCheckPipeline(PipelineMetrics):
             content_types: The content types to accept, in lowercase, such as ``application/pdf`` or ``image/*``. By
                 default, all are accepted.
             payload_access: How your handler reads payloads, which determines the function's size. With ``stream``, the
-                handler can read payloads in any way, and large payloads wait until there is enough space. ``memory``
-                and ``file`` reserve enough memory or temporary storage for every concurrent record to have the largest
-                payload. With ``none``, the function can't read payloads.
+                handler can read payloads in any way, but reading a large payload may block until other messages free up
+                space. ``memory`` reserves enough memory for the worst case, in which all concurrent messages have
+                payloads of size ``max_payload``. ``file`` reserves temporary storage in the same way. With ``none``,
+                the function can't read payloads.
             max_payload: The largest payload that producers can publish and the consumer accepts. Defaults to 512 MiB.
             expansion_factor: The space that a payload takes up in your handler, as a multiple of the payload's size.
                 For parsed JSON, it's about 10. Used to size the function when ``payload_access`` is ``memory`` or

@@ -154,7 +154,11 @@ def check_filters(
 
 
 def check_batch(mistakes: Mistakes, batch_size: int, window: Duration | None, *, timeout: Duration, fifo: bool) -> None:
-    """Report batch settings that the queue type doesn't allow, and a timeout too short to start any message."""
+    """Report validation errors in the batch size, the batching window, and the function's timeout.
+
+    The batch size and window must be allowed for the queue type (standard or FIFO). The timeout must leave the consumer
+    enough time to begin processing a message and to record the outcome.
+    """
     waits = window is not None and known_seconds(window) != 0
     mistakes.require(not (fifo and waits), "max_batching_window", window, "is for standard queues only", "leave it out")
     mistakes.require_range(

@@ -1,4 +1,8 @@
-"""Defines a drop location for ``load_from``, and checks that the location's bucket supports its ``once_per`` mode."""
+"""Defines a drop location: an S3 prefix that `ClaimCheckPipeline.load_from` watches for uploaded files.
+
+The ``once_per`` argument of ``load_from`` decides whether a repeated upload is loaded again. This module warns if the
+bucket's encryption or versioning doesn't suit that argument.
+"""
 
 from __future__ import annotations
 
@@ -51,9 +55,9 @@ class DropFolder(SenderBucket):
     ) -> None:
         """Define a drop location (an S3 prefix that is watched for uploads), and warn if ``once_per`` is missing.
 
-        The template takes the bucket's name and ARN from ``seen``. Usually, ``seen`` is simply ``bucket``. To avoid a
-        cross-stack reference, the caller can instead import the same bucket by name, and pass the imported bucket as
-        ``seen``.
+        ``bucket`` and ``seen`` stand for the same S3 bucket, and are usually the same object. ``bucket`` is used to
+        check the bucket's settings. ``seen`` supplies the bucket's ARN for IAM policies. To avoid a cross-stack
+        reference, import the bucket by name and pass the imported bucket as ``seen``.
         """
         super().__init__(
             scope, construct_id, bucket=bucket, prefix=prefix, suffix=suffix, named_by="bucket", fails_by_default=False

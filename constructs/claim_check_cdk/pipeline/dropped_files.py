@@ -128,7 +128,10 @@ class DroppedFiles:
         return [location.grant_read(reader) for location in self._locations]
 
     def add_inbox_user(self, consumer: iam.IGrantable) -> None:
-        """Grant a consumer the inbox permissions that ``once_per`` needs, even for a location that is added later."""
+        """Let a consumer query the index of unfinished inbox rows, if a ``load_from`` call has ``once_per="name"``.
+
+        The consumer also gets this permission if that ``load_from`` call comes later.
+        """
         self._inbox_users.append(consumer)
         self._grant_unfinished_rows()
 

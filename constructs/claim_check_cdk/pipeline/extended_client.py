@@ -261,11 +261,11 @@ class ExtendedClientBucket(RetainedForQueues):
         return with_key(grant, grantee, self._key_of_given_bucket, *keys)
 
     def _plans(self) -> Iterator[tuple[PlannedQueue, RetentionPlan]]:
-        """Yield each queue that uses this bucket, with the calculation of how long the queue's payloads must be kept.
+        """Yield a ``(queue, plan)`` pair for each queue that uses this bucket. The plan says how long to keep payloads.
 
-        A pipeline can be given the underlying S3 ``bucket`` instead of this construct. Such a pipeline's queue is
-        yielded only if this construct computes the expiration. If ``expiration`` was passed, the pipeline checks that
-        value itself.
+        Some pipelines refer to the underlying S3 bucket directly, without going through this construct. Their queues
+        are included too, unless this construct has an explicit ``expiration``. In that case, each of those pipelines
+        checks the expiration itself.
         """
         yield from super()._plans()
         if self._given is not None:

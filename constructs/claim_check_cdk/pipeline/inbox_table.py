@@ -92,10 +92,12 @@ class InboxTable(RetainedTable):
     def _conflicts(self) -> Iterator[str]:
         """Yield warnings about retention settings that conflict.
 
-        This method adds one warning to those of the base class. A pipeline can be passed this inbox's PostgreSQL
-        ``store`` instead of the `InboxTable` itself. That pipeline then computes its own TTL, because unrelated
-        pipelines can share a database. The warning appears if the pipeline's TTL is shorter than this inbox's
-        ``time_to_live``.
+        Besides the base class's warnings, this method warns if a pipeline keeps its rows for less time than this
+        inbox's ``time_to_live``.
+
+        That can happen with PostgreSQL, when the pipeline is given only the database (``store``) and not this
+        `InboxTable`. Such a pipeline ignores ``time_to_live`` and computes its own TTL. The TTL isn't inherited,
+        because pipelines that share a database may be unrelated.
         """
         yield from super()._conflicts()
         if self._given is None:

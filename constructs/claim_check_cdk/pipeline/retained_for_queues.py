@@ -194,7 +194,8 @@ class RetainedForQueues(Construct):
     def _payload_bucket(self) -> s3.IBucket | None:
         """Return the S3 bucket if this construct is a `PayloadBucket`, or None if it isn't.
 
-        An app's own copy of that class, from any release, also counts as a `PayloadBucket`.
+        Some apps copy (vendor) the source code of `PayloadBucket` into their own project. This method checks attributes
+        instead of the class, so that it also recognizes those copies, from any release.
         """
         return getattr(self, "bucket", None) if hasattr(self, "grant_upload") else None
 
@@ -286,9 +287,10 @@ class RetainedForQueues(Construct):
 
 
 def retain_indirectly(keeper: object, queue: PlannedQueue, terms: RetentionTerms) -> None:
-    """Extend a computed retention to cover another route to a queue, such as a subscription.
+    """Make a bucket or table (``keeper``) keep its data long enough for messages that reach a queue indirectly.
 
-    If the retention was set explicitly and is too short for that route, synthesis warns instead of failing.
+    For example, a message that arrives through an SNS subscription can spend extra time in delivery retries. If
+    ``keeper`` has an explicit retention period that is too short for this, synthesis warns instead of failing.
     """
     if isinstance(keeper, RetainedForQueues):
         keeper._indirect_queues.append((queue, terms))  # noqa: SLF001 - a method would become public API
@@ -297,9 +299,14 @@ def retain_indirectly(keeper: object, queue: PlannedQueue, terms: RetentionTerms
 def queues_retained_by(keeper: object, *, all_wrappers: bool = True) -> list[PlannedQueue]:
     """Return the queues that were passed to `retain_for` on ``keeper``, which is a bucket or table construct.
 
-    If ``keeper`` wraps an S3 bucket, the result also includes the queues of other constructs that wrap that bucket.
-    ``all_wrappers=False`` limits those other constructs to the ones that hold the very same ``s3.Bucket`` object. It
-    excludes all of them if the bucket is imported, or was created by a `RetainedForQueues` construct.
+    Several constructs can wrap the same S3 bucket. By default, the result includes the queues of all of those
+    constructs.
+
+    With ``all_wrappers=False``, another construct's queues are included only if all of these are true:
+
+    - That construct and ``keeper`` hold the very same ``s3.Bucket`` object.
+    - The bucket isn't imported.
+    - The bucket wasn't created by a `RetainedForQueues` construct.
     """
     if not isinstance(keeper, RetainedForQueues):
         return list(getattr(keeper, "queues", ()))

@@ -37,7 +37,7 @@ class SenderBucket(RetainedForQueues):
         named_by: str = "foreign.buckets",
         fails_by_default: bool = True,
     ) -> None:
-        """Wrap the objects whose keys have this prefix and suffix.
+        """Refer to another producer's bucket. ``prefix`` and ``suffix`` select the keys that the pipeline reads.
 
         ``named_by`` is the argument name to use in error messages. With ``fails_by_default=False``, a lifecycle rule
         that expires objects too early is an error only if the app sets ``claim-check:strict-template``.

@@ -133,9 +133,10 @@ def apply_removal_policy(construct: Construct, policy: RemovalPolicy | None) -> 
 
 
 def copied_foreign_messages(call: Call, _argument: Argument, copy: object) -> None:
-    """Convert an instance of the app's own copy of ``ForeignMessages`` to the library's class.
+    """Convert the ``foreign`` argument to an instance of the library's current ``ForeignMessages`` class.
 
-    The pipeline calls methods that the copy may not have.
+    Some apps have copied (vendored) that class's source code from an earlier release, and pass an instance of the
+    copied class. The copied class may lack methods that the pipeline calls.
     """
     names = [each.name for each in fields(ForeignMessages) if hasattr(copy, each.name)]
     call.arguments["foreign"] = ForeignMessages(**{name: getattr(copy, name) for name in names})
@@ -194,10 +195,10 @@ def max_message_size(call: Call, _argument: Argument, size: Size) -> None:
 
 @dataclass(frozen=True, slots=True)
 class _StatedQueue:
-    """A plain ``sqs.IQueue``, with the durations that the caller passed in deprecated arguments of ``retain_for``.
+    """A plain ``sqs.IQueue``, with durations that override the queue's own values, such as its retention period.
 
-    The durations are in seconds. They override the queue's own values, such as its retention period, in the calculation
-    of how long payloads must be kept.
+    The durations come from deprecated arguments of ``retain_for``, and are in seconds. They're used to calculate how
+    long payloads must be kept.
     """
 
     queue: sqs.IQueue
