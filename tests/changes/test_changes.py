@@ -62,7 +62,7 @@ def test_the_upgrade_check_detects_a_delivery_gap_when_the_first_of_12_s3_prefix
         check_grants(CASES["remove-first-of-12-partners"].versions)
 
 
-def test_a_second_consumer_gets_nothing_while_the_publisher_sends_to_the_queue(aws):
+def test_a_second_consumer_misses_events_when_the_publisher_bypasses_the_topic(aws):
     subscribed = CASES["second-consumer"].versions[1]
     with pytest.raises(DrillFailed, match="never applied: Second"):
         drill(aws, [replace(subscribed, other_destination=None), subscribed])

@@ -73,7 +73,7 @@ def test_states_stored_by_version_0_1_are_reported(real, former):
     assert state_in(real, former) == ("dead-lettered", "HandlerFailed", 3)
 
 
-def test_state_row_reads_only_the_state_attributes(store):
+def test_a_state_lookup_returns_only_the_state_attributes_of_an_inbox_row(store):
     row = row_of("FAILED")
     assert store.state_row(row.key) is None
     store.replace(row, guard=None)

@@ -245,7 +245,7 @@ def test_a_models_default_does_not_overwrite_a_concurrently_added_attribute(bank
     assert bank.run(visit, lambda: bank.put(A, balance=1000, visits=1))[0]["visits"] == 2
 
 
-def test_a_put_replaces_the_item_without_losing_an_attribute_added_by_a_concurrent_writer(bank):
+def test_a_read_modify_write_keeps_an_attribute_added_by_a_concurrent_writer(bank):
     bank.put(A, balance=1000, old="x")
 
     def rewrite(_message, tx):
@@ -321,7 +321,7 @@ def withdraw_if_covered(bank):
     return withdraw
 
 
-def test_a_condition_that_fails_on_an_unchanged_item_raises_the_declared_error(bank):
+def test_a_failed_write_condition_raises_the_custom_error_when_the_item_is_unchanged(bank):
     bank.put(A, balance=5)
     bank.run(withdraw_if_covered(bank))
     assert (bank.result.attempts, bank.result.dead_lettered) == (1, "Overdrawn")
@@ -368,7 +368,7 @@ class _Unknown(ConsumeError):
 @pytest.mark.parametrize(
     "declared, calls, code", [(None, 2, "CommitFailed"), (_Unknown(), 2, "Unknown"), (_Overdrawn(), 1, "Overdrawn")]
 )
-def test_a_condition_that_is_false_fails_the_attempt(bank, condition, declared, calls, code):
+def test_the_attempt_fails_when_the_condition_expression_of_a_put_is_false(bank, condition, declared, calls, code):
     rows = bank.run(lambda _, tx: tx.put(bank.table, A, condition=condition, if_condition_fails=declared))
     assert (rows, bank.result.attempts, bank.result.dead_lettered) == ([{**A, "balance": 1000}], calls, code)
 
@@ -396,7 +396,7 @@ def test_a_load_stops_exactly_before_an_item_whose_condition_fails(bank):
     assert ([row["pk"] for row in rows], bank.result.dead_lettered) == (list("12345a"), "CommitFailed")
 
 
-def test_a_read_before_a_load_is_rejected(bank):
+def test_a_resumable_load_is_rejected_when_the_handler_has_already_read_a_table_item(bank):
     bank.run(lambda _, tx: (tx.get(bank.table, A), tx.load([1], print)))
     assert "has called tx.get() before tx.load()" in str(bank.result.error)
 
@@ -440,7 +440,7 @@ def test_repeated_reads_and_puts_of_one_item_become_one_write(bank, in_load):
     assert len(bank.result.writes) == 1
 
 
-def test_an_item_that_is_put_twice_is_still_compared_with_what_was_read(bank):
+def test_a_concurrent_update_is_not_lost_when_the_handler_writes_the_same_item_twice(bank):
     def withdraw_twice(message, tx):
         bank.withdraw(message, tx)
         bank.withdraw(message, tx)

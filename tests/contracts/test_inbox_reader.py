@@ -85,13 +85,13 @@ def test_a_row_is_read_as_it_was_written_whatever_its_state(case: Case, consumer
 
 
 @pytest.mark.parametrize("count", [0, 1, BATCH_KEYS, BATCH_KEYS + 1, 2 * BATCH_KEYS + 30])
-def test_rows_accepts_any_number_of_keys(case: Case, consumer: str, count: int) -> None:
+def test_the_inbox_reader_fetches_rows_for_any_number_of_keys(case: Case, consumer: str, count: int) -> None:
     rows = case.seed(consumer, ["COMPLETED"] * count)
     found = case.reader.rows([row.key for row in rows])
     assert found == {row.key: row for row in rows}
 
 
-def test_rows_omits_missing_keys_and_tolerates_duplicate_keys(case: Case, consumer: str) -> None:
+def test_the_inbox_reader_skips_missing_keys_and_tolerates_duplicate_keys(case: Case, consumer: str) -> None:
     """BatchGetItem itself refuses the same key twice."""
     (row,) = case.seed(consumer, ["FAILED"])
     keys = [row.key, f"{consumer}#t-1#absent", row.key, *(row.key for _ in range(BATCH_KEYS))]

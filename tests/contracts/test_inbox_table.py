@@ -215,7 +215,9 @@ class Corner:
     )
 )
 @settings(max_examples=effort(500, sample=40))
-def test_the_gate_agrees_with_may_take_for_random_rows(case: Case, corner: Corner) -> None:
+def test_the_gate_makes_the_same_decision_as_the_reference_implementation_for_random_rows(
+    case: Case, corner: Corner
+) -> None:
     nothing: dict[str, Any] = dict.fromkeys(corner.absent)
     lease = corner.now if corner.lease is None else corner.lease
     before = case.seed(state=corner.state, lease_until=lease, attempts=corner.attempts, **nothing)
@@ -229,7 +231,7 @@ def test_the_gate_agrees_with_may_take_for_random_rows(case: Case, corner: Corne
     gate_agrees(case, before, wanted, now=corner.now, max_attempts=corner.max_attempts)
 
 
-def test_an_expired_row_that_is_not_yet_deleted_still_blocks_the_gate(case: Case) -> None:
+def test_the_gate_rejects_a_duplicate_when_the_completed_row_is_expired_but_not_yet_deleted(case: Case) -> None:
     """DynamoDB removes expired rows when it gets round to it."""
     before = case.seed(state="COMPLETED", ttl=int(NOW) - 86_400)
     wanted = row_of(key=before.key, attempts=0)
@@ -402,7 +404,7 @@ def test_a_failed_write_condition_is_identified_and_nothing_is_committed(items: 
     assert [items.document(write.key["pk"]) for write in others] == [None, None]
 
 
-def test_a_lost_lease_is_reported_before_a_failed_write_condition(items: Case) -> None:
+def test_a_commit_reports_only_the_lost_lease_when_a_write_condition_also_fails(items: Case) -> None:
     row, writes = items.seed(), writes_of(items, 2)
     items.refuse(writes[0], 0)
     try:

@@ -163,7 +163,7 @@ def test_the_row_and_the_handlers_writes_are_committed_atomically(case: Case) ->
     assert not case.document(other)
 
 
-def test_the_row_is_not_written_if_a_handlers_condition_fails(case: Case) -> None:
+def test_the_ledger_row_is_not_written_when_a_conditional_write_by_the_handler_fails(case: Case) -> None:
     name = str(uuid.uuid4())
     first = case.row("b")
     assert case.table.write(first, seen=None, writes=[case.write(name)]) is None
@@ -209,7 +209,7 @@ def test_failures_are_counted_by_message_and_once_for_each_receive(case: Case) -
     assert count(str(uuid.uuid4()), receive_count=1, expires_at=int(NOW)) == 1
 
 
-def test_first_failure_keeps_the_earliest_time(case: Case) -> None:
+def test_the_ledger_keeps_the_time_of_the_first_failure_when_a_message_fails_again(case: Case) -> None:
     message, table, now = str(uuid.uuid4()), case.table, int(NOW)
     assert table.count_failure(message, receive_count=1, expires_at=now) == 1
     assert [table.first_failure(message, now=now + later, expires_at=now) for later in (0, 60)] == [now, now]

@@ -48,7 +48,7 @@ def test_taking_the_lease_again_succeeds_after_a_lost_response(make: Make) -> No
         assert checkpoint.take(owner="a", now=NOW, until=NOW + 10) == ""
 
 
-def test_checkpoints_are_independent(make: Make) -> None:
+def test_two_owners_can_lease_different_checkpoints_at_the_same_time(make: Make) -> None:
     assert make("n").take(owner="a", now=NOW, until=NOW + 10) == ""
     assert make("m").take(owner="b", now=NOW, until=NOW + 10) == ""
 

@@ -87,7 +87,7 @@ def test_the_newest_snapshot_wins_when_loads_overlap(database, url, days):
     assert (visible(database), stored(database)) == (prices(9), ARTICLES)
 
 
-def test_half_loaded_snapshot_stays_stored_but_the_previous_snapshot_stays_visible(database, url):
+def test_the_previous_snapshot_stays_visible_when_a_newer_snapshot_fails_to_load(database, url):
     load(url, snapshot(1))
     assert load(url, snapshot(3, more=[("too large", 2**40)])) is not None
     assert visible(database) == prices(1)

@@ -202,7 +202,7 @@ def test_a_statement_that_would_end_the_transaction_is_not_sent(deliver, stateme
 
 
 @pytest.mark.parametrize("commit", [lambda tx: tx.commit(), lambda tx: tx.connection.tpc_begin("name")])
-def test_a_handler_cannot_commit_by_any_other_route(deliver, commit):
+def test_a_handler_cannot_commit_its_transaction_or_begin_a_two_phase_commit(deliver, commit):
     def steps(tx):
         tx.connection.execute(INSERT)
         commit(tx)
@@ -326,7 +326,7 @@ def test_a_session_supports_savepoints_and_an_isolation_level(deliver):
     assert (row.state, uploads) == ("COMPLETED", ["other"])
 
 
-def test_a_session_that_outlives_its_handler_touches_no_other_transaction(deliver, caplog):
+def test_closing_a_leftover_sqlalchemy_session_does_not_roll_back_the_next_transaction(deliver, caplog):
     sessions = []
 
     def keep(tx):
@@ -399,7 +399,7 @@ def test_a_savepoint_left_open_by_a_session_fails_the_attempt_rather_than_losing
     assert uploads == []
 
 
-def test_the_documented_session_rolls_back_savepoints_and_flushes_automatically(deliver):
+def test_the_sqlalchemy_session_example_rolls_back_savepoints_and_flushes_automatically(deliver):
     recipe = load("postgres/session.py")
 
     def steps(tx):

@@ -142,7 +142,9 @@ LISTS: dict[str, tuple[Callable[[Database, int], None], Callable[[Database], Ite
 
 @statistics
 @pytest.mark.parametrize("name", LISTS)
-def test_a_command_reads_each_row_a_few_times_at_most(database: Database, name: str, analyzed) -> None:
+def test_listing_inbox_or_outbox_rows_takes_a_linear_number_of_postgres_row_reads(
+    database: Database, name: str, analyzed
+) -> None:
     fill, listed = LISTS[name]
     for rows in (ROWS, 10 * ROWS):
         begin(database)

@@ -65,7 +65,7 @@ def use(database: Database) -> None:
     assert outbox.rows([message.key]) == {message.key: message}
 
 
-def test_several_processes_create_the_tables_at_once(empty: Connect) -> None:
+def test_concurrent_migrations_of_an_empty_database_all_succeed(empty: Connect) -> None:
     with ThreadPoolExecutor(8) as pool:
         assert set(pool.map(lambda _: migrate(empty()), range(8))) == {LATEST}
     use(empty())

@@ -144,7 +144,7 @@ def test_a_handler_may_read_rows_for_longer_than_its_lease(world, database, read
     assert world.telemetry.events("error") == []
 
 
-def test_a_handler_past_its_deadline_cannot_run_statements_to_keep_its_locks(world, database):
+def test_a_sql_statement_raises_an_error_when_the_handler_is_past_its_deadline(world, database):
     def handle(_, tx):
         connection = tx.connection
         connection.execute(LOCK)
@@ -210,7 +210,7 @@ def test_a_handlers_own_database_error_counts_as_an_attempt(world, database, mis
     assert (row.attempts, row.last_code) == (1, ErrorCode.HANDLER_FAILED)
 
 
-def test_a_read_only_server_does_not_count_as_an_attempt(world, database):
+def test_an_attempt_is_not_counted_when_the_database_is_read_only(world, database):
     def handle(_, tx):
         tx.connection.execute("SET LOCAL default_transaction_read_only = on")
         tx.connection.execute("SAVEPOINT keeps_the_setting")

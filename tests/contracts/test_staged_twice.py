@@ -128,7 +128,7 @@ def test_handler_that_catches_the_duplicate_event_error_still_commits_its_other_
 
 
 @pytest.mark.parametrize("catches", [True, False])
-def test_staging_twice_in_one_transaction_is_dead_lettered_unless_caught(store, catches):
+def test_staging_an_event_twice_in_one_transaction_raises_an_error_that_the_handler_can_catch(store, catches):
     def handle(_, tx):
         for name in "01":
             with suppress(AlreadyStaged) if catches else nullcontext():
@@ -139,7 +139,7 @@ def test_staging_twice_in_one_transaction_is_dead_lettered_unless_caught(store, 
     assert outcome == (([], ["shared"], ["0"]) if catches else (["AlreadyStaged"], [], []))
 
 
-def test_redelivery_succeeds_if_the_handler_catches_only_one_of_two_duplicate_event_errors(store):
+def test_a_redelivery_succeeds_when_an_uncaught_duplicate_event_has_no_accompanying_write(store):
     def handle(_, tx):
         store.outbox.stage(event("seen", event_type="Seen"), tx)
         with suppress(AlreadyStaged):
@@ -177,7 +177,7 @@ def test_load_commits_no_row_for_an_item_whose_outbox_event_is_a_duplicate(store
 
 
 @pytest.mark.parametrize("catches", [False, True])
-def test_a_write_after_a_repeated_load_commits_only_if_the_handler_catches_duplicate_event_errors(store, catches):
+def test_a_handler_must_catch_duplicate_event_errors_to_write_data_after_repeating_a_load(store, catches):
     def announce(numbers, tx):
         for number in numbers:
             with suppress(AlreadyStaged) if catches else nullcontext():
@@ -214,7 +214,7 @@ def test_a_resumable_load_ignores_duplicate_events_when_its_other_queries_are_re
     assert store.staged() == ["b", "c"]
 
 
-def test_a_resumable_load_ignores_duplicate_events_when_the_handler_stages_an_event_after_the_load(store):
+def test_a_resumable_load_and_its_final_event_create_no_duplicate_outbox_events_when_rerun(store):
     def handle(_, tx):
         tx.load(list("aab"), announcing(store))
         store.outbox.stage(event("done"), tx)
@@ -304,7 +304,7 @@ def test_a_redriven_load_fails_again_unless_the_handler_catches_every_duplicate_
 
 @pytest.mark.integration
 @pytest.mark.parametrize("statement", ["INSERT INTO claim_check.own VALUES (1)", "SELECT * FROM booking"])
-def test_a_duplicate_event_fails_the_load_when_the_handler_also_makes_a_hard_to_detect_sql_write(database, statement):
+def test_a_duplicate_event_fails_a_load_that_also_writes_through_a_view_or_to_the_library_schema(database, statement):
     store = Postgres(database)
     database.execute(b"""
         CREATE TABLE IF NOT EXISTS claim_check.own (id int);
@@ -358,7 +358,7 @@ def test_duplicate_event_is_detected_when_staged_through_sqlalchemy_or_tx_connec
 
 
 @pytest.mark.integration
-def test_an_event_committed_elsewhere_during_its_upload_is_a_duplicate(database):
+def test_staging_an_event_fails_when_another_transaction_stages_the_same_event_concurrently(database):
     store = Postgres(database)
 
     class Raced(BytesIO):

@@ -196,9 +196,7 @@ def stores(request):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("versioned", [False, True])
-def test_random_upload_sequences_apply_each_row_once_or_report_the_file_as_unfinished_or_changed(
-    tmp_path, stores, versioned
-):
+def test_each_row_of_a_file_is_loaded_at_most_once_in_random_sequences_of_uploads(tmp_path, stores, versioned):
     make_store, histories = stores
     endings = Counter()
     for seed in range(histories):

@@ -12,7 +12,7 @@ def test_provisioned_pollers_replace_the_concurrency_limit(tmp_path: Path) -> No
     assert "ScalingConfig" not in mapping
 
 
-def test_an_override_changes_only_the_source_queue(tmp_path: Path) -> None:
+def test_the_cloudformation_override_example_tags_only_the_source_queue(tmp_path: Path) -> None:
     resources = template_of(EXAMPLES / "overridden" / "app.py", tmp_path)["Resources"].values()
     queues = [one["Properties"] for one in resources if one["Type"] == "AWS::SQS::Queue"]
     tags = {"RedrivePolicy" in queue: queue.get("Tags") for queue in queues}
