@@ -240,9 +240,10 @@ class Schedule:
     def limit_isolation(self) -> list[list[Record]]:
         """Limit how long messages that may crash the process hold up the worker. Call this periodically.
 
-        Such messages run one at a time, so that a crash doesn't affect other messages. If one of them is still running
-        after `ISOLATION_SECONDS`, the groups that are waiting behind it are removed from this `Schedule`. This method
-        also wakes the waiting threads.
+        Such messages run one at a time, so that a crash doesn't affect other messages. They share one time limit,
+        `ISOLATION_SECONDS`, which starts when the first of them is set aside. If one is running after that time, the
+        groups that are waiting to run alone are removed from this `Schedule`. This method also wakes the waiting
+        threads.
 
         Returns the messages of each removed group, so that the caller can release them to SQS.
         """

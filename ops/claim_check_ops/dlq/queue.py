@@ -123,8 +123,8 @@ class Sample:
         counted_all: False if counting the archived messages stopped at a limit. The archive's total is then a lower
             bound.
         hidden: The IDs of messages that couldn't be released, and stay hidden until their visibility timeout ends.
-        other_queues: The number of messages from other consumers that share the dead-letter queue, by source queue.
-            These messages are left out of the sample.
+        other_queues: The number of messages from each source queue that the command doesn't select, such as another
+            consumer's queue. These messages are left out of the sample.
     """
 
     messages: list[DeadLetteredMessage] = field(default_factory=list)
@@ -283,8 +283,8 @@ class DeadLetterQueue:
     ) -> Sample:
         """Read up to ``limit`` dead-lettered messages, and then release them.
 
-        Several source queues can share one dead-letter queue. Messages from another consumer's source queue are
-        counted, but are left out of the sample.
+        Several source queues can share one dead-letter queue. Messages from a source queue that the command doesn't
+        select are counted, but are left out of the sample.
 
         Args:
             limit: The maximum number of messages to read, or None for all of them.
