@@ -1,6 +1,6 @@
-"""Sample sales files and handwritten parsers, for benchmarking the PostgreSQL handler in the large-loads guide.
+"""Sample sales files and handwritten parsers, for benchmarking `rows()` and the large-loads guide's PostgreSQL handler.
 
-The handwritten parsers are the baseline that the handler is compared with.
+The handwritten parsers are the baseline that `rows()` is compared with.
 """
 
 from __future__ import annotations

@@ -50,7 +50,7 @@ asyncio.run(main())
 
 
 def measure(stand: Stand) -> Iterator[Figure]:
-    """Measure the log output and the CPU time of publishing one small event.
+    """Measure the log output per ``publish`` call, and the CPU time per small event in ``publish_batch``.
 
     Log output is measured in a long-running service and in a `ProducerFunction`. CPU time is compared with that of
     fanferro, a third-party library.

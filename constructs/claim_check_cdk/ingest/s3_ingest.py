@@ -212,9 +212,10 @@ class S3Ingest(Construct):
             sequencer_pad: Which side to pad the shorter S3 sequencer on when two sequencers are compared. You can't
                 change this argument once the ledger exists.
             payload_access: How ``apply_put`` reads objects, which determines the function's size. With ``stream``, the
-                handler can read objects in any way, and large objects wait until there is enough space. ``memory``
-                reserves enough memory to hold ``concurrent_records`` objects of size ``max_object`` at once. ``file``
-                does the same with temporary storage. With ``none``, object contents aren't read.
+                handler can read objects in any way, but reading a large object may block until other notifications free
+                up space. ``memory`` reserves enough memory for the worst case, in which all concurrent notifications
+                are for objects of size ``max_object``. ``file`` reserves temporary storage in the same way. With
+                ``none``, the handler gets no object contents, but the function keeps its permission to read them.
             max_object: The size of the largest object to accept. Defaults to 512 MiB.
             expansion_factor: The space that an object takes up in your handler, as a multiple of the object's size.
                 Used to size the function when ``payload_access`` is ``memory`` or ``file``.

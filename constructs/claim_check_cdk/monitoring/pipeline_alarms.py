@@ -300,9 +300,8 @@ def long_retries(retry_seconds: int | None) -> dict[str, Rule]:
     With ``retry_for``, a failing message reaches the DLQ, and triggers the DLQ alarm, only after a long delay. This
     alarm warns earlier, once a message has been failing for a quarter of ``retry_for`` (at most an hour).
 
-    The threshold is that low because the metric is reported only when an attempt fails, and backoff spreads the
-    attempts out. For example, an attempt after 10 minutes of failures can be followed by the next attempt at 30
-    minutes. A higher threshold might not be crossed until the retries end.
+    The threshold is that low because the metric is reported only when an attempt fails, and a single backoff delay can
+    triple the time since the first failure. A higher threshold might not be crossed until the retries end.
     """
     if not retry_seconds:
         return {}

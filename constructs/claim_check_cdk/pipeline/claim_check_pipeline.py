@@ -997,7 +997,8 @@ class ClaimCheckPipeline(PipelineMetrics):
     def grant_handler_table(self, table: dynamodb.ITable, actions: Collection[TableAction]) -> iam.Grant:
         """Grant your handler access to one of your DynamoDB tables, including through ``tx``.
 
-        The grant covers all of the pipeline's functions and workers, including those that you add later.
+        The grant covers all of the pipeline's functions and workers, including those that you add later. One is
+        skipped, with a warning, if its grant could make two stacks depend on each other.
 
         Args:
             table: The table that your code reads or writes.

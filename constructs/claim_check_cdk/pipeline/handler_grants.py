@@ -44,6 +44,8 @@ class HandlerGrants:
         """Grant all of the pipeline's consumers the given actions on a DynamoDB table.
 
         Consumers that are added later get the same access. The returned `iam.Grant` covers only the current consumers.
+
+        A consumer is skipped, with a warning, if its grant could make two stacks depend on each other.
         """
         where = f"{describe(self.pipeline)} grant_handler_table()"
         mistakes = Mistakes(where)
