@@ -92,6 +92,8 @@ class _Watch:
     A timer checks the event loop regularly. The handler may be awaiting a child task that is stuck, so the timer checks
     every task in the loop. If any task is stuck, the handler's main task is canceled.
 
+    The timer also wakes the loop, which otherwise wouldn't notice when another thread releases a shared lock.
+
     Attributes:
         awaited_at_deadline: The kind of object that the stuck task was waiting for: ``"Lock"`` or ``"Semaphore"``. None
             until the handler is canceled.

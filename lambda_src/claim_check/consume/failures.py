@@ -113,7 +113,7 @@ def is_final(error: Exception, *, attempts: int, max_attempts: int, retry_time: 
     is still retried until that period ends.
 
     Some error classes define their own ``attempt_limit``. Such an error is final at that limit, even during the
-    ``retry_for`` period, unless the error is `AccessDenied`.
+    ``retry_for`` period. Only `AccessDenied` is still retried until that period ends.
     """
     if is_permanent(error):
         return True

@@ -196,7 +196,7 @@ def note_event_without_id(transaction: object) -> None:
 
 
 def note_done_work(transaction: object) -> None:
-    """Set a flag on a transaction to show that ``outbox.stage`` raised `AlreadyStaged`.
+    """Set a flag on a transaction to show that ``outbox.stage`` raised `AlreadyStaged` or `Conflict`.
 
     ``tx.load`` passes each batch of items to the application's ``apply`` function, and then checks the flag on the
     batch's transaction. If ``apply`` caught the error, it may have returned without processing the rest of the batch.

@@ -16,7 +16,7 @@ class LeasedDeadline(Deadline):
     Attributes:
         lease_seconds: How long after the last heartbeat another worker may take over the message.
         keep_alive: Called from another thread on every heartbeat. An open SQL transaction sets this to a function that
-            pings the database, so that the server doesn't end the transaction for being idle.
+            pings the database, so that the server doesn't end the transaction for being idle. Aurora DSQL isn't pinged.
     """
 
     def __init__(self, runtime: Runtime, seconds: float, *, lease_seconds: float) -> None:

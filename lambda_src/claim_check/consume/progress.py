@@ -149,6 +149,7 @@ class Progress:
 
         Raises:
             InvalidSetting: The handler returned after loading fewer items than earlier attempts had committed.
+            InvalidPayload: The same happened, but the payload has been replaced since those attempts.
         """
         self._handlers_transaction = transaction
         self.attach(transaction)

@@ -53,7 +53,7 @@ class Repeats:
     def of_handler(self, call: Callable[[], _Result], permit: Permit, effect_token: str | None = None) -> _Result:
         """Run ``call``, which opens the payload, calls the handler, and commits.
 
-        ``call`` is retried after a transient error, such as a race with another writer.
+        ``call`` is run again after an error that a repeat may fix, such as a race with another writer.
         """
         telemetry = self._runtime.telemetry
         duplicates = DuplicateEvents(telemetry, self._log_fields)

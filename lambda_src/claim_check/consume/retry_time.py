@@ -51,7 +51,7 @@ class RetryTime:
         return max(0.0, self.now - self.since)
 
     def shortened(self, delay: int) -> int:
-        """Cap a retry delay at the time left in the ``retry_for`` period, plus up to one second."""
+        """Cap a retry delay so that the next attempt comes at most a second after the ``retry_for`` period ends."""
         return min(delay, max(1, math.floor(self.seconds - self.elapsed) + 1))
 
 
@@ -63,7 +63,7 @@ class ScheduledRetry(RetryLater):
     Attributes:
         cutoff: The time limit for retries, in seconds since the epoch. If the delivery's first failure is older than
             the cutoff, the delivery isn't retried again. None means no limit. For example, a delivery that is postponed
-            because of a slow endpoint has no cutoff, because the delivery hasn't failed.
+            because of a slow endpoint has no cutoff, because the endpoint hasn't failed.
     """
 
     def __init__(self, text: str, *, seconds: float, cutoff: float | None) -> None:
@@ -85,7 +85,7 @@ class ScheduledFailure(ScheduledRetry, EndpointFailed):
 
 
 class ScheduledPause(ScheduledRetry, EndpointPaused):
-    """An error that postpones a webhook delivery, because all deliveries to the target endpoint are paused for now."""
+    """An error that postpones a webhook delivery, because the target endpoint is paused for now."""
 
 
 class ScheduleOver(PermanentError):

@@ -42,7 +42,7 @@ Each transition is a method of `Inbox`::
     DEAD_LETTERING                     FAILED           reopen                 The consumer no longer has a DLQ
     DEAD_LETTERED, DEAD_LETTERING      IN_PROGRESS      gate                   The message was redriven
     COMPLETED                          COMPLETED        gate                   A newer duplicate renews the row
-    any state, without a lease         FAILED           replace_payload        The same S3 file is uploaded again
+    any state, without a lease         FAILED           replace_payload        A file is re-uploaded with new content
 
 Operators can also change a row, through the CLI::
 

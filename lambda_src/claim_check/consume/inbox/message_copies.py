@@ -6,8 +6,8 @@ a message from SQS:
 - Receiving a blocking message would increase its receive count, and compete with the consumer for the group.
 - SQS deletes a dead-lettered message weeks before its payload expires.
 
-The copy goes in `InboxRow.message`. Completed rows use that field for a different encoding (see `kept_messages`).
-Version 0.3 treats a copy as an unreadable message.
+The copy goes in `InboxRow.message`. A row that the handler completed uses that field for a different encoding (see
+`kept_messages`). Version 0.3 treats a copy as an unreadable message.
 """
 
 from __future__ import annotations
@@ -44,8 +44,8 @@ class MessageCopy:
     """A message as its consumer received it.
 
     Attributes:
-        decoded: The envelope that the consumer's custom decoder produced, if the message body isn't a standard
-            claim-check envelope. The result is stored because operators don't have that decoder.
+        decoded: The envelope that the consumer built from the message, if the body is in another format. It's stored
+            because the consumer may have used a custom decoder, which operators don't have.
     """
 
     delivery: Delivery

@@ -3,7 +3,7 @@
 The claim and publish time are taken from the duplicate. Its payload expires later than the original's, so a rerun
 should read the newer payload.
 
-All other fields keep the values that the handler first saw. The inbox doesn't compare those fields when it recognizes a
+All other fields keep the values that the handler first saw. The inbox ignores most of them when it recognizes a
 duplicate. If they were updated too, any sender could change them by sending a duplicate.
 """
 
