@@ -74,9 +74,9 @@ class _Interpretation(NamedTuple):
 
     Attributes:
         value: The parsed value, or None if the cell is invalid.
-        reading: The parsed value as a string if the cell is ambiguous, such as ``1,250``. Otherwise, it's empty. A
-            resumable load hashes this string, so that on resuming it can detect that the cell is now parsed
-            differently.
+        reading: The parsed value as a string if the cell could be parsed differently in another file or format, as
+            ``1,250`` could. Otherwise, it's empty. A resumable load hashes this string, so that on resuming it can
+            detect that the cell is now parsed differently.
     """
 
     value: Any
@@ -321,8 +321,8 @@ def _clue(field: Field, notation: Notation, cell: str, readings: dict[str, Any])
 def _reading(meant: object, readings: dict[str, Any]) -> str:
     """Return text that records how an ambiguous cell was parsed, or an empty string if the cell isn't ambiguous.
 
-    For example, ``1,250`` can mean 1250 or 1.25. ``meant`` is the chosen value, and ``readings`` holds the possible
-    values.
+    For example, ``1,250`` can mean 1250 or 1.25. ``meant`` is the chosen value, and ``readings`` holds the value under
+    each convention. A cell also counts as ambiguous if only a specified ``date_format`` gives it that value.
 
     A resumable load includes this text in the hash of its committed rows, so it can detect on resuming that a cell is
     now parsed differently. Don't change the text's format, because stored hashes depend on it. A value gives the same

@@ -127,8 +127,8 @@ class JsonLinesTable:
     def layout_advice(self, line: int, text: str) -> str:
         """Suggest a `FileFormat` that skips this line as a title or footer, or return an empty string.
 
-        Only a line that isn't a JSON object can be skipped. The line must be above the file's first object, or at the
-        end of the file.
+        A format is suggested only for a line that isn't a JSON object. The line must be above the file's first object,
+        or near the end of the file.
         """
         if text.startswith("{"):
             return ""

@@ -122,9 +122,9 @@ class Reset:
         self._harmless_texts += 1
 
     def note_statement(self) -> None:
-        """Add one to the number of executed statements.
+        """Count an executed statement, whichever cursor runs it.
 
-        If this number exceeds the number of statements known to be harmless, the database session gets a thorough
+        If this count exceeds the number of statements known to be harmless, the database session gets a thorough
         reset.
         """
         self._executed += 1
