@@ -163,9 +163,9 @@ def _split_by_age(
 ) -> tuple[list[UnreceivedPayload], list[UnreceivedPayload]]:
     """Split payloads that have no inbox row into two lists: recent payloads and older payloads.
 
-    A payload is recent if it is younger than the inbox's retention period. A recent payload was never processed,
-    because otherwise its inbox row would still exist. An older payload may have been processed, because its inbox row
-    may have expired since.
+    A payload is recent if it is younger than the shortest retention that the inboxes may have had. A recent payload was
+    never processed, because otherwise its inbox row would still exist. An older payload may have been processed,
+    because its inbox row may have expired since.
     """
     if not payloads:
         return [], []

@@ -32,7 +32,8 @@ def erase_messages(
 ) -> Iterator[int]:
     """Delete the dead-lettered messages that match ``selection``.
 
-    A message that can't be decoded may still hold data that is being erased. Such a message is reported, not deleted.
+    A message that can't be decoded may still hold data that is being erased. If it's unclear whether such a message
+    matches, it's reported instead of deleted.
 
     Args:
         dlqs: One `DeadLetterQueue` object for each consumer that shares the dead-letter queue. They all read the same

@@ -109,7 +109,7 @@ class ConsumerSearch:
     def count_waiting(self) -> None:
         """Add a warning that says how many messages are still in the consumer's queue, and so weren't searched.
 
-        The search doesn't receive those messages, because that would delay them and use up their attempts.
+        The search doesn't receive those messages, because that would delay them and raise their SQS receive counts.
         """
         with self.reading.part(self.name, "the queue"):
             if waiting := get_queue(shared().sqs, self.settings.queue_url).total:

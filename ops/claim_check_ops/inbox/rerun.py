@@ -107,8 +107,8 @@ class CompletedEvents:
     def _scan(self, inbox: InboxReader) -> Iterator[InboxRow]:
         """Scan the inbox for rows that might need a rerun. The caller filters the rows further.
 
-        If the operator named events by ID, yield every row, whatever its state or time. Otherwise an event that has
-        already been rerun would fall outside the time range, and its ID would be reported as unknown.
+        If the operator named events by ID, yield every row, whatever its state or time. A scan of only the time range
+        would miss an event that has already been rerun, and its ID would be reported as unknown.
         """
         for consumer in self.selection.consumers:
             if self.selection.ids:

@@ -111,8 +111,8 @@ def rerun(
     you have all 39 days.
 
     If the inbox has not kept an event's message, the event is listed with the reason. For example, the pipeline may
-    have keep_messages=False. The inbox also doesn't keep a completed message that is larger than 2 KiB, or whose
-    payload came without a checksum.
+    have keep_messages=False. The inbox also doesn't keep a completed message that is larger than 2 KiB, or that was
+    accepted without a checksum because of `allow_unverified`.
 
     If the handler of a completed event stages the same outbox event again in its `tx`, the outbox event isn't sent
     twice. An outbox event whose content has changed needs a new ID. For an event that the live inbox has never
