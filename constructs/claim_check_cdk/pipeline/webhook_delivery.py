@@ -137,12 +137,12 @@ class WebhookDelivery(Construct):
         Args:
             scope: The parent construct, usually your stack.
             construct_id: An ID that is unique within ``scope``.
-            retry_delays: The delay before each retry. By default, an event gets 51 attempts over 38 minutes. Your own
-                delays must total at most 60 hours in the worst case. In that case, every retry waits at least 30
-                minutes, because an endpoint can request that long a wait with ``Retry-After``. Retries also have a time
-                limit, because an open circuit breaker postpones attempts. The time limit is one day by default. With
-                your own delays, it's the sum of the delays as you gave them, but at least one minute. Retries stop at
-                the time limit even if attempts remain.
+            retry_delays: The delay before each retry. By default, an event gets 51 attempts over at least 38 minutes.
+                Your own delays must total at most 60 hours. In that total, each delay counts as at least 30 minutes,
+                because an endpoint can request that long a wait with ``Retry-After``. Retries also have a time limit,
+                because an open circuit breaker postpones attempts. The time limit is one day by default. With your own
+                delays, it's the sum of the delays as you gave them, but at least one minute. Retries stop at the time
+                limit even if attempts remain.
             allow_private: Whether to allow endpoints with private IP addresses.
             pipeline: Additional arguments for `ClaimCheckPipeline`, such as ``bucket`` or ``alarm_topic``. You can't
                 pass ``handler``, ``timeout``, ``max_attempts``, ``retry_for``, ``payload_access``, ``isolate_tenants``,

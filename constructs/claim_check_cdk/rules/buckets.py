@@ -92,8 +92,8 @@ def check_declared_lifecycle(
 def _untagged_rules(bucket: Resource) -> Iterator[dict[str, Any]]:
     """Yield the enabled lifecycle rules that have no tag filter.
 
-    Rules with a tag filter are left out, because they're meant for direct uploads that the client hasn't confirmed yet.
-    A payload that a message refers to doesn't have the tag that marks such uploads.
+    Only these rules apply to confirmed payloads, because the library tags a direct upload only until the client
+    confirms it.
     """
     for lifecycle_rule in bucket.objects(_RULES):
         if lifecycle_rule.get("Status") != "Disabled" and not lifecycle_rule.get("TagFilters"):

@@ -23,7 +23,8 @@ class Tally:
     """The counts from a payload reconciliation, in the format of release 0.1.
 
     ``classes`` holds the number of payloads in each category. Its ``unpublished`` count is always 0, because those
-    payloads are now counted as ``unknown``. ``removed``, the number of deleted payloads, is always 0 too.
+    payloads are now counted as ``unknown``. ``removed``, the number of unpublished payloads that were deleted, is
+    always 0 too.
 
     ``lists`` is the number of S3 list requests, and ``reads`` is the number of database read requests. Both are None if
     the reconciliation didn't count its requests.

@@ -136,7 +136,7 @@ class Steps(Protocol):
         """
 
     def kept(self) -> Any:
-        """Return the uncommitted writes for the items that the ``tx.resumable`` loop has finished."""
+        """Return the uncommitted writes that `keep` has set aside, including any from before the loop."""
 
     def forget(self) -> None:
         """Clear the ``tx.resumable`` loop's pending writes, because they've just been committed."""

@@ -348,9 +348,9 @@ class S3ObjectStore:
     ) -> SignedPut:
         """Presign a PUT request.
 
-        The request always includes encryption headers, in case the bucket's policy requires them. The library can't
-        wait for a denial and then retry with the headers, because S3 returns the error to the uploader, not to the
-        library.
+        The request includes headers for the bucket's default encryption, in case the bucket's policy requires them. The
+        library can't wait for a denial and then retry with the headers, because S3 returns the error to the uploader.
+        The headers are left out if S3 denies the lookup of the bucket's encryption.
         """
         try:
             encryption = self._encryption.default_of(bucket)

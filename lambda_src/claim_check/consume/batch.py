@@ -187,9 +187,9 @@ class Consumer:
 
         This takes one SQS call. If the batch has more messages than one call accepts, the timeout is left unchanged.
 
-        The call is made on the main thread, while the handlers run in a thread pool (``running`` holds their futures).
-        The call blocks on purpose. A background call could overwrite the retry delays that `_hide` sets later, or still
-        be unfinished when Lambda freezes the process.
+        The calling thread makes the SQS call, while the handlers run in a thread pool (``running`` holds their
+        futures). The call blocks on purpose. A background call could overwrite the retry delays that `_hide` sets
+        later, or still be unfinished when Lambda freezes the process.
         """
         seconds = math.ceil(max(0.0, remaining_seconds)) + LEASE_SLACK_SECONDS
         if len(deliveries) > SQS_MAX_BATCH_ENTRIES or self._visibility <= MUCH_LONGER * seconds:

@@ -77,7 +77,7 @@ def attribute_choices(
     SQS allows only ten attributes. If the message already has ten, the attribute whose name sorts last moves into the
     JSON to make room. Attributes that are needed to decode the message never move.
 
-    There are several choices because the destination queue's size limit is unknown. The caller tries them in order:
+    A caller that doesn't know the destination queue's size limit tries the choices in order:
 
     1. The new attribute holds all of ``content``.
     2. The new attribute omits the output of the consumer's custom message decoder, if ``content`` has that output.
