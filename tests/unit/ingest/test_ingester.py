@@ -280,7 +280,7 @@ def test_the_removal_of_an_old_version_changes_nothing() -> None:
 
 
 @pytest.mark.parametrize("removed", ["the current version", "the delete marker"])
-def test_an_older_version_that_becomes_current_is_applied(removed: str) -> None:
+def test_the_handler_gets_the_previous_object_version_when_the_latest_version_is_removed(removed: str) -> None:
     """awsdocs/amazon-s3-userguide#44: no event says so, but the bucket does."""
     world = IngestWorld(versioned=True)
     world.handle(world.bucket.put(KEY, b"old"))
@@ -454,7 +454,7 @@ def test_a_reconciliation_event_is_ignored_when_its_etag_differs_from_the_curren
     assert effects(world) == [b"old"]
 
 
-def test_a_synthetic_event_for_an_already_applied_state_writes_nothing(world: IngestWorld) -> None:
+def test_a_reconciliation_event_writes_nothing_when_the_object_is_already_ingested(world: IngestWorld) -> None:
     world.handle(world.bucket.put(KEY, b"content"))
     before = row_of(world)
     assert world.process(world.ingester(), world.delivery(body=synthetic_for(world, etag_of(b"content")))).acknowledged
@@ -691,7 +691,7 @@ def test_an_object_larger_than_max_object_bytes_is_dead_lettered(world: IngestWo
     assert all(body.closed for body in world.bucket.bodies)
 
 
-def test_a_permanent_error_is_retried_if_the_content_could_not_be_verified(world: IngestWorld) -> None:
+def test_a_permanent_handler_error_is_retried_when_the_s3_read_also_failed(world: IngestWorld) -> None:
     world.faults.fail("read", Unavailable("broke off"))
     record = world.bucket.put(KEY, b"content")
     outcome = world.handle(record, ingester=world.ingester(_raise(Unreadable())))
@@ -914,7 +914,7 @@ def test_a_fifo_group_stops_after_a_failure_and_other_groups_continue(world: Ing
     assert world.target().keys() == {"b"}
 
 
-def test_a_message_with_many_receives_runs_alone_after_the_others(world: IngestWorld) -> None:
+def test_a_repeatedly_redelivered_message_is_processed_last_in_its_batch(world: IngestWorld) -> None:
     order: list[str] = []
 
     def put(change: ObjectChange, stream: VerifiedStream | None, tx: Transaction) -> None:

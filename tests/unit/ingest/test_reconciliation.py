@@ -96,7 +96,7 @@ def test_new_changed_and_deleted_objects_are_queued(world: IngestWorld) -> None:
     assert world.telemetry.counts[Metric.INGEST_LISTED] == 9
 
 
-def test_a_second_run_finds_nothing_once_its_events_were_applied(world: IngestWorld) -> None:
+def test_reconciliation_finds_no_differences_after_the_repair_events_are_processed(world: IngestWorld) -> None:
     differing(world)
     world.reconciliation().run()
     for body in world.synthetic():
@@ -187,7 +187,7 @@ def test_reconciliation_lists_only_the_s3_prefixes_named_in_the_key_filters(
     assert prefixes_of([KeyFilter(prefix) for prefix in prefixes]) == listed
 
 
-def test_a_run_over_several_prefixes_is_resumed_within_any_of_them(world: IngestWorld) -> None:
+def test_an_interrupted_reconciliation_resumes_and_lists_each_key_once_across_prefixes(world: IngestWorld) -> None:
     keys = [f"{prefix}/{number}" for prefix in ("a", "b", "c") for number in range(5)]
     for key in [*keys, "other/1"]:
         world.bucket.put(key, b"one")

@@ -76,7 +76,7 @@ def test_a_blocking_message_can_be_exported_skipped_exported_again_and_rerun(pip
 
 
 @pytest.mark.parametrize("kind", ["claim", "inline"])
-def test_a_skipped_messages_copy_is_kept_as_long_as_its_payload(pipeline, kind):
+def test_inbox_skip_reports_that_the_saved_message_is_kept_as_long_as_the_payload(pipeline, kind):
     sent_at = pipeline.world.clock.now()
     send(pipeline, kind)
     pipeline.fail()
@@ -133,7 +133,7 @@ def test_a_skipped_message_can_be_exported_when_the_consumer_has_a_dead_letter_q
     assert pipeline.seen == [("e-1", text(length), {"color": "red"})]
 
 
-def test_redelivery_does_not_store_an_erased_message_in_the_inbox_again(pipeline):
+def test_an_erased_message_stays_erased_when_sqs_redelivers_it(pipeline):
     send(pipeline, "inline")
     pipeline.fail()
     identity = pipeline.row().message_id

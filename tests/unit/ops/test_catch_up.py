@@ -198,7 +198,7 @@ def test_a_deleted_version_is_reported_when_its_delete_marker_is_on_the_previous
 
 
 @pytest.mark.parametrize("created_after, exit_code", [(-DAY_SECONDS, 1), (5, 0), (None, 1)])
-def test_the_command_fails_on_an_overwritten_file_unless_the_overwrite_predates_the_queue(
+def test_catch_up_fails_on_a_missed_version_unless_it_was_overwritten_before_the_queue_existed(
     world, catch_up, monkeypatch, created_after, exit_code
 ):
     world.objects.versioned = True

@@ -159,7 +159,7 @@ def test_consumer_must_be_named_if_there_are_several(deploy: Deploy) -> None:
         consumer_settings(Inventory(), {})
 
 
-def test_consumers_with_the_same_name_are_selected_by_function(deploy: Deploy) -> None:
+def test_the_lambda_function_name_distinguishes_two_consumers_with_the_same_name(deploy: Deploy) -> None:
     deploy(test=consumer("documents", "test"), production=consumer("documents", "production"))
     with pytest.raises(DeploymentNotFound, match=r"documents \(production\), documents \(test\)"):
         consumer_settings(Inventory(), {}, consumer="documents")

@@ -152,7 +152,7 @@ def test_a_dry_run_exits_with_1_if_a_message_cannot_be_redriven(command: Command
     assert "MissingPayload" in command.run("redrive", code=1)
 
 
-def test_redrive_with_go_sends_the_messages_and_reports_their_outcomes(command: Command) -> None:
+def test_redrive_with_the_go_flag_sends_the_messages_and_reports_their_outcomes(command: Command) -> None:
     sent = command.world.dead(12)
     command.world.work_with(documents)
     printed = command.run("redrive", "--go", *FAST)
@@ -360,7 +360,7 @@ def test_an_id_that_matches_no_message_is_reported(command: Command, monkeypatch
     assert len(command.world.dead_ids()) == (0 if "--go" in words else 1)
 
 
-def test_an_id_beyond_the_redrive_limit_is_not_reported_as_unmatched(command: Command) -> None:
+def test_redrive_reports_no_unmatched_ids_when_the_limit_option_leaves_a_message_out(command: Command) -> None:
     ids = [word for sent in command.world.dead(2) for word in ("--id", sent.sqs_message_id)]
     command.world.work_with()
     assert command.run("redrive", "--go", "--limit", "1", *FAST, *ids, "--json")["unmatchedIds"] == []

@@ -107,7 +107,7 @@ def test_the_documented_example_reproduces_a_handler_error_from_an_exported_mess
         example.test_the_order_that_failed()
 
 
-def test_run_exported_returns_the_handlers_writes_and_supports_derive(command):
+def test_a_handler_can_store_a_derived_object_and_write_rows_for_an_exported_message(command):
     def handle(message, tx):
         assert message.derive(b"text").bucket == BUCKET
         documents(message, tx)

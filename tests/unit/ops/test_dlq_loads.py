@@ -45,7 +45,7 @@ def test_the_list_and_show_commands_explain_a_paused_load_that_sqs_dead_lettered
     assert "(in the dead-letter queue)" in shown
 
 
-def test_delete_says_that_committed_items_stay(run):
+def test_dlq_delete_warns_that_already_loaded_items_stay_in_the_tables(run):
     assert "The committed items (420) stay in your tables." in run("delete", "--reason", PAUSED)
 
 

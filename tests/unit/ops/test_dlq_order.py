@@ -18,7 +18,7 @@ def test_a_dry_run_lists_messages_that_would_overtake_an_earlier_one(tmp_path, m
     assert ("out of order" in " ".join(command.run(*arguments).split())) == bool(ahead)
 
 
-def test_overtaking_an_already_completed_message_is_not_reported(tmp_path, monkeypatch):
+def test_redrive_gives_no_order_warning_when_the_earlier_message_has_already_completed(tmp_path, monkeypatch):
     world = DlqWorld(fifo=True)
     first, _ = world.dead(2)
     world.clock.sleep(301)  # beyond the deduplication interval of SQS

@@ -61,7 +61,7 @@ def test_the_dead_letter_of_a_corrected_file_is_safe_to_delete(world, run, is_de
     assert world.dead_ids() == []
 
 
-def test_redrive_keeps_a_failed_file_in_the_dlq_while_a_newer_upload_is_not_yet_received(world, run):
+def test_redrive_skips_a_failed_file_when_s3_has_a_newer_unprocessed_upload(world, run):
     world.upload(BROKEN)
     world.put(CORRECTED)
     assert (plan(run, code=1), world.catch_up()) == ([("stay", "NewerUpload")], ["missed"])
@@ -117,7 +117,7 @@ def test_a_file_uploaded_under_a_new_name_loads_fully_after_its_dead_letter_is_d
 
 
 @pytest.mark.parametrize("once_per, content", [("name", BROKEN), ("name", CORRECTED), ("content", BROKEN)])
-def test_after_dlq_delete_a_reuploaded_file_resumes_loading_only_if_redriven_by_id(world, run, once_per, content):
+def test_a_new_upload_of_an_abandoned_file_is_dead_lettered_until_it_is_redriven_by_id(world, run, once_per, content):
     world.deploy(once_per)
     world.upload(BROKEN)
     run("delete", "--id", *world.dead_ids(), "--go")
@@ -137,7 +137,7 @@ def move_by_sqs(world):
     world.moved_by_sqs(message)
 
 
-def test_dlq_list_warns_that_rows_were_applied_twice_when_deduplication_was_enabled_too_late(world, run):
+def test_dlq_list_warns_of_duplicate_rows_when_a_file_was_uploaded_twice_without_deduplication(world, run):
     world.deploy(None)
     world.upload(BROKEN)
     world.upload(CORRECTED)
@@ -213,7 +213,7 @@ def test_redrive_by_id_skips_an_overwritten_file_if_each_file_name_may_load_only
     assert world.written()[1] == 1
 
 
-def test_an_overwritten_file_is_no_longer_reported_as_changed_after_its_dead_letter_is_deleted(world, run):
+def test_catch_up_stops_reporting_a_changed_file_after_its_dlq_message_is_deleted(world, run):
     world.upload(CORRECTED)
     world.upload(csv_file(12))
     assert world.catch_up() == ["changed"]

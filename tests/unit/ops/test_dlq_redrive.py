@@ -127,7 +127,7 @@ def test_a_message_at_the_size_limit_gets_a_redrive_attribute_with_only_ids(worl
     assert [world.effects(one) for one in sent] == [1] * 3
 
 
-def test_redrive_keeps_the_rerun_flag_when_trimming_its_metadata_to_fit_the_size_limit() -> None:
+def test_a_redriven_message_stays_marked_as_a_rerun_when_its_attributes_are_trimmed() -> None:
     """Otherwise its handler could not stage its event again."""
     delivery = Delivery(sqs_message_id="1", receipt_handle="", body="x" * 900)
     copy = redriven_copy(delivery, reason="Completed", run="run-1", now=0, fifo=False, rerun=True, max_bytes=KIB)
@@ -144,7 +144,7 @@ def test_a_message_with_no_space_for_the_redrive_attribute_is_still_redriven(wor
     assert (world.effects(sent), world.dead_ids()) == (1, [])
 
 
-def test_redrive_skips_a_non_envelope_message_too_large_to_carry_its_original_sqs_id(
+def test_redrive_skips_a_third_party_message_when_adding_attributes_would_make_it_too_large(
     world: DlqWorld, limit: int
 ) -> None:
     """A second copy, sent after a lost answer, would be another event."""
@@ -325,7 +325,7 @@ def test_redrive_tolerates_wrong_clocks_on_workers_and_operators_machines(world:
 # --- Destinations ---------------------------------------------------------------------------------------------------
 
 
-def test_redrive_skips_a_message_from_an_unknown_queue_unless_to_is_given(world: DlqWorld) -> None:
+def test_redrive_skips_a_message_from_an_unknown_queue_unless_a_destination_is_given(world: DlqWorld) -> None:
     world.put_dead(encode(world.envelope()))
     report = world.redriver(canary_seconds=None, settle_seconds=0.0).run()
     assert [one.code for one in report.stayed] == ["NoDestination"]
@@ -442,7 +442,7 @@ def test_copies_that_are_dead_lettered_again_are_not_resent_in_the_same_run(worl
     assert len(world.dead_ids()) + len(world.queued()) == 30
 
 
-def test_rerunning_a_stopped_redrive_also_sends_the_failed_canary(world: DlqWorld) -> None:
+def test_a_second_redrive_completes_every_message_after_the_first_redrive_stops_on_a_failure(world: DlqWorld) -> None:
     sent = world.dead(5)
     assert world.redrive_with(broken, max_attempts=1).stopped
     report = world.redrive_with()
@@ -544,7 +544,7 @@ def test_a_fifo_group_waits_after_a_message_that_the_queue_rejected(fifo: DlqWor
     assert fifo.all_visible()
 
 
-def test_a_fifo_group_waits_for_a_denied_payload_but_not_for_a_missing_one(
+def test_redrive_holds_back_the_rest_of_a_fifo_group_when_access_to_a_payload_is_denied(
     fifo: DlqWorld,
 ) -> None:
     sent = fifo.dead(3)

@@ -172,7 +172,7 @@ def test_a_file_that_contains_only_the_committed_items_completes_the_load(world)
     world.assert_loaded(5)
 
 
-def test_replace_fails_when_the_new_file_fixes_a_row_that_the_partial_load_already_rejected(world):
+def test_dlq_replace_requires_previously_rejected_rows_to_stay_rejected(world):
     world.fail(csv_file(row2="x", row6=-1))
     assert "must stay rejected" in world.replace(CORRECTED).error
     assert world.replace(csv_file(row2="x")).succeeded
@@ -201,7 +201,7 @@ def test_a_replacement_fails_if_the_handler_returns_without_resuming_its_load(wo
     assert "does not begin with" in world.replace(CORRECTED).error
 
 
-def test_replace_rejects_a_changed_file_when_the_handler_used_the_resumable_iterator(world):
+def test_dlq_replace_rejects_different_content_when_rows_were_committed_with_tx_resumable(world):
     def loop(message, tx):
         for row in resumable(tx, message.rows(Row)):
             save([row], tx)
@@ -320,7 +320,7 @@ def test_replace_needs_a_tenant_if_the_inbox_cannot_be_searched(world, run):
     assert "could not be searched" in run("replace", "file", world.file(CORRECTED), "--go", code=2)
 
 
-def test_show_and_delete_warn_if_another_tenant_uses_the_id(world, run, monkeypatch, tmp_path):
+def test_the_show_and_delete_commands_warn_when_two_tenants_share_an_event_id(world, run, monkeypatch, tmp_path):
     monkeypatch.chdir(tmp_path)
     world.fail()
     run("delete", "--id", "file", "--go")
@@ -368,7 +368,7 @@ def test_replace_waits_through_retries_for_the_final_outcome(world):
 # --- Other tools ----------------------------------------------------------------------------------------------------
 
 
-def test_the_original_publisher_sees_a_replaced_event_as_completed(world):
+def test_the_original_event_has_the_status_completed_after_dlq_replace_succeeds(world):
     sent = world.fail()
     world.replace(CORRECTED)
     published = Published(

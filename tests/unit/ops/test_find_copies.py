@@ -65,7 +65,7 @@ def test_conflicting_message_is_still_listed_after_the_event_completes(world):
     assert lines(world) == [("COMPLETED", None, None, None), CONFLICT]
 
 
-def test_find_marks_a_dead_letter_as_obsolete_after_its_payload_is_loaded_by_dlq_replace(world):
+def test_the_find_command_marks_a_dead_letter_as_obsolete_after_dlq_replace_completes_the_event(world):
     world.fail()
     world.fail(CORRECTED)
     world.replace(CORRECTED)

@@ -454,7 +454,7 @@ def test_a_second_rerun_can_stage_outbox_events_after_the_first_rerun_was_skippe
     assert bookings == ["booked"]
 
 
-def test_a_corrected_handler_gets_attributes_that_the_first_one_did_not_read(command: Command) -> None:
+def test_a_rerun_passes_the_original_sqs_message_attributes_to_the_handler(command: Command) -> None:
     world, seen = command.world, []
     region = MessageAttribute(data_type="String", value="north")
     world.send_body(encode(world.envelope(b"{}")), attributes={"region": region})

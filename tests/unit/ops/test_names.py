@@ -76,6 +76,6 @@ def test_a_database_is_selected_by_its_consumer_or_outbox(clients):
         database_url(Inventory(), {})
 
 
-def test_reconciling_a_bucket_by_consumer_name_includes_all_its_consumers(clients):
+def test_the_reconciler_covers_all_consumers_of_a_bucket_when_only_one_consumer_is_named(clients):
     clients.functions["second"]["CLAIM_CHECK_CONSUMER"] = "invoices"
     assert set(reconciler_settings(Inventory(), {}, bucket="Shop/Pipeline").inboxes) == {"Pipeline", "invoices"}

@@ -77,7 +77,7 @@ def test_function_output_includes_functions_from_later_pages(emulator):
     assert list(FunctionOutput(emulator).new_lines()) == ["handle-orders"]
 
 
-def test_queue_metrics_include_functions_from_later_pages(emulator):
+def test_metrics_are_emitted_for_a_function_on_the_second_page_of_event_source_mappings(emulator):
     emulator.sqs.get_queue_url.return_value = {"QueueUrl": "http://127.0.0.1/000000000000/orders"}
     emulator.sqs.get_queue_attributes.return_value = {"Attributes": {"QueueArn": "arn", "MessageRetentionPeriod": "60"}}
     emulator.cloudwatch.get_paginator.return_value.paginate.return_value = []
@@ -87,7 +87,7 @@ def test_queue_metrics_include_functions_from_later_pages(emulator):
     assert {datum["Dimensions"][0]["Value"] for datum in data} == {"orders", "handle-orders"}
 
 
-def test_granting_sqs_batch_permissions_continues_past_an_empty_page_of_iam_policies():
+def test_iam_policies_get_sqs_batch_actions_even_when_the_first_page_of_policies_is_empty():
     iam = boto3.client("iam", "us-east-1", aws_access_key_id="test", aws_secret_access_key="test")
     role = {"Path": "/", "RoleName": "r", "RoleId": "i" * 16, "Arn": "a" * 20, "CreateDate": datetime.now(UTC)}
     policy = {"RoleName": "r", "PolicyName": "second"}

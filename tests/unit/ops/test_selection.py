@@ -66,7 +66,7 @@ def test_redrive_sends_a_message_from_another_queue_even_if_this_consumer_comple
 
 
 @pytest.mark.parametrize("by_event", [False, True])
-def test_erase_suggests_a_dlq_command_that_deletes_only_the_message_from_another_source_queue(command, by_event):
+def test_erase_suggests_a_precise_delete_command_for_a_foreign_message_in_a_shared_dlq(command, by_event):
     world = command.world
     completed_here_and_dead_lettered_by(world, "former")
     (theirs,) = replace(world.dlq(), source_queue="former").sample().messages

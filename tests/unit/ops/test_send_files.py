@@ -116,7 +116,9 @@ def test_a_failed_file_does_not_stop_the_others_on_a_standard_queue(tmp_path: Pa
 @pytest.mark.parametrize(
     "queue_url, sent", [(STANDARD, [True, False, True, True]), (FIFO, [True, False, False, False])]
 )
-def test_on_fifo_nothing_overtakes_a_file_that_was_not_sent(tmp_path: Path, queue_url: str, sent: list[bool]) -> None:
+def test_a_failed_send_stops_the_remaining_files_only_on_a_fifo_queue(
+    tmp_path: Path, queue_url: str, sent: list[bool]
+) -> None:
     """Across batches and large files, too."""
     world = SenderOnFakes(queue_url)
     world.faults.fail("put_if_absent", PublishError("S3 refused the payload: AccessDenied"), skip=1)

@@ -159,7 +159,7 @@ def test_nothing_is_sent_when_the_wait_option_is_used_without_read_access_to_the
     ],
     ids=["producer", "consumer", "queue", "topic", "name of the consumer", "variables of another pipeline"],
 )
-def test_wait_reads_the_inbox_of_the_destinations_consumer(command, arguments, variables):
+def test_the_wait_option_reads_the_inbox_of_the_receiving_consumer(command, arguments, variables):
     assert command.run("good.csv", "--wait", "--timeout", "0s", *arguments, variables=variables).exit_code == 0
     assert command.tables == [f"{CONSUMER}-inbox"]
 

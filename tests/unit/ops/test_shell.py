@@ -143,7 +143,7 @@ def test_from_stack_uses_aws_region_and_names_it_when_the_stack_is_missing(aws, 
     assert {request.region for request in aws.requests} == {"eu-west-1"}
 
 
-def test_the_region_is_named_even_if_sts_fails(aws):
+def test_the_nothing_deployed_error_names_the_region_even_when_sts_fails(aws):
     aws.respond = lambda request: (503, {}, b"") if request.service == "sts" else empty_account(request)
     assert "Nothing is deployed in this account, Region eu-west-1" in failure_of("status")
 
@@ -160,7 +160,7 @@ def test_the_region_is_named_even_if_sts_fails(aws):
         (None, "us-west-2", "us-west-2", "the profile work"),
     ],
 )
-def test_the_region_from_a_profile_or_default_region_variable_is_preferred_with_a_warning(
+def test_the_cli_warns_when_its_region_differs_from_the_aws_region_variable(
     monkeypatch, profile, caplog, *, default_region, of_profile, used, source
 ):
     profile(f"region = {of_profile}" if of_profile else "output = json")

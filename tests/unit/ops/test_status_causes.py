@@ -113,7 +113,7 @@ def test_cause_counts_are_extrapolated_from_a_sample_to_the_whole_queue(command)
     ]
 
 
-def test_count_is_reported_as_a_lower_bound_above_the_row_limit(command):
+def test_status_reports_a_minimum_failure_count_when_there_are_too_many_rows_to_read(command):
     rows = [row("FAILED", f"e-{number}", **KEY_ERROR) for number in range(MAX_ROWS + 5)]
     assert findings(command, *rows, waiting=len(rows))[0] == (
         "at least 1,000 messages failed and will be retried (only 1,000 rows of each state were read)"

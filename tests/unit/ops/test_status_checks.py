@@ -107,7 +107,7 @@ HALF_AN_HOUR_AGO = {"first_seen_at": START - 1800, "lease_until": START - 900}
     ],
     ids=["no handler", "none left", "others left", "being handled", "retried", "retried for long", "crashed"],
 )
-def test_waiting_messages_without_progress_are_a_problem(
+def test_status_reports_a_problem_when_messages_are_waiting_and_none_are_completing(
     rows: list[InboxRow], deleted: list[float], expected: list[str]
 ) -> None:
     metrics = {("documents", "NumberOfMessagesDeleted"): deleted, ("documents", "ApproximateAgeOfOldestMessage"): [180]}
@@ -152,7 +152,7 @@ def test_status_reports_a_long_worker_job_as_a_problem_only_if_other_messages_ar
     assert problems(behind) == ["2 messages are waiting, the oldest for 2 h"]
 
 
-def test_failed_invocations_are_a_problem() -> None:
+def test_status_reports_failed_lambda_invocations() -> None:
     (finding,) = seen(metrics={("function", "Errors"): [0.0, 2.0, 1.0]}).findings
     assert finding.what == "3 invocations failed in the last 10 minutes"
     assert "--function-name function " in str(finding.command)

@@ -60,7 +60,7 @@ def test_unknown_consumer_error_also_lists_workers():
 
 
 @pytest.mark.usefixtures("stacks")
-def test_lookup_without_a_name_picks_the_function_and_mentions_the_worker(capsys):
+def test_consumer_lookup_prefers_a_lambda_function_to_a_worker_and_prints_a_hint(capsys):
     assert consumer_settings(Inventory(), {}).consumer == "orders"
     assert "pass --consumer: Shop/scans" in capsys.readouterr().err
 

@@ -53,7 +53,7 @@ def test_retry_resets_a_failed_row_and_the_next_sweep_sends_it() -> None:
 @pytest.mark.parametrize(
     "on_poison, sent", [("block", ["o-0", "o-1", "o-2", "o-3"]), ("continue", ["o-0", "o-2", "o-1", "o-3"])]
 )
-def test_a_retried_fifo_row_keeps_its_place_or_goes_last_if_the_group_continued(
+def test_a_retried_fifo_row_keeps_its_place_only_when_the_failure_blocked_its_group(
     on_poison: OnPoison, sent: list[str]
 ) -> None:
     world = OutboxWorld(fifo=True, on_poison=on_poison)

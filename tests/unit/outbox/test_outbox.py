@@ -402,7 +402,7 @@ def test_a_row_staged_while_its_group_is_being_released_is_still_sent(fifo: Outb
     assert fifo.sent() == ["o-0", "o-1"]
 
 
-def test_a_stream_record_for_a_later_row_sends_the_whole_group_in_order(fifo: OutboxWorld) -> None:
+def test_the_relay_sends_a_whole_fifo_group_in_order_when_triggered_by_the_last_row(fifo: OutboxWorld) -> None:
     for number in range(3):
         fifo.stage(f"o-{number}", group=GROUP)
     fifo.relay().run([fifo.key("o-2")], remaining_seconds=60)  # records of one group come from several shards
@@ -454,7 +454,7 @@ def test_a_rejected_row_backs_off_and_fails_after_max_attempts(world: OutboxWorl
     assert world.telemetry.counts[Metric.DEAD_LETTERED] == 1
 
 
-def test_the_error_of_a_failed_row_mentions_an_earlier_send_with_no_response(world: OutboxWorld) -> None:
+def test_the_stored_error_warns_that_a_row_may_have_been_sent_when_an_sqs_response_was_lost(world: OutboxWorld) -> None:
     world.stage("o-1")
     world.faults.fail("send_batch", Unavailable("the answer was lost"), when="after")
     world.deliver()
@@ -569,7 +569,7 @@ def stream_relay(world: OutboxWorld) -> StreamRelay:
     return StreamRelay(world.relay())
 
 
-def test_only_the_first_failed_record_is_reported(world: OutboxWorld) -> None:
+def test_the_relay_reports_only_the_first_failed_stream_record_to_lambda(world: OutboxWorld) -> None:
     """Lambda repeats everything from the lowest one on (floci-io/floci#3262)."""
     keys = [world.stage(f"o-{number}") for number in range(5)]
     for skip in (1, 2):  # the leases of records 2 and 4 are not answered
@@ -768,7 +768,7 @@ def test_appends_to_the_same_list_are_merged_into_one_write() -> None:
         tx.put(table, {"pk": "a"})
 
 
-def test_appends_count_toward_the_transaction_size_limit() -> None:
+def test_appending_to_a_list_attribute_counts_toward_the_transaction_size_limit() -> None:
     tx, table = Transaction(Deadline(ManualClock().runtime(), 60)), Table("t", partition_key="pk")
     for _ in range(39):
         tx.append(table, {"pk": "a"}, "names", ["x" * 100_000], most=5)
