@@ -129,7 +129,7 @@ class InvalidEvent(ClaimCheckError, ValueError):
     """
 
     def __init__(self, field: str, problem: str, *, limit: str, fix: str, _reason: _Reason | None = None) -> None:
-        """Describe the problem with a field. ``problem`` may quote the value, but never a payload."""
+        """Build the error message for an invalid field. Callers must not put payload content in ``problem``."""
         super().__init__(f"{field}: {problem}. Allowed: {limit}. Fix: {fix}")
         self.field = field
         self.limit = limit
@@ -325,7 +325,7 @@ class InvalidPayload(PermanentError, ValueError):
 
 
 class InvalidJson(InvalidPayload, JSONDecodeError):
-    """The payload is not valid JSON."""
+    """The payload is not valid JSON. You can also catch this error as a `json.JSONDecodeError`."""
 
     __reduce__ = _reduce_without_constructor
 
@@ -418,7 +418,10 @@ class HandlerCrashed(ConsumeError):
 
 
 class CommitFailed(ConsumeError):
-    """The transaction failed, and the handler didn't declare its own error for that failure."""
+    """The handler's transaction couldn't be committed, for example because a write's condition failed.
+
+    To get a different error for a failed condition, pass ``if_condition_fails`` with the write.
+    """
 
     code = ErrorCode.COMMIT_FAILED
 

@@ -137,7 +137,7 @@ def of_queue(make: Callable[[], Any], queue_url: str | None) -> _Handler:
 
 
 def _producer() -> _Handler:
-    """Create the producer. Its response has the event's IDs, and the location and hash of the payload."""
+    """Create the producer's Lambda handler, which publishes one event and returns its IDs, size, and hash."""
     from claim_check.aws.wiring import producer
     from claim_check.publish import invocation
 

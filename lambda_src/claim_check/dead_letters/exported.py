@@ -81,7 +81,10 @@ class ExportedChange:
 
 
 def encode_exported(exported: ExportedEvent | ExportedChange | None, *, problem: str | None) -> bytes:
-    """Return the content of `ENVELOPE_FILE`. If a handler can't be run on the export, ``problem`` says why."""
+    """Build the JSON for `ENVELOPE_FILE`, which describes a message that ``dlq export`` writes to a folder.
+
+    ``problem`` says why the exported message can't be replayed through a handler, or is None if it can be.
+    """
     document: dict[str, Any] = {"exportVersion": _VERSION, "problem": problem}
     if isinstance(exported, ExportedEvent):
         document |= {

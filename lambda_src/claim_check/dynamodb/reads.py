@@ -165,12 +165,10 @@ class Read:
         return _with_check(write, self.check(_written_by(write)))
 
     def check_that_fails(self, write: TableWrite) -> TableWrite:
-        """Build a DynamoDB condition check that confirms why ``write`` was rejected at commit.
+        """Build a DynamoDB condition check that tests whether a rejected ``write`` would be rejected again.
 
-        The check passes if both of these are true:
-
-        - The item still has the values that ``tx.get`` read.
-        - The handler's own condition on ``write`` is still false.
+        The check passes if the item still has the values that ``tx.get`` read, and the handler's condition on ``write``
+        fails again.
 
         Comparing the values isn't enough, because another writer may have changed the item and then changed it back.
         """

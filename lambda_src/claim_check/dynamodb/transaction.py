@@ -400,9 +400,9 @@ class Transaction(BaseTransaction, RacingTransaction):
     def _reads_hold(self, *, despite: TableWrite | None = None) -> bool:
         """Return whether all items that the handler read are unchanged.
 
-        ``despite`` is a write whose condition failed at commit. If the handler read that write's item, this method
-        checks that the condition still fails. If the condition now holds, the item must have changed and then changed
-        back, so the result is False.
+        Pass ``despite`` if DynamoDB rejected that write at commit. If the handler read the write's item, the write's
+        condition is tested again. A condition that now passes shows that the item has changed in the meantime, even if
+        its values look the same.
         """
         assert self._reader is not None  # noqa: S101 - there are no reads without one
         checks = {identity: read.check() for identity, read in self._pending.reads.items()}
@@ -422,9 +422,10 @@ class Transaction(BaseTransaction, RacingTransaction):
     def _own_version(self, identity: object) -> TableWrite | None:
         """Return the pending put or delete of a DynamoDB item that this transaction read and then wrote, or else None.
 
-        The result is always None while ``tx.load`` is applying a batch of several input records. Accessing the DynamoDB
-        item again then raises an error, and the load retries with smaller batches. That's safer than combining the
-        writes of different records.
+        Callers need this write to let a handler use the item a second time. If they get None, they raise an error.
+
+        The result is always None while ``tx.load`` applies a batch of several records, because combining the writes of
+        different records is risky. The error makes the load retry with smaller batches.
         """
         if self._batch_items > 1 or identity not in self._pending.reads or identity not in self._pending.identities:
             return None

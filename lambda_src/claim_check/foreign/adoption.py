@@ -45,11 +45,11 @@ class History(Enum):
 
 
 def history_of(file: KnownFile, notified: Envelope) -> History:
-    """Classify what the inbox knows about earlier uploads of a file.
+    """Return the `History` member that describes what the inbox knows about earlier uploads of a file.
 
     Args:
-        file: The file's event and inbox row, as found in the inbox. If the inbox links the file to an earlier upload,
-            the event has the ID of that upload. Otherwise, the event has the same ID as ``notified``.
+        file: The result of looking up ``notified`` in the inbox. If the inbox links the file to an earlier upload,
+            ``file.event`` has the ID of that upload.
         notified: The event from the S3 notification. Its ID is derived from the file's name or content.
     """
     is_linked = file.event.message_id != notified.message_id

@@ -37,9 +37,10 @@ if TYPE_CHECKING:
 
 
 def files_in(delivery: Delivery) -> list[str] | None:
-    """Split a message into one body for each file, or return None if the message isn't about files.
+    """Split an S3 notification into one message body for each uploaded file.
 
-    Test notifications, folders, and deletions are left out. A malformed record is kept, so that it's dead-lettered.
+    Test notifications, folders, and deletions are left out. A malformed record is kept, so that it's dead-lettered. An
+    envelope that points to an uploaded file is returned as a single body. For any other message, return None.
     """
     try:
         received = unwrapped(delivery)

@@ -1,17 +1,17 @@
 """Finds the inbox row of a file that was uploaded to a drop location (an S3 prefix that is watched for uploads).
 
-Setting ``once_per`` changes how these rows are keyed. The old key is based on the object's S3 version ID, or on its
-ETag in an unversioned bucket. The new key is based on the file's name or content.
+By default, the row's key is based on the object's S3 version ID, or on its ETag in an unversioned bucket. With
+``once_per``, the row's key is based on the file's name or content.
 
-A file that arrived before the option was set has its row under the old key. The consumer *adopts* that row, which means
-that it keeps using the row and its event ID. That way, a load resumes and the handler keeps seeing the same ID.
-Adoption stops the old row from expiring. It also stores a *link* under the new key, which points to the old row.
+So a file that arrived before ``once_per`` was set has its row under an old key. The consumer *adopts* that row: it
+stops the row from expiring, and stores a *link* to it under the new key. That way, a load resumes and the handler keeps
+seeing the same event ID.
 
-To find the old row, the consumer computes the old keys of the object's 100 newest versions. It also looks for the
-object key among the unfinished rows. That costs a few requests the first time it sees each name.
+To find the old row, the consumer lists the object's 100 newest versions and computes a row key from each. It also
+searches the unfinished rows for the file's name. That costs a few requests the first time it sees each name.
 
-Once S3 has deleted a version, its old key can't be computed, so a completed row for that version can't be found. To
-avoid that, ``catch-up --go`` creates the links in advance.
+Once S3 has deleted a version, a completed row for that version can't be found. To avoid that, ``catch-up --go`` creates
+the links in advance.
 """
 
 from __future__ import annotations
@@ -92,7 +92,7 @@ def with_id(event: Envelope, identity: str) -> Envelope:
 
 
 def as_upload(event: Envelope) -> Envelope:
-    """Return a copy of an uploaded file's event that treats the upload as a separate event, ignoring ``once_per``.
+    """Return a copy of an uploaded file's event, with the ID that the event would have without ``once_per``.
 
     The copy's ID is derived from the object's bucket, key, and version ID. In an unversioned bucket, the ETag is used
     instead of the version ID. The copy's payload is a plain `PinnedClaim`.
@@ -106,9 +106,10 @@ def row_key(consumer: str, event: Envelope) -> str:
 
 
 def read_files(consumer: str, events: Sequence[Envelope], read: ReadRows) -> list[KnownFile]:
-    """Look up the inbox rows of several files, for a CLI command.
+    """Look up the inbox rows of several uploaded files, for a CLI command.
 
-    A row that is keyed by the individual upload is preferred to a row that is keyed by the file's name or content.
+    A file can have two rows: one from before ``once_per`` was set, and one keyed by the file's name or content. The
+    older row is returned if it's the only row, or if it hasn't been adopted (updated for ``once_per``).
     """
     uploads = [as_upload(event) for event in events]
     rows = dict(read(list({row_key(consumer, event) for event in (*events, *uploads)})))
@@ -145,10 +146,10 @@ def look_up(inbox: Inbox, consumer: str, event: Envelope) -> KnownFile:
 
 
 def needs_adoption(file: KnownFile) -> bool:
-    """Return whether a file's inbox row was written before ``once_per`` was set, and hasn't been updated since.
+    """Return whether a file's inbox row predates the ``once_per`` setting, so that `adopt` must update it.
 
-    Such a row still has an expiry time, or a fingerprint that doesn't identify the file's content. `adopt` updates the
-    row.
+    ``once_per`` needs a row that never expires, and whose fingerprint identifies the file's content. An older row lacks
+    one or both.
     """
     row = file.row
     return row is not None and (

@@ -97,12 +97,12 @@ def why_not_replaced(row: InboxRow) -> str | None:
 
 
 def _is_for_the_gate(file: KnownFile, delivery: Delivery) -> bool:
-    """Return whether the S3 notification for an uploaded file can go to the gate without first checking the bucket.
+    """Return whether an uploaded file's message can skip the lookup in S3 and go straight to the gate.
 
     It can in three cases:
 
-    - The notification is a duplicate for a file that is already loaded.
-    - The notification is an operator's rerun of the same content.
+    - The same content is already loaded, so the message is a duplicate.
+    - An operator sent the message with ``inbox rerun``, and the file's content hasn't changed.
     - A newer release of this library wrote the file's inbox row.
     """
     row = file.row
@@ -113,10 +113,10 @@ def _is_for_the_gate(file: KnownFile, delivery: Delivery) -> bool:
 
 
 def _has_begun(file: KnownFile) -> bool:
-    """Return whether a load has begun for an uploaded file.
+    """Return whether the consumer has already started to load an uploaded file.
 
-    A load has begun if the file's inbox row shows committed data, or if the row has the same content fingerprint as the
-    file.
+    That's the case if the file's inbox row shows committed data. It's also the case if the row was created for this
+    same content, because an earlier attempt must have created it.
     """
     return file.has_committed or (file.row is not None and not file.has_other_content)
 
@@ -238,10 +238,7 @@ class RepeatedUploads:
     ) -> Reading[Envelope] | Outcome:
         """Decide whether an upload can be processed with the file's existing inbox row.
 
-        Normally, return ``reading``, the parsed message. If the row was created for different content, first update the
-        row to point to this upload.
-
-        Return ``reading`` with a `Conflict` error in these cases:
+        Return ``reading``, the parsed message, with a `Conflict` error in these cases:
 
         - The row is for different content, which is fully loaded, or is partly loaded by ``tx.resumable``.
         - The row is for different content, and this upload has since been deleted from S3.
@@ -249,6 +246,8 @@ class RepeatedUploads:
         - An operator ran ``dlq replace`` on this upload, and the new payload hasn't finished loading.
 
         If the new payload from ``dlq replace`` has finished loading, acknowledge the message as a duplicate.
+
+        In all other cases, make sure that the row describes this upload's content, and return ``reading`` unchanged.
         """
         problem = None
         if any(self._inbox.look(key) for key in file.replacement_records()):
@@ -267,10 +266,10 @@ class RepeatedUploads:
         return reading
 
     def _after_adoption(self, file: KnownFile, notified: Envelope) -> KnownFile:
-        """Link an uploaded file to its old inbox row, if the file was also uploaded before ``once_per`` was set.
+        """Find an inbox row for this file that predates the ``once_per`` setting, and link the file to that row.
 
-        The link lets the file keep its event ID and its load progress. Return the file with the linked row, or return
-        ``file`` unchanged if there is no row to link.
+        ``once_per`` changes how rows are keyed, so without the link the file would lose its event ID and load progress.
+        Return the file with the linked row, or ``file`` unchanged if there is no row to link.
         """
         history = history_of(file, notified)
         found = None

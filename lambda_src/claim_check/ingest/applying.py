@@ -84,12 +84,10 @@ class _Step:
 
     @property
     def result_if_gone(self) -> str | None:
-        """The outcome to report if the S3 object is gone, or None to try the event again.
+        """The metric to count if the S3 object turns out to be gone, or None to try the event again.
 
-        An outcome is identified by the name of the metric that counts it. There are two cases:
-
-        - This attempt applies the version named in the S3 event. That version is gone, so the outcome is "superseded".
-        - This attempt applies the bucket's current state. The object has just changed again, so the result is None.
+        If this attempt wanted the version named in the S3 event, the event counts as superseded. If this attempt wanted
+        the object's current version, the object has just changed again, so the event is retried.
         """
         return Metric.INGEST_SUPERSEDED if self.exact else None
 
@@ -179,7 +177,9 @@ class Applier:
     def _apply_bucket_state(self, step: _Step) -> str | None:
         """Look up the object in S3, and call the put handler if the object exists or the delete handler if it doesn't.
 
-        No handler is called if the object contradicts the event, or if the ledger already records the object's state.
+        No handler is called if the event is out of date, such as a delete event for an object that exists again. Nor is
+        one called if the ledger already records the object's state.
+
         Return the name of the metric that counts the result, or None if the event should be tried again.
         """
         event = step.event

@@ -194,7 +194,7 @@ def judge(row: LedgerRow | None, event: ObjectEvent, *, now: float, tombstone_se
 def is_certainly_newer(row: LedgerRow | None, state: ObjectState, *, now: float, tombstone_seconds: int) -> bool:
     """Return whether an object version was certainly written after the state that a ledger row records.
 
-    A version that isn't certainly newer may be applied only while it's the object's current version.
+    If the result is False, the caller must ask S3 whether the version is still current before processing it.
     """
     if state.modified_at is None:
         return False

@@ -211,7 +211,7 @@ class OutboxItems(ABC):
         return _RETRY.call(lambda: self.commit(tx.writes, token=token), runtime)
 
     def _explain(self, refused: TableWrite) -> None:
-        """Raise `AlreadyStaged` or `Conflict` if another process staged the same event after our check."""
+        """Raise `AlreadyStaged` or `Conflict` if DynamoDB rejected a write because its outbox row already exists."""
         if refused.item is not None and refused.table == self.name:
             key = str(refused.item[PARTITION_KEY])
             if (row := self.rows([key]).get(key)) is not None:

@@ -102,7 +102,10 @@ class ItemLeases:
         return frozenset(key for name in self._failed for key in self._keys[name])
 
     def next(self) -> Sequence[OutboxRow]:
-        """Return the next row of each leased group, and lease more rows to fill the batch."""
+        """Return up to `BATCH` outbox rows to send next.
+
+        Each FIFO message group that is already leased supplies its next row. New leases are taken for the rest.
+        """
         sendable = self._each({name: partial(self._continue_group, name) for name in self._groups})
         while len(sendable) < BATCH and (more := list(islice(self._rows, BATCH - len(sendable)))):
             new = {}
@@ -160,7 +163,11 @@ class ItemLeases:
                 yield row
 
     def _lease(self, row: OutboxRow) -> OutboxRow | None:
-        """Lease a row or its whole group, and return the row to send. Return None if there is nothing to send."""
+        """Take the lease that is needed to send an outbox row. Return the row to send, or None if there is none.
+
+        A row for a standard queue is leased alone. For a FIFO queue, the row's whole message group is leased, and the
+        group's first unsent row is returned.
+        """
         run = self.run
         if not run.has_time():
             return None
@@ -225,7 +232,7 @@ class GroupLease:
         self.name = group.key
 
     def next(self) -> OutboxRow | None:
-        """Return the group's first row, or None if there is none that can be sent now."""
+        """Return the first unsent outbox row of this FIFO message group, or None if no row can be sent now."""
         while self._ours and (self._pending or self._refilled()):
             key = f"{self._destination}#{self._pending[0]}"
             row = self._row(key)
@@ -272,9 +279,9 @@ class GroupLease:
         return self._ahead.get(key)
 
     def _refilled(self) -> bool:
-        """Release a group that has run out of rows, or reload the group if rows were staged in the meantime.
+        """Return whether new outbox rows were staged in this FIFO message group after its last known row.
 
-        Return whether the group has new rows.
+        If there are new rows, they're loaded. Otherwise, the group's lease is released.
         """
         if self._end(emptied=True):
             self._ours = False

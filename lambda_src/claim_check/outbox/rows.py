@@ -196,7 +196,8 @@ class StagingStore(Protocol):
 
         Raises:
             AlreadyStaged, Conflict: A staged event's ID already had a row. Nothing was written.
-            ConsumeError: A write's condition failed, and this is the error declared for it. Nothing was written.
+            ConsumeError: A write's condition failed. The error is the write's ``if_condition_fails`` argument, or
+                `CommitFailed` by default. Nothing was written.
         """
 
 
@@ -244,10 +245,10 @@ class Run:
     Attributes:
         until: When the run's leases expire, in epoch seconds.
         keys: The row keys that the table's DynamoDB stream reported, or None for all due rows.
-        min_age_seconds: If the table has a DynamoDB stream, rows younger than this are skipped, because the relay that
-            the stream triggers is about to send them.
+        min_age_seconds: Rows younger than this are skipped if the table has a DynamoDB stream. The stream triggers
+            another relay run, which sends those rows.
         counts_pending: Whether the store must compute `Leases.pending` and `Leases.oldest`.
-        calls: Runs the relay's send and lease requests in parallel.
+        calls: The thread pool for send and lease requests.
         retried_groups: The FIFO groups that an operator has retried. A row older than the ``before_send`` limit is
             normally marked as failed, but may still be sent if it's in one of these groups. A row for a standard queue
             counts as its own group.
@@ -291,9 +292,9 @@ class Leases(Protocol):
         """Lease the next rows to send, at most one per FIFO group. Return an empty sequence if none are left."""
 
     def settle(self, rows: Sequence[OutboxRow]) -> Collection[str]:
-        """Store the rows with their send results, which ends their leases. Return the keys that were stored.
+        """Save the send result of each outbox row and end its lease. Return the keys of the rows that were saved.
 
-        A key is missing if another relay took over the row, or if the store didn't respond.
+        A row's key is left out if another relay took over the row, or if the store didn't respond.
         """
 
     def release(self) -> None:
@@ -310,9 +311,10 @@ class OutboxStore(StagingStore, Protocol):
     shared: bool
 
     def replace_failed(self, row: OutboxRow, runtime: Runtime) -> bool:
-        """Replace a row if it's still in the ``FAILED`` state, and return whether it was replaced.
+        """Overwrite a stored outbox row with ``row`` if the stored row is still ``FAILED``. Return whether it was.
 
-        A row that becomes pending keeps its place in its group, or goes last if the group has continued without it.
+        When an operator retries a row, ``row`` is ``PENDING``. It keeps its place in its FIFO group, or goes last if
+        the group has continued without it.
         """
 
     def end_backoff(self, key: str, *, now: float) -> bool:

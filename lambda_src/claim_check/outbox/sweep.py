@@ -37,7 +37,7 @@ class StreamRelay:
         self._telemetry = relay.runtime.telemetry
 
     def handle(self, event: Mapping[str, Any], *, remaining_seconds: float) -> dict[str, list[dict[str, str]]]:
-        """Publish the rows that the records report as inserted.
+        """Publish the newly inserted outbox rows in a batch of DynamoDB stream records.
 
         A row that the queue rejects isn't reported as a batch failure, because that would delay the rest of the shard.
         Its error is recorded, and the sweep sends it later.

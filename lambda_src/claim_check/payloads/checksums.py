@@ -58,9 +58,12 @@ class _Crc32:
 class _ReflectedCrc:
     """A reflected (least significant bit first) CRC that processes large blocks without a Python loop over each byte.
 
-    With words as wide as the CRC, each step is ``state = advance(state ^ word)``, and `advance` is linear over bits. So
-    the first half of n words can be folded into the second: ``word[i + n/2] ^= advance^(n/2)(word[i])`` doesn't change
-    the final state. `_Fold` does that to all words at once, using `bytes.translate` and big integers.
+    The data is split into words of the CRC's own size, such as 4 bytes for CRC-32. For each word, the CRC is updated
+    with ``state = advance(state ^ word)``. Here, ``advance`` runs the CRC over one word of zeros.
+
+    Because ``advance(a ^ b) == advance(a) ^ advance(b)``, a block of n words can be halved without changing its CRC.
+    Each word in the first half is advanced n/2 times, and XORed into the matching word in the second half. `_Fold` does
+    that to all words at once, using `bytes.translate` and big integers.
     """
 
     def __init__(self, polynomial: int, width: int) -> None:
@@ -99,7 +102,7 @@ class _ReflectedCrc:
 
 
 class _Fold:
-    """Lookup tables that apply the CRC's ``advance`` step a fixed number of times. See `_ReflectedCrc`.
+    """Lookup tables that give a CRC's state after a fixed number of zero bytes. See `_ReflectedCrc`.
 
     There is one table for each pair of an input byte position and an output byte position.
     """
@@ -148,9 +151,9 @@ def _single(polynomial: int) -> Sequence[int]:
 
 @cache
 def _columns(polynomial: int, size: int, words: int) -> Sequence[int]:
-    """Return the bit matrix that applies the CRC's ``advance`` step ``words`` times, as one column for each bit.
+    """Return the bit matrix that maps a CRC's state to its state after ``words * size`` zero bytes.
 
-    ``words`` must be a power of two.
+    The matrix is a list of columns, one for each bit of the state. ``words`` must be a power of two.
     """
     if words == 1:
         single = _single(polynomial)

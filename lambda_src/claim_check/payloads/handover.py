@@ -115,10 +115,11 @@ class Handover:
         - Bytes and ``BytesIO`` buffers of any size are held in memory.
         - A file given as a path, or opened with ``open(path, "rb")``, isn't copied, so files of any size can be
           uploaded concurrently. Its size and hash are recorded, and the upload fails if the file was overwritten.
-          Appended bytes are allowed if no other event uses the file, because the generator may flush it after the
-          yield.
         - Any other file object is copied into memory if it's no larger than `COPIED_BYTES`. A larger one must be
           uploaded before the generator resumes. This method signals that by setting ``is_borrowing``.
+
+        A generator might flush a file only after the yield. So a file that isn't copied is allowed to grow, unless
+        another event uses the same file.
         """
         if isinstance(payload, bytes):
             self.held_bytes += len(payload)

@@ -141,7 +141,7 @@ class Payload:
             self._keep_the_rest()
 
     def save(self, path: Path) -> None:
-        """Write the payload to a file. If that fails or the content doesn't match, remove the file."""
+        """Write the payload to a file. Remove the file if writing fails or the payload's checksum is wrong."""
         space = shutil.disk_usage(path.parent)
         if 0 < space.total < self.length:
             raise PayloadTooLarge(

@@ -1,9 +1,10 @@
-"""Opens an event's bytes, path, or file, and provides its length, its SHA-256, and a body that can be resent.
+"""Prepares a payload for upload: computes its length and SHA-256, and provides a body that can be resent.
 
-A file is hashed in one streaming pass and then sent from the same open handle, so memory use doesn't depend on its
-size. If the file changes in between, S3's own SHA-256 check fails. The hashing pass also hashes the parts for a
-multipart upload, so the content is read only twice in all. The `handover` module decides when a caller's file may be
-read.
+The payload can be bytes, a path, or a file object. A file is hashed in one streaming pass and then sent from the same
+open handle, so memory use doesn't depend on its size. If the file changes in between, S3's own SHA-256 check fails. The
+hashing pass also hashes the parts for a multipart upload, so the content is read only twice in all.
+
+The `handover` module deals with files that several events share, or that the caller reuses.
 """
 
 from __future__ import annotations

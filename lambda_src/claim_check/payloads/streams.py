@@ -52,7 +52,10 @@ _PINNING: Final = PerProcess(threading.Lock)
 
 
 def copy_stream(stream: BinaryIO, copy: BinaryIO, *, max_bytes: int, pipe: Hashable | None = None) -> None:
-    """Copy the rest of a stream. ``pipe`` identifies a named pipe, whose file object is new each time it's opened.
+    """Copy the rest of ``stream`` to ``copy``.
+
+    Earlier reads are tracked for each file object, to detect a stream that was already consumed. A named pipe gets a
+    new file object whenever it's opened, so pass a stable ID for it as ``pipe``.
 
     Raises:
         InvalidEvent: An earlier read has consumed some or all of the stream.

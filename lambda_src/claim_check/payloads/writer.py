@@ -70,7 +70,7 @@ class _NewObject:
 
 
 class PayloadWriter:
-    """Writes payloads. Safe to share between threads."""
+    """Uploads payloads to one S3 bucket, and returns a claim for each. Safe to share between threads."""
 
     def __init__(
         self,
@@ -87,9 +87,9 @@ class PayloadWriter:
     ) -> None:
         """Create a writer for one bucket.
 
-        ``before_send_seconds`` is the maximum age of an object when its message is sent. An older object could expire
-        before the message does, so a new object is written for the event. With ``parallel_parts=1``, no threads are
-        used.
+        If an event is published again, its existing S3 object is reused for up to ``before_send_seconds``. After that,
+        a new object is written, because the old object could expire before the message does. With ``parallel_parts=1``,
+        no threads are used.
 
         Raises:
             InvalidSetting: ``compression`` is unknown.

@@ -109,7 +109,8 @@ class PayloadReconciliation(Reconciliation):
     ) -> None:
         """Assemble a reconciliation from its parts.
 
-        ``delete`` takes version IDs by object key, and returns error codes by object key. By default it does nothing.
+        ``delete`` is a callback that deletes S3 objects. It takes a mapping from object key to version ID. It returns a
+        mapping from object key to error code, for the deletions that failed. By default it does nothing.
         """
         super().__init__(
             checkpoint=checkpoint,
@@ -222,8 +223,8 @@ class PayloadReconciliation(Reconciliation):
         Deleting is normally safe once every consumer has processed the payload's event. Any remaining message then
         finds a completed inbox row, and is dropped before its payload is read.
 
-        There are two exceptions. If the payload was uploaded after the event had been processed, the inbox row could
-        expire before the new message does. And if the event was skipped, a rerun still needs the payload.
+        There are two exceptions. If the payload was uploaded after its event had been processed, the message for that
+        upload could outlive the inbox row. And if the event was skipped, a rerun still needs the payload.
         """
         if (keep := self._settings.keep_completed_seconds) is None:
             return None
@@ -326,7 +327,10 @@ def unknown_percent(counts: Mapping[str, int]) -> float:
 
 
 def _class_of(rows: Iterable[_Row]) -> Literal["open", "completed", "unknown"]:
-    """Classify a payload by the rows that point to it. Discarded rows don't count, as their message is never sent."""
+    """Classify a payload as open, completed, or unknown, from the inbox and outbox rows that point to it.
+
+    Outbox rows that an operator discarded are ignored, because their messages are never sent.
+    """
     states = {row.state for row in rows} - {"DISCARDED"}
     if not states:
         return "unknown"

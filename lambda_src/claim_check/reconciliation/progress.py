@@ -48,7 +48,8 @@ class Progress:
     def from_json(cls, text: str, *, scope: str) -> Progress | None:
         """Parse a checkpoint from any release, or return None if its format is unknown.
 
-        ``scope`` is the default for a checkpoint from release 0.1 that has no scope of its own.
+        ``scope`` is the bucket or prefix being reconciled. It's used for checkpoints from release 0.1 that didn't
+        record one.
         """
         if not text:
             return cls()

@@ -137,7 +137,7 @@ class Run:
         return self.counts.get(name, 0) - self._counts_before.get(name, 0)
 
     def done(self, after: str) -> None:
-        """Mark all keys up to ``after`` as finished and counted, and save the checkpoint if a save is due."""
+        """Record ``after`` as the last finished key, along with the current counters. Save the checkpoint when due."""
         self.progress.after = after
         self.progress.counts = dict(self.counts)
         if self._on_progress is not None:

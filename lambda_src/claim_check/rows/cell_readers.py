@@ -74,9 +74,9 @@ class _Interpretation(NamedTuple):
 
     Attributes:
         value: The parsed value, or None if the cell is invalid.
-        reading: The parsed value as a string if the cell could be parsed differently in another file or format, as
-            ``1,250`` could. Otherwise, it's empty. A resumable load hashes this string, so that on resuming it can
-            detect that the cell is now parsed differently.
+        reading: For an ambiguous cell, the parsed value as a string. For example, ``1,250`` can mean 1250 or 1.25.
+            Empty for other cells. A resumable load hashes this string, so that on resuming it can detect that the cell
+            is now parsed differently.
     """
 
     value: Any
@@ -90,8 +90,8 @@ class CellReaders:
     The functions append to ``clues`` and ``readings``, and the caller clears both lists after each row.
 
     Attributes:
-        clues: The cells that matter for deciding how a column writes numbers or dates, such as with a decimal point or
-            a decimal comma. Only the validation pass collects these cells.
+        clues: The cells that help detect a column's number or date format, such as whether it has decimal commas. Only
+            the validation pass collects these cells.
         readings: The parsed values, as strings, of cells that could be read in more than one way, such as ``1,250``.
         irregular_fields: The fields in which at least one cell needed more than a simple parser, such as ``int`` or
             ``date.fromisoformat``.
@@ -322,7 +322,7 @@ def _reading(meant: object, readings: dict[str, Any]) -> str:
     """Return text that records how an ambiguous cell was parsed, or an empty string if the cell isn't ambiguous.
 
     For example, ``1,250`` can mean 1250 or 1.25. ``meant`` is the chosen value, and ``readings`` holds the value under
-    each convention. A cell also counts as ambiguous if only a specified ``date_format`` gives it that value.
+    each built-in convention. A cell is unambiguous only if ``readings`` holds ``meant`` and no other value.
 
     A resumable load includes this text in the hash of its committed rows, so it can detect on resuming that a cell is
     now parsed differently. Don't change the text's format, because stored hashes depend on it. A value gives the same
