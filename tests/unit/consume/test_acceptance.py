@@ -161,9 +161,7 @@ def test_a_redelivered_malformed_message_is_dead_lettered_only_once(world: Fakes
 
 @pytest.mark.parametrize("index", range(3))
 @pytest.mark.parametrize("when", ["before", "after"])
-def test_redelivery_finishes_dead_lettering_a_malformed_message_after_a_crash(
-    world: Fakes, index: int, when: When
-) -> None:
+def test_a_malformed_message_still_reaches_the_dlq_after_a_consumer_crash(world: Fakes, index: int, when: When) -> None:
     sqs_message_id = world.send_body("{")
     world.faults.crash_at(index, when)
     with pytest.raises(Crash):

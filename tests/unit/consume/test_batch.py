@@ -417,7 +417,7 @@ def test_different_fifo_groups_run_concurrently(fifo: Fakes) -> None:
     assert fifo.telemetry.counts[Metric.PROCESSED] == 6
 
 
-def test_a_fifo_group_runs_last_if_its_first_message_is_suspected_of_a_crash(fifo: Fakes) -> None:
+def test_a_fifo_group_runs_last_if_its_first_message_may_have_caused_a_crash(fifo: Fakes) -> None:
     order: list[str] = []
 
     def handler(message: Message, _tx: Transaction) -> None:
@@ -443,7 +443,7 @@ def failing(_: Message, __: Transaction) -> None:
     raise ValueError("no")
 
 
-def test_a_repeated_record_whose_handler_raises_is_reported_once(world: Fakes) -> None:
+def test_batch_item_failures_list_a_message_once_when_the_batch_contains_it_twice(world: Fakes) -> None:
     sent = world.send()
     (record,) = world.queue.lambda_event(world.queue_url)["Records"]
     answer = world.consumer(failing).handle_lambda({"Records": [record, record]}, remaining_seconds=REMAINING_SECONDS)
@@ -542,7 +542,7 @@ def test_the_visibility_timeout_is_shortened_when_it_is_more_than_twice_as_long_
     assert [change.seconds for change in world.queue.visibility_changes] == [short]
 
 
-def test_the_visibility_timeout_is_not_shortened_for_a_batch_of_more_than_ten(world: Fakes) -> None:
+def test_a_batch_of_more_than_ten_messages_makes_no_call_to_change_visibility(world: Fakes) -> None:
     for _ in range(11):
         world.send()
     event = world.queue.lambda_event(world.queue_url, 11)

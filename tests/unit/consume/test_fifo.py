@@ -104,7 +104,7 @@ def naively(event: Mapping[str, Any], bad: str) -> dict[str, Any]:
     return {"batchItemFailures": [{"itemIdentifier": one} for one in failed]}
 
 
-def test_without_the_library_sqs_dead_letters_the_whole_group_behind_a_poison_message(fifo: Fakes) -> None:
+def test_a_naive_consumer_lets_one_poison_message_send_its_whole_group_to_the_dlq(fifo: Fakes) -> None:
     fifo.queue.create(fifo.queue_url, visibility_timeout=VISIBILITY_SECONDS, dlq=fifo.dlq_url, max_receive_count=3)
     send(fifo, "bad", "b", "c", "d")
     for _ in range(4):
@@ -471,7 +471,7 @@ def test_in_block_mode_a_poison_message_blocks_only_its_group_and_emits_a_metric
     assert fifo.dead_lettered() == []
 
 
-def test_a_failing_message_counts_as_blocking_once_its_retries_are_used_up(fifo: Fakes) -> None:
+def test_the_blocked_group_metric_is_emitted_once_a_message_reaches_max_attempts(fifo: Fakes) -> None:
     send(fifo, "bad", "b")
     for attempt in range(1, 6):
         fifo.deliver(blocking(fifo, failing("bad"), max_attempts=4))
@@ -489,7 +489,7 @@ def test_in_block_mode_a_malformed_message_emits_group_blocked_on_every_delivery
     assert applied(fifo) == []
 
 
-def test_group_blocked_is_emitted_before_a_repeatedly_crashing_handler_runs(fifo: Fakes) -> None:
+def test_the_blocked_group_metric_is_emitted_even_if_the_handler_keeps_crashing(fifo: Fakes) -> None:
     """What a dying process only counted is lost with it, and the group would be blocked in silence."""
     send(fifo, "bad", "b")
     for _ in range(5):
@@ -504,7 +504,7 @@ def test_group_blocked_is_emitted_before_a_repeatedly_crashing_handler_runs(fifo
     assert applied(fifo) == ["bad", "b"]
 
 
-def test_group_blocked_is_not_emitted_when_dead_lettering_is_enabled(fifo: Fakes) -> None:
+def test_the_blocked_group_metric_is_not_emitted_when_dead_lettering_is_enabled(fifo: Fakes) -> None:
     send(fifo, "bad", "b")
     fifo.settle(lambda: fifo.consumer(failing("bad"), max_attempts=2))
     assert Metric.GROUP_BLOCKED not in fifo.telemetry.counts

@@ -34,7 +34,7 @@ def test_the_model_detects_each_injected_bug(bug: str) -> None:
 
 
 @pytest.mark.parametrize("scenario", dict.fromkeys(BUGS.values()), ids=str)
-def test_each_bug_scenario_passes_without_the_injected_bug(scenario: Scenario) -> None:
+def test_the_model_finds_no_problem_when_no_bug_is_injected(scenario: Scenario) -> None:
     assert not explore(scenario).problem
 
 

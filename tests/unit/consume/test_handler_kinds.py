@@ -262,7 +262,7 @@ async def another_claim(envelope: Envelope) -> Claim:
 
 
 @pytest.mark.parametrize("wrap", [lambda one: one, functools.partial, plain])
-def test_a_claim_mismatch_is_dead_lettered_when_an_async_function_returns_the_expected_claim(
+def test_an_async_claim_lookup_can_detect_a_claim_mismatch(
     wrap: Callable[..., Callable[..., object]],
 ) -> None:
     world = Fakes()

@@ -138,7 +138,7 @@ def test_lost_responses_to_the_lease_write_and_commit_use_only_one_attempt(world
     assert world.effects(sent) == 1
 
 
-def test_a_delivery_is_a_duplicate_only_if_a_different_lease_holder_completed_the_inbox_row(world: Fakes) -> None:
+def test_a_delivery_is_not_a_duplicate_if_it_completed_the_inbox_row_itself(world: Fakes) -> None:
     sent = world.send()
     row = world.seed_row(sent, "COMPLETED", owner="mine")
     wanted = replace(row, state="IN_PROGRESS")

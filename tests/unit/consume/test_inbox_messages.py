@@ -60,7 +60,7 @@ def completed(world, envelope, delivery):
 
 
 @pytest.mark.parametrize("has_delivery", [False, True])
-def test_the_compact_message_omits_fields_stored_in_the_row_and_round_trips(world, has_delivery):
+def test_an_envelope_can_be_rebuilt_from_its_compact_form_in_the_inbox_row(world, has_delivery):
     envelope = world.envelope(b"x" * 2 * KEPT_MESSAGE_BYTES)
     row = completed(world, envelope, delivery_of(envelope) if has_delivery else None)
     assert [value for value in (envelope.payload.key, envelope.event_type) if value in row.message] == []
@@ -138,7 +138,7 @@ def test_an_oversized_message_is_saved_as_a_too_large_marker(world):
     ],
     ids=["first attempt", "retry", "after a crash", "no messages"],
 )
-def test_a_blocking_fifo_consumer_saves_the_message_in_the_inbox_before_a_retry(world, before, keep_messages, has_copy):
+def test_a_consumer_without_a_dlq_saves_the_message_in_the_inbox_before_a_retry(world, before, keep_messages, has_copy):
     envelope = world.envelope()
     if before:
         stored_row(world, envelope, "FAILED", **before)
@@ -148,7 +148,7 @@ def test_a_blocking_fifo_consumer_saves_the_message_in_the_inbox_before_a_retry(
 
 
 @pytest.mark.parametrize("code, has_copy", [("Bad", True), (PAUSED, False)])
-def test_a_blocking_fifo_consumer_saves_the_message_in_the_inbox_when_the_first_attempt_fails(world, code, has_copy):
+def test_a_consumer_without_a_dlq_saves_the_message_in_the_inbox_when_the_first_attempt_fails(world, code, has_copy):
     envelope, inbox = world.envelope(), blocking_inbox(world)
     lease = inbox.gate(envelope, delivery_of(envelope), lease_seconds=30)
     inbox.fail(inbox.advance(lease, [], Position(1, 1, "d")), code=code, message=None, refund=False)
@@ -219,7 +219,7 @@ def test_the_inbox_row_of_a_rejected_message_is_updated_on_each_delivery(world):
     assert (row.group_id, row.first_seen_at, copy_in(row).delivery.body) == ("g", START - 9, encode(envelope))
 
 
-def test_a_rejected_message_is_recorded_without_its_invalid_id_or_body_if_keep_messages_is_off(world):
+def test_an_invalid_message_id_is_not_stored_in_the_inbox_row(world):
     reject(world, world.envelope(), InvalidEnvelope("messageId"), keep_messages=False, sent_at=0)
     row = world.table.rows[KEY]
     assert (row.message_id, row.message, row.first_seen_at) == (None, None, START)

@@ -46,18 +46,18 @@ QUESTIONS = [
 
 
 @pytest.mark.parametrize("question, row, misses", QUESTIONS)
-def test_each_row_predicate_is_false_if_any_one_condition_is_unmet(question, row, misses):
+def test_inbox_row_status_checks_accept_a_matching_row_and_reject_near_misses(question, row, misses):
     assert question(row)
     assert [miss for miss in misses if question(replace(row, **miss))] == []
 
 
 @pytest.mark.parametrize("position, stored", [(Position(1, 5), "f@1/5"), (Position(2, 7, "d"), "f~d@2/7")])
-def test_load_progress_round_trips_through_a_suffix_of_the_fingerprint_field(position, stored):
+def test_the_load_position_is_stored_as_a_suffix_of_the_fingerprint(position, stored):
     assert row_of(fingerprint="f~old@1/1").fingerprint_at(position) == stored
     assert row_of(fingerprint=stored).position == position
 
 
-def test_the_event_key_of_a_rejected_message_is_built_from_its_tenant_and_fingerprint():
+def test_the_inbox_key_of_an_event_can_be_derived_from_the_row_of_its_rejected_message():
     rejection = row_of(key=REJECTION_KEY)
     assert rows.event_key(rejection) == f"documents#t-1#{rejection.fingerprint}"
     for changes in ({"key": "documents#t-1#own"}, {"tenant_id": None}, {"fingerprint": ""}):
@@ -93,7 +93,7 @@ def test_last_reason_returns_an_empty_string_for_a_missing_error_message():
         ({}, "its consumer had"),
     ],
 )
-def test_why_not_kept_explains_a_row_without_a_message(changes, reason):
+def test_a_reason_is_given_when_an_inbox_row_has_no_saved_message(changes, reason):
     row = replace(row_of("COMPLETED", message=None), **changes)
     assert (message_of(row), copy_in(row)) == ("", None)
     assert reason in why_not_kept(row)

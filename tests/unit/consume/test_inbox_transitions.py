@@ -204,7 +204,7 @@ def test_replacing_a_payload_with_an_inline_one_clears_the_s3_location_but_not_t
     assert (replaced.attempts_spent, world.table.rows) == (3, {row.key: replaced})
 
 
-def test_a_replacement_records_its_object_version(world):
+def test_replacing_a_payload_records_the_new_s3_version_in_the_inbox_row(world):
     envelope = world.envelope(version_id="v2")
     assert world.inbox().replace_payload(store(world, row_of("FAILED")), envelope, exists=True).payload_version == "v2"
 
@@ -251,7 +251,7 @@ def test_erasing_a_row_written_by_a_newer_release_raises(world):
 # --- A held lease -----------------------------------------------------------------------------------------------------
 
 
-def test_a_closed_lease_cannot_be_extended_until_a_load_commits_another_batch(world):
+def test_lease_extensions_stop_on_close_and_resume_after_the_next_batch_commits(world):
     row = store(world, row_of())
     held = HeldLease(world.inbox(), lease_of(row))
     held.extend(100)
@@ -337,7 +337,7 @@ def test_the_gate_retries_a_brief_outage_for_a_message_with_a_high_receive_count
 
 
 @pytest.mark.parametrize("state, verdict", [("COMPLETED", Verdict.DUPLICATE), ("FAILED", Verdict.CONFLICT)])
-def test_the_gate_treats_the_original_payload_as_a_duplicate_after_a_replacement_succeeds(world, state, verdict):
+def test_the_original_message_is_a_duplicate_once_its_replacement_payload_is_processed(world, state, verdict):
     envelope = world.envelope()
     row = store(world, row_of(state, key=world.key(envelope), fingerprint="of the replacement"))
     world.inbox().record_replaced(replace(row, fingerprint=envelope.fingerprint))

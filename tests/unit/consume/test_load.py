@@ -70,7 +70,7 @@ def test_slow_items_are_committed_about_once_a_second():
     assert max(sizes_of(100, slow(world, 0.2), world=world)) in {4, 5}
 
 
-def test_load_batches_keep_growing_when_every_batch_takes_the_same_time():
+def test_a_fixed_delay_per_batch_does_not_keep_the_batch_size_small():
     world = Fakes()
 
     def apply(numbers, tx):
@@ -132,7 +132,7 @@ def test_items_mutated_by_apply_are_restored_when_a_batch_is_split(is_local_clas
 
 
 @pytest.mark.parametrize("is_async_handler", [False, True])
-def test_an_async_function_is_awaited(is_async_handler):
+def test_a_load_awaits_an_async_batch_callback(is_async_handler):
     async def apply(numbers, tx):
         await asyncio.sleep(0)
         save(numbers, tx)
@@ -573,7 +573,7 @@ def test_an_iterator_that_mutates_and_yields_the_same_object_is_detected(values,
     assert "yield a new list" in world.row(sent).last_message
 
 
-def test_an_unchanged_object_can_be_yielded_repeatedly():
+def test_a_load_accepts_the_same_dict_instance_several_times():
     applied = []
     run(lambda _, tx: tx.load([{"amount": 1}] * 3, lambda batch, _: applied.extend(batch), size=3), interruptions=0)
     assert applied == [{"amount": 1}] * 3

@@ -64,7 +64,7 @@ def test_a_load_paused_for_over_an_hour_is_reported_as_retrying():
 
 
 @pytest.mark.parametrize("commits_before_crash, runs_alone", [(0, True), (1, False)])
-def test_only_an_attempt_that_committed_nothing_is_suspected_of_a_crash(commits_before_crash, runs_alone):
+def test_a_message_is_blamed_for_a_crash_only_if_its_load_committed_nothing(commits_before_crash, runs_alone):
     world = Fakes()
     sent = world.send()
     world.faults.fail("complete", Crash(), skip=commits_before_crash)

@@ -18,7 +18,7 @@ REFERENCES = [0, "ann", b"key", range(3), (0, 100), ("ann", "2026"), [0, 1], ("a
 
 
 @pytest.mark.parametrize("item", RECORDS + REFERENCES, ids=repr)
-def test_the_carries_data_check_is_true_for_records_and_false_for_ids_and_offsets(item):
+def test_records_are_recognized_as_data_while_ids_and_offsets_are_not(item):
     assert carries_data(item) == any(item is record for record in RECORDS)
 
 
@@ -57,7 +57,7 @@ def test_a_load_resumes_only_with_the_same_file_when_its_items_are_just_row_numb
     assert world.written() == dict.fromkeys(range(1, 10), 1)
 
 
-def test_a_replacement_file_is_rejected_when_the_handler_loaded_row_keys_instead_of_row_contents(tmp_path):
+def test_a_load_over_bare_ids_cannot_resume_with_a_replacement_file(tmp_path):
     def two_loads(message, tx):
         by_key(message, tx, forgiving)
         tx.load(message.rows(Row), save)
@@ -72,7 +72,7 @@ def test_a_replacement_file_is_rejected_when_the_handler_loaded_row_keys_instead
     [lambda message: message.open(), lambda message: message.open_text(), lambda m: csv.reader(m.open_text())],
     ids=["binary lines", "lines", "cells"],
 )
-def test_a_load_of_lines_or_cells_resumes_with_a_corrected_file(tmp_path, items):
+def test_loading_raw_lines_or_csv_rows_can_resume_with_a_corrected_file(tmp_path, items):
     def reject_negative(batch, _tx):
         if "-" in str(batch):
             raise Negative

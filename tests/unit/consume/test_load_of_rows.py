@@ -106,7 +106,7 @@ def test_a_retried_batch_receives_unmodified_rows(size):
     assert [row["amount"] for row in result.rows(ROWS)] == [2] * 50
 
 
-def test_a_second_load_never_falls_back_to_the_parsing_rules_of_release_0_4():
+def test_the_second_load_in_a_handler_never_uses_the_parsing_rules_of_release_0_4():
     @dataclass
     class Named:
         id: str

@@ -162,7 +162,7 @@ def test_a_claim_with_an_unsupported_content_type_is_dead_lettered_without_a_get
     assert world.calls("open") == []
 
 
-def test_an_unsupported_content_type_in_the_s3_response_is_dead_lettered_unread(world: Fakes) -> None:
+def test_a_message_is_dead_lettered_when_s3_reports_an_unsupported_content_type(world: Fakes) -> None:
     sent = world.send(world.envelope(content_type="text/csv"))
     world.deliver(world.consumer(content_types={"text/csv"}))
     assert world.dead_lettered() == [(sent.sqs_message_id, ErrorCode.UNSUPPORTED_CONTENT_TYPE)]

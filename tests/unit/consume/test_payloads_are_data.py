@@ -43,7 +43,7 @@ def test_a_payload_that_looks_like_a_message_travels_through_s3(shape):
 
 
 @pytest.mark.parametrize("shape", PAYLOADS)
-def test_a_message_like_payload_sent_inline_by_an_older_release_is_treated_as_data(shape):
+def test_an_inline_payload_from_an_older_release_is_never_parsed_as_a_message(shape):
     world = ForeignWorld()
     body, attributes = extended_client.encode(world.envelope(PAYLOADS[shape].encode(), inline=True, identity="m-1"))
     world.send_body(body, attributes=attributes)

@@ -141,7 +141,7 @@ def test_a_checksum_mismatch_overrides_a_permanent_error_raised_mid_read(world: 
     }
 
 
-def test_a_broken_connection_overrides_a_permanent_error_raised_mid_read(world: Fakes) -> None:
+def test_a_permanent_error_is_retried_when_the_payload_download_also_fails(world: Fakes) -> None:
     sent, _ = world.send(), world.send_body("{")
     world.objects.break_next_body(30)
     assert world.deliver(world.consumer(judging_half)) == [sent.sqs_message_id]
@@ -389,7 +389,7 @@ def test_a_failed_write_condition_raises_the_error_that_the_handler_declared(wor
     assert world.effects(sent) == 0
 
 
-def test_a_failed_write_condition_without_a_declared_error_is_a_commit_failure(world: Fakes) -> None:
+def test_a_failed_write_condition_is_reported_as_a_commit_failure_by_default(world: Fakes) -> None:
     sent = world.send()
     world.table.refuse_write = 1
     delays, attempts = failing_until_dead_lettered(world, sent, handler=conditional(None))
@@ -426,7 +426,7 @@ def test_a_commit_is_retried_with_an_identical_request_after_a_conflict_or_outag
     assert world.clock.sleeps == pytest.approx([0.075, 0.15, 0.3])
 
 
-def test_a_commit_that_conflicts_until_the_deadline_uses_no_attempt(world: Fakes) -> None:
+def test_repeated_transaction_conflicts_do_not_count_as_a_failed_attempt(world: Fakes) -> None:
     sent, _ = world.send(), world.send_body("{")
     world.faults.fail("complete", Unavailable("DynamoDB: TransactionConflict, HTTP 400"), times=EVER)
     assert world.deliver() == [sent.sqs_message_id]

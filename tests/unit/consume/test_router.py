@@ -54,7 +54,7 @@ def test_an_event_without_a_route_is_dead_lettered_before_its_payload_is_downloa
 
 
 @pytest.mark.parametrize("outermost", ["expecting", "on"])
-def test_the_router_dead_letters_a_mismatched_claim_whichever_decorator_comes_first(world, outermost):
+def test_the_expecting_decorator_works_above_or_below_the_router_decorator(world, outermost):
     own = Router()
     other_claim = expecting(lambda envelope: replace(envelope.payload, sha256="0" * 64))
     inner, outer = (own.on(EVENT_TYPE), other_claim) if outermost == "expecting" else (other_claim, own.on(EVENT_TYPE))

@@ -34,7 +34,7 @@ def check(*, update=None, condition=None):
         pytest.param("SET a = " + "(" * 4000, "nested too deeply", id="parentheses"),
     ],
 )
-def test_an_invalid_update_expression_raises_with_a_fix_and_without_values(update, problem):
+def test_the_error_for_an_invalid_update_expression_suggests_a_fix_and_hides_attribute_values(update, problem):
     with pytest.raises(InvalidExpression, match="Fix: ") as caught:
         check(update=update)
     assert problem in str(caught.value)
@@ -56,7 +56,7 @@ def test_an_invalid_condition_expression_raises_with_the_problem(condition, prob
         check(condition=condition)
 
 
-def test_paths_with_a_common_prefix_are_different_attributes():
+def test_an_update_may_set_several_attribute_paths_with_a_common_prefix():
     assert check(update="SET a.b = :v, a.c = :v, d[1] = :v, d[10] = :v, pk2 = :v, e.pk = (a + :v)") is None
 
 

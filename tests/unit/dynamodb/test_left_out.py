@@ -22,7 +22,7 @@ def put_all(keys, tx):
     "keys, committed, text",
     [(range(150), 99, "out 51 writes, .*more than 99 writes"), ([1, 2, 1], 2, "out 1 write, .*one item twice")],
 )
-def test_testing_run_warns_at_the_callers_line_if_the_handler_swallows_write_errors(keys, committed, text):
+def test_the_run_helper_warns_when_a_handler_swallows_write_errors(keys, committed, text):
     with pytest.warns(RuntimeWarning, match=text) as warnings:
         result = run(lambda _, tx: put_all(keys, tx), crashes=1)
     assert (result.dead_lettered, len(result.rows(ROWS))) == (None, committed)

@@ -75,7 +75,7 @@ def test_a_10_mb_order_is_processed_with_default_settings(tmp_path):
     assert row["total"] == float(total)
 
 
-def test_the_inventory_adds_and_removes_an_objects_row():
+def test_the_inventory_example_adds_a_row_on_upload_and_removes_the_row_on_delete():
     world = IngestWorld()
     ingester = world.ingester(inventory.add, inventory.remove)
     assert world.handle(world.bucket.put("a.json", b'{"a": 1}'), ingester=ingester).acknowledged

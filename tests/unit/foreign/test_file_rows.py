@@ -44,7 +44,7 @@ def known(event, state="COMPLETED", **changes):
     ],
     ids=["no row", "completed", "placeholder", "failed", "partial"],
 )
-def test_a_file_counts_as_committed_only_when_its_inbox_row_shows_loaded_data(file, has_committed):
+def test_a_file_has_committed_data_only_after_a_full_or_partial_load(file, has_committed):
     assert file.has_committed == has_committed
 
 
@@ -101,7 +101,7 @@ def test_finding_the_inbox_row_of_an_uploaded_file_takes_at_most_two_reads(store
         (known(LINKED_TO_OLDER, fingerprint=PINNED_FINGERPRINT), History.SETTLED),
     ],
 )
-def test_the_upload_history_of_a_file_is_classified_from_its_inbox_row(file, history):
+def test_the_inbox_row_of_a_file_determines_its_adoption_state(file, history):
     assert history_of(file, NAME) is history
 
 

@@ -123,7 +123,7 @@ def test_an_eventbridge_event_supplies_the_type_tenant_and_time():
     assert (message.event_type, message.tenant_id, message.occurred_at.year) == ("Order-Placed", "7", 2026)
 
 
-def test_our_envelope_inside_an_eventbridge_event_is_the_same_event():
+def test_an_envelope_is_processed_once_when_sent_both_directly_and_through_eventbridge():
     envelope = to_document(ForeignWorld().envelope(b"{}", inline=True))
     assert Run(BUS_EVENT | {"detail": envelope}, envelope).payloads == [b"{}"]
 
@@ -149,7 +149,7 @@ def test_an_eventbridge_events_type_is_its_detail_type():
         {"payloadRef": FORMS["own key"]["payloadRef"] | {"versionId": ""}},
     ],
 )
-def test_an_optional_field_without_a_value_is_absent(unset):
+def test_a_null_or_empty_optional_field_is_decoded_as_if_omitted(unset):
     assert decode(json.dumps(FORMS["own key"] | unset)) == decode(json.dumps(FORMS["own key"]))
 
 

@@ -66,7 +66,7 @@ def test_event_id_and_fingerprint_match_those_in_existing_inbox_rows(world):
 
 
 @pytest.mark.parametrize("once_per", ["name", "content"])
-def test_a_folder_that_is_synced_again_after_two_months_loads_nothing(world, once_per):
+def test_a_file_is_not_loaded_again_when_reuploaded_two_months_later(world, once_per):
     world.deploy(once_per)
     world.upload(CORRECTED)
     world.upload(CORRECTED)
@@ -131,7 +131,7 @@ def test_a_slow_consumer_does_not_replace_newer_content_with_older(world):
     world.assert_loaded()
 
 
-def test_a_corrected_file_is_loaded_when_the_inbox_row_of_an_older_upload_appears_concurrently(world):
+def test_a_corrected_file_is_loaded_despite_a_race_with_an_older_upload(world):
     older = world.put(BROKEN)
     world.notify(older)
     row = event_row(world)
@@ -142,7 +142,7 @@ def test_a_corrected_file_is_loaded_when_the_inbox_row_of_an_older_upload_appear
     assert world.reasons() == ["Negative"]
 
 
-def test_a_corrected_file_deleted_before_its_notification_arrives_does_not_resume_the_load(world):
+def test_a_failed_load_does_not_resume_when_the_corrected_file_was_deleted(world):
     world.upload(BROKEN)
     body = world.put(CORRECTED)
     world.objects.delete(DROPS, KEY)
@@ -185,7 +185,7 @@ def test_an_erased_file_has_no_name_in_the_inbox_and_is_not_loaded_again(world):
     assert KEY not in str(world.table.rows)
 
 
-def test_a_denied_request_is_logged_and_retried(world):
+def test_a_denied_s3_head_request_is_counted_and_retried(world):
     world.faults.fail("head", AccessDenied("S3 denied access"))
     world.upload(CORRECTED)
     world.assert_loaded()
@@ -220,7 +220,7 @@ def test_a_paused_load_resumes_after_an_overwrite_of_its_file_is_undone(tmp_path
     assert (world.reasons(), world.catch_up()) == ([], ["loaded"])
 
 
-def test_the_dead_letter_points_to_the_previous_s3_version_when_the_notified_version_was_deleted(tmp_path):
+def test_the_dead_letter_points_to_the_previous_s3_version_when_the_newest_was_deleted(tmp_path):
     world = PartnerWorld(tmp_path, versioned=True)
     world.upload(BROKEN)
     wrong = world.put(csv_file(row2=7))
@@ -249,7 +249,7 @@ def test_deleting_an_invalid_s3_version_does_not_cause_the_previous_version_to_b
     assert world.written() == {}
 
 
-def test_a_postponed_file_is_loaded_after_an_overwrite_of_the_file_is_undone(tmp_path):
+def test_a_file_is_loaded_after_being_overwritten_and_then_restored(tmp_path):
     def not_yet(*_):
         raise RetryLater("later", seconds=1)
 
@@ -307,7 +307,7 @@ def test_a_reuploaded_file_is_not_loaded_twice_when_listing_its_s3_versions_is_d
 
 
 @pytest.mark.parametrize("once_per", ["name", "content"])
-def test_a_reuploaded_file_is_not_loaded_twice_when_the_catch_up_command_ran_after_an_s3_denial(tmp_path, once_per):
+def test_the_catch_up_command_prevents_a_second_load_after_listing_versions_was_denied(tmp_path, once_per):
     world = PartnerWorld(tmp_path, None, versioned=True)
     world.upload(CORRECTED)
     world.deploy(once_per)
@@ -442,7 +442,7 @@ def test_an_outage_while_linking_a_reupload_to_its_earlier_inbox_row_does_not_re
 
 
 @pytest.mark.parametrize("once_per", ["name", "content"])
-def test_catch_up_also_records_noncurrent_versions(tmp_path, once_per):
+def test_the_catch_up_command_prevents_a_second_load_of_a_deleted_and_reuploaded_file(tmp_path, once_per):
     world = PartnerWorld(tmp_path, None, versioned=True)
     world.upload(CORRECTED)
     world.objects.delete(DROPS, KEY)
@@ -473,7 +473,7 @@ def test_a_file_fixed_with_dlq_replace_stays_loaded_after_the_once_per_option_is
     assert (world.reasons(), world.catch_up()) == ([], ["loaded"])
 
 
-def test_dlq_replace_finishes_a_load_when_deduplication_was_enabled_between_two_invalid_uploads(world):
+def test_dlq_replace_finishes_a_load_that_failed_before_and_after_enabling_deduplication(world):
     world.deploy(None)
     world.upload(BROKEN)
     world.deploy("name")
@@ -541,7 +541,7 @@ def test_a_duplicate_of_a_completed_file_needs_no_request_to_s3(world):
     assert (world.faults.count("head"), world.telemetry.counts["Duplicate"]) == (0, 1)
 
 
-def test_once_per_content_loads_a_version_even_if_it_was_overwritten(tmp_path):
+def test_deduplication_by_content_still_loads_an_overwritten_version(tmp_path):
     world = PartnerWorld(tmp_path, "content", versioned=True, handler=keep_file)
     world.notify(world.put(b"a"), world.put(b"b"))
     assert sorted(contents(world)) == [b"a", b"b"]
@@ -595,7 +595,7 @@ def test_a_deleted_upload_is_reported_as_deleted_even_if_the_load_was_abandoned(
     assert "was deleted before" in world.telemetry.events("error")[-1]
 
 
-def test_an_s3_permission_error_leaves_the_inbox_row_unchanged_after_an_operator_abandons_a_load(world):
+def test_an_s3_permission_error_does_not_change_the_inbox_row_of_an_abandoned_load(world):
     body = give_up(world)
     row = event_row(world)
     deny(world)
@@ -649,7 +649,7 @@ def test_a_reuploaded_file_is_not_processed_while_an_inbox_row_for_the_file_is_l
     world.assert_loaded()
 
 
-def test_enabling_deduplication_permanently_keeps_the_inbox_row_of_the_last_loaded_upload(tmp_path):
+def test_only_the_last_loaded_upload_gets_a_permanent_inbox_row_when_deduplication_is_enabled(tmp_path):
     world = PartnerWorld(tmp_path, None, versioned=True)
     uploads = [csv_file(2), csv_file(3), csv_file(4, row1=-1)]
     older, newer, failing = (world.put(content) for content in uploads)
@@ -690,7 +690,7 @@ def test_the_consumer_queries_the_inbox_for_unfinished_loads_at_most_once_a_minu
     )
 
 
-def test_an_s3_permission_error_is_recorded_on_the_original_inbox_row_after_a_settings_change(tmp_path):
+def test_an_s3_permission_error_is_recorded_on_an_inbox_row_that_predates_deduplication(tmp_path):
     world = PartnerWorld(tmp_path, None, versioned=True)
     body = world.upload(BROKEN)
     world.deploy("name")
@@ -700,7 +700,7 @@ def test_an_s3_permission_error_is_recorded_on_the_original_inbox_row_after_a_se
     assert (event_row(world).last_code, event_row(world).position.items) == ("AccessDenied", BAD - 1)
 
 
-def test_a_completed_row_that_would_still_expire_is_made_permanent(world):
+def test_a_duplicate_notification_removes_the_expiry_from_a_completed_inbox_row(world):
     body = world.upload(CORRECTED)
     row = event_row(world)
     world.table.rows[row.key] = replace(row, ttl=NEVER - 1)
@@ -734,7 +734,7 @@ def test_an_upload_does_not_change_the_inbox_row_of_a_published_event_with_the_s
     assert world.table.rows[key] == published
 
 
-def test_repeated_upload_checks_make_no_unnecessary_requests(tmp_path):
+def test_checking_for_repeated_uploads_makes_no_unnecessary_requests(tmp_path):
     world = PartnerWorld(tmp_path, "content", handler=keep_file)
     world.upload(b"a")
     assert world.faults.count("replace") == 1, "one look at its own row"
