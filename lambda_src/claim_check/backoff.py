@@ -52,13 +52,13 @@ OUTBOX_BACKOFF: Final = Backoff(base=5)
 def receive_count_for(
     backoff: Backoff, outage_seconds: int = DEFAULT_OUTAGE_SECONDS, *, attempts_ahead: int = 0
 ) -> int:
-    """Return a ``maxReceiveCount`` that outlasts an outage, even if every retry delay is as short as possible.
+    """Return a ``maxReceiveCount`` that is high enough to keep retrying a message throughout an outage.
 
-    The result is at least 50. The inbox counts attempts, so SQS's receive count is only a backstop.
+    The calculation assumes the shortest possible retry delays, and the result is at least 50. The inbox counts
+    attempts, so SQS's receive count is only a backstop.
 
-    On a FIFO queue, a message is also received whenever an earlier message in its group is retried. Up to nine earlier
-    messages can be in the same batch. ``attempts_ahead`` is the number of attempts at each of those earlier messages,
-    and is 0 for standard queues.
+    On a FIFO queue, a message can be behind nine others in its batch, and is received again whenever one of them is
+    retried. ``attempts_ahead`` is how many attempts each of those nine messages gets. It's 0 for standard queues.
     """
     receives = _receives_outlasting(backoff, outage_seconds)
     return max(MIN_RECEIVE_COUNT, receives) + (SQS_MAX_BATCH_ENTRIES - 1) * attempts_ahead
@@ -73,9 +73,8 @@ def receives_for_retries(seconds: int, *, max_attempts: int, fifo: bool, crash_s
         seconds: The value of ``retry_for``.
         max_attempts: The consumer's attempt limit. A handler that raises `RetryLater` can use this many attempts with
             no delay between them, so the result includes this many extra receives.
-        fifo: Whether the queue is a FIFO queue. If so, the attempts are multiplied by ten, the size of an SQS batch.
-            The message may be last in its batch, and is then received again each time an earlier message fails. Each of
-            the nine earlier messages can keep failing for ``seconds``.
+        fifo: Whether the queue is a FIFO queue. If so, the attempts are multiplied by ten, because a message can be
+            behind nine others in its batch. It's received again whenever one of those nine is retried.
         crash_seconds: The shortest time until the message is redelivered after a crash, when no backoff delay could be
             set. By default, crashes aren't counted.
     """

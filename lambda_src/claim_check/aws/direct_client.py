@@ -76,7 +76,7 @@ class _Signer(SigV4Auth):
 class _Connection(HTTPConnection):
     """A connection that reopens after being idle for `_IDLE_SECONDS`.
 
-    urllib3 notices a dead connection only if the server closed it.
+    An idle connection may be dropped silently, and urllib3 can't detect that.
     """
 
     _used_at = math.inf
@@ -126,9 +126,11 @@ def _close(pool: PerProcess[urllib3.HTTPConnectionPool]) -> None:
 class DirectClient:
     """A DynamoDB or SQS client that makes the most frequent calls with a fraction of boto3's CPU time.
 
-    The credentials, endpoint, and signature come from botocore. Unless a call fails on its condition expression, a
-    failed call is repeated through the regular client, which provides the usual retries and errors. All of these calls
-    are safe to repeat. Binary values in responses stay base64-encoded.
+    The credentials, endpoint, and signature come from botocore. Binary values in responses stay base64-encoded.
+
+    If a direct call fails, it's repeated through the regular boto3 client, which provides the usual retries and errors.
+    Every operation that this class calls directly is safe to repeat. A failed DynamoDB condition is raised at once,
+    because boto3 would get the same error.
 
     See docs/internals/decisions.md#frequent-calls-bypass-the-boto3-clients.
     """

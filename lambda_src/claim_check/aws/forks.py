@@ -1,7 +1,8 @@
 """Keeps a forked process from using the botocore connections and locks that it inherited.
 
-Two processes that share a connection read each other's responses, so a rejected message can look accepted. The client
-object and its hooks are kept. See docs/internals/decisions.md#each-process-has-its-own-state.
+Two processes that share a connection read each other's responses, so a rejected message can look accepted. A forked
+process therefore gets new connections, but keeps using the same botocore client objects and their event hooks. See
+docs/internals/decisions.md#each-process-has-its-own-state.
 """
 
 from __future__ import annotations

@@ -348,9 +348,10 @@ class S3ObjectStore:
     ) -> SignedPut:
         """Presign a PUT request.
 
-        The request includes headers for the bucket's default encryption, in case the bucket's policy requires them. The
-        library can't wait for a denial and then retry with the headers, because S3 returns the error to the uploader.
-        The headers are left out if S3 denies the lookup of the bucket's encryption.
+        Some bucket policies deny uploads that have no encryption headers. So the request includes headers that match
+        the bucket's default encryption. The headers are added up front because the uploader sends the request, so the
+        library never sees whether it failed. They are left out if the library isn't allowed to read the bucket's
+        encryption settings.
         """
         try:
             encryption = self._encryption.default_of(bucket)

@@ -14,8 +14,8 @@ from botocore import awsrequest
 def set_send_timeout(client: Any, seconds: float) -> None:
     """Let a new client's requests stall for up to ``seconds`` while sending, once they're connected.
 
-    botocore has no setting for this. Lambda updates botocore without a deployment, so this does nothing if the private
-    attributes that it relies on are missing.
+    botocore has no setting for this timeout, so this function uses private attributes. Those attributes could disappear
+    whenever Lambda updates botocore. If they are missing, this function does nothing.
     """
     http_session = getattr(getattr(client, "_endpoint", None), "http_session", None)
     pools = getattr(http_session, "_pool_classes_by_scheme", {})

@@ -112,16 +112,14 @@ def attribute_choices(
 def _dead_letter_copies(
     delivery: Delivery, *, code: str, attempts: int, now: float, fifo: bool, decoded: Mapping[str, Any] | None = None
 ) -> list[OutgoingMessage]:
-    """Build copies of a message for the dead-letter queue, from the largest to the smallest.
+    """Build alternative copies of a message for the dead-letter queue, from the largest to the smallest.
 
-    Each copy says less about why the message was dead-lettered. If SQS rejects one copy as too large, the sender tries
-    the next.
+    If SQS rejects one copy as too large, the sender tries the next. All copies take their body, attributes, trace
+    header, and group from the original. They differ in an added attribute, which says why the message failed. Smaller
+    copies shorten or omit that attribute. The log and the inbox row still record the failure.
 
-    The body, attributes, trace header, and group come from the original. If the reason doesn't fit at all, it's
-    recorded only in the log and the inbox row.
-
-    On a FIFO queue, the deduplication ID is the original's SQS message ID. With the event's own ID, SQS would discard
-    the copy if the event were dead-lettered again.
+    On a FIFO queue, the deduplication ID is the original's SQS message ID. The event ID wouldn't work, because an event
+    can be dead-lettered twice, and SQS would discard the second copy.
     """
     reason: dict[str, Any] = {
         "errorCode": code,

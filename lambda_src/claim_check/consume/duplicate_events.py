@@ -36,9 +36,9 @@ class DuplicateEvents:
 
     Attributes:
         transaction: The transaction most recently passed to the handler, or to a load's ``apply`` function.
-        has_loaded_nothing: True if ``tx.load`` has committed batches in this attempt, but ``apply`` wrote nothing in
-            any of them. A load may skip duplicate events only if it has written no other data. If the handler is called
-            again, this flag tells the load that the earlier batches wrote none.
+        has_loaded_nothing: Whether ``tx.load`` has committed batches in this attempt, and none of them contained any
+            writes. If so, the load may still skip duplicate events when the handler is called again. A load that has
+            written anything besides outbox events may not skip duplicates.
     """
 
     def __init__(self, telemetry: Telemetry, log_fields: Mapping[str, str | float | None]) -> None:
@@ -74,7 +74,7 @@ class DuplicateEvents:
         return (event_type, *lines)
 
     def is_uncaught(self, event_type: str) -> bool:
-        """Whether an earlier call has shown that the calling code does not catch `AlreadyStaged`."""
+        """Whether the handler has already failed to catch `AlreadyStaged` for this event type at this call site."""
         return bool(self._uncaught) and self.place_of(event_type) in self._uncaught
 
     def calls_again(self, error: Exception) -> bool:

@@ -112,8 +112,8 @@ def is_final(error: Exception, *, attempts: int, max_attempts: int, retry_time: 
     ``attempts`` includes the attempt that just failed. If ``retry_for`` is set, a message that has used up its attempts
     is still retried until that period ends.
 
-    Some error classes define their own ``attempt_limit``. Such an error is final at that limit, even during the
-    ``retry_for`` period. Only `AccessDenied` is still retried until that period ends.
+    An error class can set a lower limit in ``attempt_limit``. The ``retry_for`` period extends that lower limit only
+    for `AccessDenied`.
     """
     if is_permanent(error):
         return True
@@ -170,7 +170,10 @@ def delay_within(
 
 
 def retried_after_backoff(failures: int, fraction: float, *, infrastructure: bool = False) -> Outcome:
-    """Return the outcome that retries a message because the inbox, ledger, or dead-letter queue couldn't be used."""
+    """Return an `Outcome` that tells the consumer to retry a message after the default backoff delay.
+
+    It's used when, for example, the inbox, ledger, or dead-letter queue is unavailable.
+    """
     return Outcome(
         Metric.RETRIED, hide_seconds=DEFAULT_BACKOFF.delay(failures, fraction), infrastructure=infrastructure
     )

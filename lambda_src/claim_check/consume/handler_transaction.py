@@ -132,8 +132,9 @@ class BaseTransaction(ABC):
     def _end_reads(self) -> str | None:
         """Release any database resources that the handler's reads hold, so that a load can start.
 
-        If the handler has done something that rules out a load, return a phrase for the error message, such as
-        ``written``. Otherwise, return None.
+        A load can't start if the handler has already done certain things in this transaction, such as writing. In that
+        case, return a phrase such as ``written``, which completes the error "the handler has ... before tx.load()".
+        Otherwise, return None.
         """
 
     @abstractmethod
@@ -198,9 +199,9 @@ def note_event_without_id(transaction: object) -> None:
 def note_done_work(transaction: object) -> None:
     """Set a flag on a transaction to show that ``outbox.stage`` raised `AlreadyStaged` or `Conflict`.
 
-    ``tx.load`` passes each batch of items to the application's ``apply`` function, and then checks the flag on the
-    batch's transaction. If ``apply`` caught the error, it may have returned without processing the rest of the batch.
-    So when the flag is set, ``tx.load`` commits the batch only if the batch has a single item.
+    ``tx.load`` checks the flag after it passes a batch of items to the application's ``apply`` function. If ``apply``
+    caught the error, it may have returned early and missed the rest of the batch. So ``tx.load`` splits a flagged batch
+    and tries again. A flagged batch of one item is committed, because no other item can have been missed.
     """
     if isinstance(transaction, BaseTransaction):
         transaction._has_done_work = True  # noqa: SLF001 - same module

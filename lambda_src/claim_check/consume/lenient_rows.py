@@ -36,13 +36,13 @@ class RowRules:
         release: The earlier release whose rules are followed, or None for the current rules.
         has_guessed: Whether the handler read a file without specifying its format.
         has_read_exponent: Whether the handler read a whole number with an exponent, such as ``1.23E+15``.
-        has_read_disputed_number: Whether any of those numbers is rejected by release 0.5 but accepted by release 0.6.
+        has_read_disputed_number: Whether the handler read a number with an exponent that release 0.5 rejects and
+            release 0.6 accepts.
         may_count_differently: Whether the number of rows may depend on the release. That's the case if
             ``has_read_disputed_number`` is true and ``max_rejects`` allows invalid rows to be skipped.
         have_failed: Whether a file was invalid, or a resumed load read different items than it had committed earlier.
-        are_confirmed: Whether the rules are known to be the right ones for a resumed load. They are known to be right
-            once the load has reread its committed items and matched the hash in the inbox row. After that, a failure
-            isn't caused by the rules.
+        are_confirmed: Whether a resumed load has reread its committed items with these rules, and got the same items as
+            before. If so, the rules are right, and didn't cause any later failure.
     """
 
     release: str | None = None

@@ -80,9 +80,10 @@ class MessageProcessor(Protocol[_Content]):
         Args:
             reading: The decoded message.
             deadline: When the handler must stop.
-            lease_seconds: How long the lease lasts. Unless it's extended, it must outlast the time this process has
-                left.
-            alone: Whether no other message is running. A message that may crash the process only runs alone.
+            lease_seconds: How long the lease lasts. Unless the caller extends the lease, this must be longer than the
+                process can keep running, such as the rest of a Lambda invocation.
+            alone: Whether no other message is running. If a message is suspected of crashing the process, it's handled
+                only when this is true.
             on_lease: Called with the lease before the attempt starts, so that the caller can extend it. It can raise to
                 cancel the attempt.
         """

@@ -207,8 +207,8 @@ class Permit(Room):
     def check(self, need: Amount) -> None:
         """Raise `PayloadTooLarge` if ``need`` exceeds the memory or disk budget.
 
-        Memory isn't checked if payload access is ``memory``, because the consumer's settings then already state how
-        much memory a payload needs.
+        The memory check is skipped if the ``payload_access`` setting is ``"memory"``. In that mode, memory is reserved
+        for each payload up front, based on the consumer's settings rather than on ``need``.
         """
         settings = self._permits.settings
         if need.memory > settings.memory_budget_bytes and settings.payload_access != "memory":

@@ -79,7 +79,7 @@ class Loader(Protocol):
 
 @dataclass(kw_only=True, slots=True)
 class Progress:
-    """The state of the loads in one handler call, and the functions through which they commit.
+    """Tracks the resumable loads that a handler runs during one call, and holds the callbacks that commit them.
 
     Attributes:
         start: The position that was committed before this call.
@@ -92,13 +92,12 @@ class Progress:
         has_failed_before: Whether the previous call failed. If so, a load starts with small batches, to commit as much
             as it can before failing again.
         committed: The position that is committed now.
-        place: The items that an error refers to, such as ``item 7``.
+        place: A label for the items being processed, such as ``item 7``, for use in error reports.
         failure: The error that ended a load. The call fails even if the handler catches it.
         has_only_staged: Whether the committed items wrote nothing except outbox events with explicit IDs.
         row_rules: The rules that `rows()` follows in this call.
-        duplicates: Tracks the outbox events that the handler stages in this attempt although they were already staged.
-            The tracker is copied here from a context variable, because a thread that the handler starts may not see
-            that variable.
+        duplicates: Tracks this attempt's duplicate outbox events. The tracker is copied here from a context variable,
+            because a thread that the handler starts may not see that variable.
     """
 
     start: Position

@@ -27,9 +27,9 @@ class LostRace(Exception):
 
     Attributes:
         error: The error that fails the attempt if the handler isn't called again.
-        condition: The handler's own write condition that failed. If the same condition fails again in the next call,
-            calling the handler again hasn't helped, so ``error`` is raised. None if an item read with ``tx.get``
-            changed, which is certainly a race.
+        condition: The handler's write condition that failed. If it fails again in the next call of the handler,
+            ``error`` is raised. The value is None when the cause was a change to an item that the handler read with
+            ``tx.get``. Such a change is always a race.
     """
 
     def __init__(self, error: ConsumeError, *, condition: object = None) -> None:

@@ -62,9 +62,10 @@ def dropped_file(delivery: Delivery, envelope: Envelope, locations: Sequence[Dro
 
 
 def is_compared_file(delivery: Delivery, envelope: Envelope, locations: Sequence[DropLocation]) -> bool:
-    """Whether an event is for a file whose drop location has ``once_per`` set to ``"name"`` or ``"content"``.
+    """Whether an event is for an uploaded file that is loaded once per name or content, rather than once per upload.
 
-    If the event's payload was replaced, the answer is based on the original file.
+    The ``once_per`` option of the file's S3 prefix selects this behavior. If the event's payload was replaced, the
+    answer is based on the original file.
     """
     try:
         return isinstance(dropped_file(delivery, envelope, locations) or envelope.payload, ComparedClaim)

@@ -1,10 +1,11 @@
 """Retries that are limited by time rather than by attempts: ``retry_for``, and a webhook's retry schedule.
 
-The time is measured from the first failure, rather than estimated from the attempt count, because crashes and
-duplicates cause early attempts. ``Retry-After`` and a webhook's open circuit breaker also change the delays.
+The time is measured from the first failure. It can't be estimated from the attempt count, because attempts don't always
+follow the backoff schedule. A crash or a duplicate message can bring an attempt forward. ``Retry-After`` and a
+webhook's open circuit breaker also change the delays.
 
-The inbox row keeps the time of the first failure in ``first_seen_at``. A new column would have broken PostgreSQL
-consumers until they ran a migration.
+The time of the first failure is stored in the inbox row's existing ``first_seen_at`` field, so that PostgreSQL
+consumers don't need a migration.
 """
 
 from __future__ import annotations
@@ -61,9 +62,10 @@ class ScheduledRetry(RetryLater):
     If the delivery's retry schedule has run out, `after` turns this error into a permanent error.
 
     Attributes:
-        cutoff: The time limit for retries, in seconds since the epoch. If the delivery's first failure is older than
-            the cutoff, the delivery isn't retried again. None means no limit. For example, a delivery that is postponed
-            because of a slow endpoint has no cutoff, because the endpoint hasn't failed.
+        cutoff: A time in the past, in seconds since the epoch. It's normally the current time minus the length of the
+            retry schedule. A delivery that first failed before the cutoff isn't retried again. None means no limit. For
+            example, a delivery that is postponed because of a slow endpoint has no cutoff, because the endpoint hasn't
+            failed.
     """
 
     def __init__(self, text: str, *, seconds: float, cutoff: float | None) -> None:
@@ -73,7 +75,8 @@ class ScheduledRetry(RetryLater):
     def after(self, first_failure: float) -> Exception:
         """Return `ScheduleOver` if the webhook delivery is out of retries. Otherwise, return this error.
 
-        The delivery is out of retries if the time ``first_failure`` is earlier than ``self.cutoff``.
+        A delivery is out of retries if it first failed before ``self.cutoff``, because it has then been failing for
+        longer than its retry schedule lasts.
         """
         if self.cutoff is None or first_failure >= self.cutoff:
             return self

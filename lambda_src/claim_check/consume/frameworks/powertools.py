@@ -3,8 +3,8 @@
 Powertools expects one event at a time, and stores these keys in its formatter. Handlers run in threads, so each message
 gets its own copy of the formatter's ``log_format``.
 
-To do that, this module patches the formatter class, since a mere warning would leave the logs wrong. Code outside
-handlers isn't affected.
+To do that, this module patches the formatter class. Without the patch, one message's keys would appear in the logs of
+other messages. Code outside handlers isn't affected.
 """
 
 from __future__ import annotations

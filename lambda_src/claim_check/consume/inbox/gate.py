@@ -92,7 +92,10 @@ def taken(wanted: InboxRow, before: InboxRow | None) -> Taken:
 
 
 def judge(row: InboxRow, wanted: InboxRow, *, now: float, max_attempts: int) -> Verdict:
-    """Explain why the gate's write was rejected, given the ``row`` that the store returned."""
+    """Return a `Verdict` that says why a delivery didn't get the lease.
+
+    ``row`` is the stored inbox row, and ``wanted`` is the row that the delivery tried to write.
+    """
     if row.event_fingerprint != wanted.fingerprint:
         return Verdict.CONFLICT
     if row.state == "COMPLETED":

@@ -50,9 +50,9 @@ def kept_message(envelope: Envelope, row: InboxRow, delivery: Delivery | None = 
 
 
 def shortened(document: Mapping[str, Any], row: InboxRow) -> str | None:
-    """Encode a message without the fields that its row already holds, or return None if the result is too long.
+    """Encode a message for storage in an inbox row, leaving out the fields that ``row`` already has.
 
-    `message_of` reverses this encoding.
+    Return None if the result would exceed `KEPT_MESSAGE_BYTES`. `message_of` reverses this encoding.
     """
     fields, reference = _known(row)
     rest = _without(document, fields)

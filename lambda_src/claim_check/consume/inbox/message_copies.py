@@ -6,8 +6,8 @@ a message from SQS:
 - Receiving a blocking message would increase its receive count, and compete with the consumer for the group.
 - SQS deletes a dead-lettered message weeks before its payload expires.
 
-The copy goes in `InboxRow.message`. A row that the handler completed uses that field for a different encoding (see
-`kept_messages`). Version 0.3 treats a copy as an unreadable message.
+The copy goes in `InboxRow.message`. When the handler succeeds, that field holds a shortened form of the message instead
+(see `kept_messages`). Version 0.3 treats a copy as an unreadable message.
 """
 
 from __future__ import annotations

@@ -75,8 +75,8 @@ class InboxRow:
 
     Two other kinds of row share the table:
 
-    - A *rejection* stands for a message that can't be matched to an event (see `is_rejection`). If the message stays in
-      a FIFO queue and holds up its message group, the row is a *blocking rejection*.
+    - A *rejection* records a rejected message, such as a malformed one, under its SQS message ID (see `is_rejection`).
+      If the message stays in a FIFO queue and holds up its message group, the row is a *blocking rejection*.
     - A *marker* records that a payload was replaced, or redirects one event ID to another (see `is_replaced_record`). A
       marker that redirects is called a *link*, and its ``message_id`` is the ID of the target event.
 
@@ -88,13 +88,14 @@ class InboxRow:
           `event_fingerprint` and `position`.
         - In a blocking rejection, the hash of the idempotency key, if the message could be decoded. In any other
           rejection, an empty string.
-        - In a marker, the fingerprint of the replaced payload. In a link, the constant `REPLACING`.
+        - In a marker for a replaced payload, that payload's fingerprint.
+        - In a link, the placeholder value `REPLACING`.
 
     ``owner``
         - Normally, a random token that identifies the attempt that took the lease. A new token is stored when
           dead-lettering starts, and by `Inbox.rerun`, `Inbox.skip`, and `Inbox.erase`.
-        - After a load has committed a batch, the attempt's token followed by the number of loads begun and the number
-          of items committed, as in ``<token>/1/500``.
+        - After a load has committed a batch, the token followed by the load's position. For example, ``<token>/1/500``
+          means that the handler's first load has committed 500 items.
         - While the row waits for a replacement message, the constant `REPLACING` followed by a token.
         - In a marker, the constant `REPLACING` with no token.
         - In a blocking rejection, the string ``rejected``.
@@ -199,7 +200,10 @@ def is_deleted(row: InboxRow) -> bool:
 
 
 def was_skipped(row: InboxRow) -> bool:
-    """Whether a row that `can_be_rerun` was completed by an operator, rather than by its handler."""
+    """Whether an operator skipped a row's event, so that the handler never completed it.
+
+    The row must be completed, or reopened for a rerun. See `can_be_rerun`.
+    """
     return row.last_code == SKIPPED or (row.last_code == RERUN and row.last_message == REOPENED_AFTER_SKIP)
 
 
@@ -218,7 +222,7 @@ def is_rejection(row: InboxRow) -> bool:
 
 
 def is_withdrawn(row: InboxRow) -> bool:
-    """Whether a row records a rejection that no longer applies."""
+    """Whether a row is for a message that the consumer rejected at first, but has since decided to try again."""
     return row.state == "COMPLETED" and row.last_code == WITHDRAWN
 
 

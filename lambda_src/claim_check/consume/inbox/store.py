@@ -1,7 +1,7 @@
 """The interface that a database implements to hold the inbox.
 
-The protocol needs three conditional writes from it: `InboxTable.take` for the gate, `InboxTable.complete` for the
-commit, and `InboxTable.replace` for every other transition.
+The database must provide three conditional writes: `InboxTable.take` for the gate, `InboxTable.complete` for the
+commit, and `InboxTable.replace` for every other change to a row.
 """
 
 from __future__ import annotations
@@ -37,13 +37,12 @@ class Taken:
 class Guard:
     """The values that the stored row must still have for a write to succeed. A field that is None matches any value.
 
-    Every write after the gate uses a guard. Each lease has its own ``owner`` token, so comparing ``owner`` stops a
-    consumer that has lost its lease.
+    Once a consumer has taken the lease, all its writes to the row use a guard. Each lease has its own ``owner`` token,
+    so comparing ``owner`` stops a consumer that has lost its lease.
 
-    The token alone isn't enough. Suppose that consumer A's gate request is delayed in the network, and arrives after
-    consumer B has worked on the event. That request can overwrite B's token with A's. So the guard also compares
-    ``fingerprint``, which changes whenever a resumable load commits a batch. If B has committed a batch, A's writes
-    still fail.
+    The token alone isn't enough. Suppose that consumer A's request for the lease is delayed in the network. Meanwhile,
+    consumer B commits a batch of a resumable load. When A's request arrives, it can store A's token, although A doesn't
+    know about B's batch. Every batch changes ``fingerprint``, so comparing that field stops A.
     """
 
     owner: str
@@ -102,9 +101,10 @@ class InboxTable(Protocol):
         """
 
     def take(self, wanted: InboxRow, *, now: float, max_attempts: int) -> Taken | Refused:
-        """Take the lease: atomically write ``wanted`` if `claim_check.consume.inbox.may_take` allows it.
+        """Take the lease on an inbox row atomically, if `claim_check.consume.inbox.may_take` allows it.
 
-        This adds one attempt, and keeps the stored row's history. See `claim_check.consume.inbox.taken`.
+        ``wanted`` is the row to write, with the caller's owner token and lease expiry. The stored row keeps its
+        history, and its attempt count goes up by one. See `claim_check.consume.inbox.taken`.
 
         Raises:
             InvalidEnvelope: The database can't store one of the row's values.

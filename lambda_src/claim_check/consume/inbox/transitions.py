@@ -116,8 +116,8 @@ class HeldLease:
     def advance(self, writes: Any, position: Position, *, receive_count: int = 0) -> int | None:
         """Commit one batch of a load. The result and errors are the same as for `Inbox.complete`.
 
-        Heartbeats wait until the commit has finished. If `close` had stopped extensions of the lease, a successful
-        commit allows them again.
+        Heartbeats wait until the commit has finished. After a transaction conflict, the caller may have stopped the
+        heartbeats with `close`. A successful commit lets them extend the lease again.
         """
         with self._lock:
             answer = self._inbox.advance(self._lease, writes, position, receive_count=receive_count)
@@ -291,7 +291,10 @@ class Inbox:
         return answer if isinstance(answer, int) else None
 
     def _commit(self, lease: Lease, row: InboxRow, writes: Any, *, token: str) -> InboxRow | int:
-        """Commit under the lease's token. Return the stored row, or the index of a rejected write."""
+        """Commit ``row`` and the handler's ``writes`` together, provided that ``lease`` is still held.
+
+        ``token`` is the request's idempotency token. Return the stored row, or the index of a rejected write.
+        """
         guard = _guard(lease.row, "IN_PROGRESS")
         reply = self._table.complete(row, guard=guard, writes=writes, token=token)
         if reply is None:
@@ -438,9 +441,9 @@ class Inbox:
         return dead_lettering
 
     def _under_former_key(self, row: InboxRow) -> InboxRow:
-        """Return ``row`` with its key in the format of release 0.1, if the table already has a row under that old key.
+        """Return ``row``, switching to the key format of release 0.1 if the table already has a row under that old key.
 
-        Such a row means that release 0.1 began to dead-letter the message. Otherwise, return ``row`` unchanged.
+        A row under the old key means that release 0.1 began to dead-letter the message.
 
         A consumer may not have permission to read the table. So, like `look`, this method makes a conditional write
         that is sure to fail, and the database returns any stored row with the failure. The condition requires the
@@ -597,10 +600,11 @@ class Inbox:
         return None if refused is None else refused.row
 
     def keep_forever(self, row: InboxRow, *, fingerprint: str) -> None:
-        """Stop a row from expiring, and store ``fingerprint`` as its event's fingerprint.
+        """Stop an uploaded file's inbox row from expiring, and replace the fingerprint in the row.
 
-        This converts the row of a file that was uploaded before the ``once_per`` option was set. That option detects
-        repeated uploads by comparing fingerprints, so it needs the row permanently. The row must not be leased.
+        This is needed for a file that was uploaded before the ``once_per`` option was set. That option detects repeated
+        uploads by comparing fingerprints of the files' content, so it needs the row permanently. The row must not be
+        leased.
         """
         position = row.fingerprint.removeprefix(row.event_fingerprint)
         kept = dataclasses.replace(row, ttl=NEVER, fingerprint=fingerprint + position)
@@ -633,7 +637,7 @@ class Inbox:
         return kept_message(envelope, row, delivery) if self._keep_messages else None
 
     def _with_copy(self, lease: Lease, envelope: Envelope, delivery: Delivery) -> Lease:
-        """Return the lease, set up to save a copy of the SQS message in the event's inbox row.
+        """Arrange for a copy of the SQS message to be saved in the inbox row, and return the updated lease.
 
         This applies only if attempts are unlimited and ``keep_messages`` is on. A failing message then stays in the
         queue and blocks its FIFO group. The copy lets an operator inspect or export that message.

@@ -32,7 +32,10 @@ _SLICE_ITEMS: Final = 50
 
 @runtime_checkable
 class RowSource(Protocol):
-    """The methods through which ``tx.load`` gets raw cells, line numbers, and the format from ``message.rows()``."""
+    """The interface of the iterator that ``message.rows()`` returns.
+
+    ``tx.load`` uses it to get each row's raw cells and line number, and the file format that the handler specified.
+    """
 
     def __claim_check_sources__(self) -> Iterator[_Row]:
         """Yield a tuple for each valid row: the row, its raw cells, its line number, and its readings.
@@ -181,10 +184,11 @@ class ItemSource:
         return batch
 
     def preserve(self, batch: Batch) -> Callable[[], None]:
-        """Snapshot a batch, and return a function that puts the original items back, so that `take` returns them again.
+        """Snapshot a batch's items, and return a function that restores them for a retry.
 
-        A snapshot is needed because ``apply`` may modify the items. Rows are rebuilt from their cells instead of being
-        copied, so they cost nothing unless the batch is retried.
+        After that function is called, `take` returns the original items again. A snapshot is needed because ``apply``
+        may modify the items. Items from ``message.rows()`` aren't copied. They are parsed again from their raw cells,
+        so they cost nothing unless the batch is retried.
         """
         originals = _copies_of(batch.items) if self._rows is None else partial(_rebuilt, self._rows, batch)
 

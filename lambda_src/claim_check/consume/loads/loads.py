@@ -107,9 +107,9 @@ class _Digest(NamedTuple):
             in January or February.
         file: A hash of the payload that the last committed item came from.
         formats: A hash of the formats passed to ``message.rows()``. It's omitted if there were none.
-        staged_only: Records that the load has written only outbox events so far, and so may skip duplicate events. In
-            the digest string, this value is appended to ``formats``, because release 0.5 rejects a digest that has five
-            parts.
+        staged_only: Set if the load has written only outbox events so far. Such a load may skip duplicate events,
+            because it has no other writes that could be applied twice. In the digest string, this value is appended to
+            ``formats``, because release 0.5 rejects a digest that has five parts.
     """
 
     items: str
@@ -246,9 +246,10 @@ class Loads:
     def _forget_duplicates_now_caught(self, skipped: Batch, apply: Callable[..., object]) -> None:
         """Check whether the handler has been fixed to catch `AlreadyStaged`, and if so, clear the recorded duplicates.
 
-        While it processes an item, ``apply`` may stage an event that is already in the outbox. If ``apply`` doesn't
-        catch the resulting error, the load skips the event and records the item's index. That record forbids any later
-        write other than an outbox event, so it must be cleared once the handler is fixed.
+        ``apply`` may stage an event that is already in the outbox. If ``apply`` doesn't catch the error, the load skips
+        the event and records the item's index. From then on, the load fails if it writes anything besides outbox
+        events, because such writes might repeat earlier work. Clearing the record lifts that restriction for a fixed
+        handler.
 
         This method calls ``apply`` again on each recorded item in ``skipped``, to see whether the error is now caught.
         The call uses a transaction that is never committed.
@@ -392,6 +393,9 @@ def _is_race(error: Exception, *, items: int) -> bool:
 
 
 def _may_be_split(error: Exception) -> bool:
-    """Whether splitting may help: a single item could have caused the error, and the batch certainly didn't commit."""
+    """Whether to split a batch that failed with ``error``, and retry it as smaller batches.
+
+    That's the case if a single item could have caused the error, and the batch certainly didn't commit.
+    """
     may_have_committed = isinstance(error, CommitFailed) and error.permanent
     return not (is_interruption(error) or may_have_committed)

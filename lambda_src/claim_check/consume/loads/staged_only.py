@@ -28,10 +28,10 @@ _TYPE_HASH_LENGTH: Final = 8
 
 
 class Duplicate(NamedTuple):
-    """Records which item of a load was the first to produce a duplicate outbox event of a given type.
+    """The first item in a load that staged a duplicate outbox event. There is at most one record per event type.
 
-    Staging a duplicate event raises `AlreadyStaged`. If the handler doesn't catch that error, the library catches it,
-    skips the event, and records the item. If the handler catches the error, nothing is recorded.
+    Only duplicates that the library skipped are recorded. The library skips a duplicate if the handler doesn't catch
+    `AlreadyStaged`.
     """
 
     type_hash: str
@@ -39,18 +39,15 @@ class Duplicate(NamedTuple):
 
 
 class StagedOnly(NamedTuple):
-    """Records that a handler's ``tx.load`` calls have written only outbox events so far.
+    """The state of a handler whose ``tx.load`` calls have written only outbox events so far.
 
-    Such a load may skip duplicate events. If the handler doesn't catch `AlreadyStaged`, the library catches the error
-    and skips the event.
-
-    Only events with explicit IDs count. As soon as a load writes anything else, this record is replaced by None.
+    For such a handler, the library may catch an unhandled `AlreadyStaged` and skip the duplicate event. The events must
+    have explicit IDs. Once a load writes anything else, the state becomes None.
 
     Attributes:
         has_events: Whether the loads have committed any events.
-        duplicates: One entry for each event type that had a duplicate skipped. The entry holds the index of the first
-            item that produced such a duplicate. Types are tracked separately, because a later version of the handler
-            may catch the error for only some types.
+        duplicates: The first skipped duplicate of each event type. Types are tracked separately, because a later
+            version of the handler may catch the error for only some types.
     """
 
     has_events: bool
@@ -74,7 +71,10 @@ def with_state(text: str, state: StagedOnly | None) -> str:
 
 
 def without_state(stored: str) -> tuple[str, StagedOnly | None]:
-    """Split a string built by `with_state` into the original text and the appended `StagedOnly` value, if any."""
+    """Split a stored hash from its suffix, which records that a load has written only outbox events so far.
+
+    Return the hash and the parsed suffix, which is None if there is no suffix. This reverses `with_state`.
+    """
     text, mark, listed = stored.partition(_MARK)
     if not mark:
         return text, None
@@ -84,16 +84,15 @@ def without_state(stored: str) -> tuple[str, StagedOnly | None]:
 
 
 def state_after(state: StagedOnly | None, batch: BaseTransaction, *, first_index: int, items: int) -> StagedOnly | None:
-    """Return the state to save with a batch, which says whether the handler has written only outbox events so far.
+    """Update a load's `StagedOnly` state with a batch's outbox events and skipped duplicates.
 
-    The result is ``state``, updated with the batch's events and with any duplicate events that were skipped. The result
-    is None once any batch has written *other data*, meaning anything except outbox events with explicit IDs.
+    Return the new state, which is saved with the batch. Return None once the load has written *other data*, meaning
+    anything except outbox events with explicit IDs.
 
     Raises:
-        AlreadyStaged: The load both skipped a duplicate event and wrote other data. A duplicate suggests that the work
-            was done before, so the other data might be written twice. This error is also used to make the caller split
-            a batch of several items. That is needed the first time that an event type has a duplicate, because the
-            state must record exactly which item produced the duplicate.
+        AlreadyStaged: The load both skipped a duplicate event and wrote other data, which might repeat earlier work.
+        AlreadyStaged: A batch of several items contains the first duplicate of an event type. The caller must split the
+            batch to find out which item produced the duplicate.
     """
     event_types = sorted(batch._uncaught_duplicates)  # noqa: SLF001 - private to hide it from handlers
     if state is None or batch._writes_more_than_events():  # noqa: SLF001 - private to hide it from handlers
@@ -109,14 +108,13 @@ def state_after(state: StagedOnly | None, batch: BaseTransaction, *, first_index
 
 
 def state_after_trial(state: StagedOnly, trial: BaseTransaction, item_index: int) -> StagedOnly:
-    """Update a load's state after testing whether the handler now catches `AlreadyStaged` for one item.
+    """Remove an item from ``state.duplicates`` if the handler now catches `AlreadyStaged` for that item.
 
-    In an earlier attempt, the item at ``item_index`` produced an event that was already in the outbox. The handler
-    didn't catch the error, so the item was recorded in ``state.duplicates``. A fixed handler may have been deployed
-    since then. To find out, the caller has applied the item again in ``trial``, a transaction that is never committed.
+    The item at ``item_index`` was recorded in an earlier attempt, because it staged a duplicate event and the handler
+    didn't catch the error. The handler may have been fixed since then. To find out, the caller has applied the item
+    again in ``trial``, a transaction that is never committed.
 
-    If the handler caught the error this time, return ``state`` without the item's entries. Otherwise, return ``state``
-    unchanged.
+    Return the resulting state.
     """
     if trial._uncaught_duplicates or not trial._has_done_work:  # noqa: SLF001 - private to hide it from handlers
         return state
