@@ -104,7 +104,7 @@ def test_functions_whose_metrics_are_silenced_get_a_warning() -> None:
     assert silenced(stack) == ["ByName", "Dev", "Disabled", "Given"]
 
 
-def test_a_worker_whose_log_group_extracts_no_metrics_gets_a_warning() -> None:
+def test_a_worker_gets_a_warning_when_its_log_group_class_is_infrequent_access() -> None:
     stack = make_stack()
     apps.worker(stack)
     (group,) = [child for child in stack.node.find_all() if isinstance(child, logs.CfnLogGroup)]

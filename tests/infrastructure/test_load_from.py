@@ -232,7 +232,7 @@ def test_a_bucket_that_expires_files_early_or_logs_to_itself_fails_synthesis(opt
         ({}, {"prefix": "in/{tenant}/"}, "prefix"),
     ],
 )
-def test_invalid_arguments_are_rejected_by_name(of_pipeline, changed, argument):
+def test_the_validation_error_names_the_invalid_argument(of_pipeline, changed, argument):
     stack = make_stack()
     pipeline = make_pipeline(stack, **of_pipeline)
     with pytest.raises(InvalidSettingsError) as raised:

@@ -482,7 +482,7 @@ def test_cdk_nag_still_reports_a_bucket_without_access_logs() -> None:
     assert findings(stack) == [("AwsSolutions-S1", "Stack/Payloads/Bucket/Resource")]
 
 
-def test_cdk_nag_reports_the_log_bucket_without_its_acknowledgement(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_cdk_nag_reports_the_access_log_bucket_when_suppressions_are_disabled(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(cdk.Validations, "acknowledge", lambda *_: None)
     stack = make_stack()
     AccessLogBucket(stack, "Logs")

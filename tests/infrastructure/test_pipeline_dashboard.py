@@ -210,7 +210,7 @@ def test_the_overview_fits_on_one_screen_and_shows_key_figures_above_the_graphs(
     assert list(sample.lines(0, "Published and processed").values()) == [*published, Metric.PROCESSED, Metric.DUPLICATE]
 
 
-def test_alarm_thresholds_do_not_flatten_the_graphs(sample: Sample) -> None:
+def test_graphs_are_scaled_to_the_data_rather_than_to_the_alarm_thresholds(sample: Sample) -> None:
     graphs = [one["properties"] for one in sample.widgets if one["properties"].get("view") == "timeSeries"]
     heights = {
         one["title"]: max(map(max, generate_dashboard.curves(one).values()), default=None) for one in graphs[::-1]
@@ -263,7 +263,7 @@ def test_the_payload_retention_graph_shows_its_alarm_threshold(sample: Sample) -
     assert line["value"] == 14.0125, "the DLQ's retention, and the visibility timeout"
 
 
-def test_each_table_shows_capacity_throttles_and_conflicts(sample: Sample) -> None:
+def test_the_dashboard_graphs_capacity_and_throttles_and_conflicts_for_each_dynamodb_table(sample: Sample) -> None:
     graphs = [one["properties"] for one in sample.details[0]["widgets"] if one["type"] == "metric"]
     for title, names in (
         ("Consumed capacity", {"ConsumedReadCapacityUnits", "ConsumedWriteCapacityUnits"}),
@@ -325,7 +325,7 @@ def test_the_guide_widget_links_to_the_details_and_the_runbook(sample: Sample) -
     assert "[runbook](https://git.example.com/runbook.md)" in str(Template.from_stack(stack).to_json())
 
 
-def test_add_dead_letters_adds_a_row_with_the_monitors_metrics(sample: Sample) -> None:
+def test_the_dashboard_can_include_a_row_of_dead_letter_metrics(sample: Sample) -> None:
     reasons = sample.lines(1, "Messages by reason")
     assert reasons[ErrorCode.MISSING_PAYLOAD] == dead_letter_metric(ErrorCode.MISSING_PAYLOAD)
     assert list(sample.lines(1, "Time until a payload expires").values()) == [Metric.DEAD_LETTER_RETENTION_LEFT]

@@ -82,7 +82,7 @@ def test_a_subclass_can_override_the_stack_methods_that_earlier_releases_provide
 @pytest.mark.parametrize(
     "name", ["DocumentsStack", "FOREIGN_EVENT_TYPE", "FOREIGN_TENANT", "RECONCILER", "RECONCILIATION"]
 )
-def test_released_names_can_still_be_imported_from_documents_stack(name: str) -> None:
+def test_the_documents_stack_module_still_exports_the_names_from_earlier_releases(name: str) -> None:
     assert getattr(documents_stack, name) is getattr(documents_extras, name)
 
 

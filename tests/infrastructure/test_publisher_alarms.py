@@ -77,7 +77,7 @@ def test_two_invalid_events_do_not_trigger_the_producers_errors_alarm(sample: Sa
     assert "invalid events" in alarm["AlarmDescription"]
 
 
-def test_the_topic_is_notified_if_there_is_one(sample: Sample) -> None:
+def test_alarms_notify_an_sns_topic_only_when_a_topic_is_given(sample: Sample) -> None:
     topic = [sample.stack.resolve(sample.topic.topic_arn)]
     for alarms in (sample.producer.alarms, sample.uploads.alarms):
         assert all(alarm["AlarmActions"] == topic for alarm in sample.alarms(alarms).values())

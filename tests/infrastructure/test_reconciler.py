@@ -282,7 +282,7 @@ def test_the_role_can_use_the_reconcilers_customer_managed_key() -> None:
     assert {"kms:Decrypt", "kms:GenerateDataKey"} <= actions(Template.from_stack(stack))
 
 
-def test_the_role_can_use_the_keys_of_the_consumers_inbox_tables() -> None:
+def test_the_reconciler_role_can_use_the_kms_key_of_an_inbox_table() -> None:
     stack = make_stack()
     inbox = InboxTable(stack, "Inbox", time_to_live=cdk.Duration.days(60), encryption_key=kms.Key(stack, "Key"))
     make(stack, consumers=[Consumer("search", inbox)])

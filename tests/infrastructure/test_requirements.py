@@ -243,7 +243,7 @@ INDEX = "https://aws:secret@packages.example.com/simple/"
 
 
 @pytest.mark.parametrize("setting", ["PIP_INDEX_URL", "PIP_EXTRA_INDEX_URL", "pip.conf", "poetry", "pdm"])
-def test_an_index_that_uv_ignores_is_reported_without_its_password(tmp_path, monkeypatch, setting) -> None:
+def test_the_warning_about_an_ignored_package_index_omits_the_password(tmp_path, monkeypatch, setting) -> None:
     file = project_with(tmp_path / "project", "pyproject.toml", "imaging")
     if setting == "pip.conf":
         write_files(tmp_path, {setting: f"[global]\nindex-url = {INDEX}\n"})

@@ -109,7 +109,7 @@ def test_an_outage_of_ten_minutes_dead_letters_nothing(kind: str, fraction: floa
     assert effects_after_outage(deployed(10, fifo=fifo, timeout=30), kind, 600, fraction) == [1, 1, 1]
 
 
-def test_without_retry_for_a_ten_minute_outage_dead_letters_everything() -> None:
+def test_a_ten_minute_outage_dead_letters_every_message_when_no_retry_period_is_set() -> None:
     assert effects_after_outage(deployed(None), "dependency", 600, LONGEST) == [0, 0, 0]
 
 

@@ -110,7 +110,7 @@ def test_consumers_that_depend_on_each_others_rules_cause_no_cycle():
     assert all(logical_id(first.function) in needs for name, needs in routes.items() if name.startswith("First"))
 
 
-def test_rules_and_subscriptions_do_not_depend_on_a_function_with_a_cfn_condition():
+def test_rules_and_subscriptions_do_not_depend_on_a_conditionally_created_function():
     stack = make_stack()
     pipeline = pipeline_with_routes(stack, handler=HANDLER)
     is_on = cdk.CfnCondition(stack, "IsOn", expression=cdk.Fn.condition_equals(stack.region, "eu-west-1"))

@@ -155,7 +155,7 @@ def test_a_subscription_extends_the_retention_of_an_extended_client_bucket(unwra
     assert not warnings_of(stack, "payload-retention")
 
 
-def test_an_extended_client_bucket_ignores_a_pipeline_that_reads_another_prefix():
+def test_a_pipeline_on_another_prefix_does_not_extend_the_retention_of_the_bucket():
     stack = unbundled_stack()
     bucket = ExtendedClientBucket(stack, "Extended", prefix="offloaded/")
     bucket.retain_for(MessageQueue(stack, "Other"))

@@ -76,7 +76,7 @@ def test_granting_publish_to_a_user_in_another_account_adds_that_account_to_the_
 
 
 @pytest.mark.parametrize("env, is_token", [(None, False), (None, True), (HOME, True)])
-def test_a_bus_gets_no_policy_for_a_role_that_may_be_in_its_own_account(env, is_token):
+def test_an_event_bus_gets_no_policy_when_the_publisher_might_be_in_the_same_account(env, is_token):
     stack = make_stack(env=env)
     arn = cdk.Fn.import_value("PublisherArn") if is_token else f"arn:aws:iam::{HOME.account}:role/publisher"
     role = iam.Role.from_role_arn(stack, "Publisher", arn)

@@ -164,7 +164,7 @@ def test_synthesis_fails_for_an_inbox_with_neither_a_queue_nor_a_ttl() -> None:
 # --- Grants ---------------------------------------------------------------------------------------------------------
 
 
-def test_a_consumer_may_write_rows_by_key_only(sample: Sample) -> None:
+def test_a_consumer_is_granted_only_put_item_and_update_item_on_the_inbox_table(sample: Sample) -> None:
     assert sample.policy("Consumer") == [
         {
             "Action": ["dynamodb:PutItem", "dynamodb:UpdateItem"],

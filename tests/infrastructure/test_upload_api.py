@@ -94,7 +94,7 @@ def test_both_routes_need_iam_credentials(sample: Sample) -> None:
     assert {route["AuthorizationType"] for route in routes} == {"AWS_IAM"}
 
 
-def test_the_stage_throttles_and_logs_no_secret(sample: Sample) -> None:
+def test_the_api_gateway_stage_has_rate_limits_and_keeps_secrets_out_of_its_access_log(sample: Sample) -> None:
     stage = only(sample.template, "AWS::ApiGatewayV2::Stage")
     assert stage["DefaultRouteSettings"] == {"ThrottlingBurstLimit": 100, "ThrottlingRateLimit": 50}
     text = stage["AccessLogSettings"]["Format"]

@@ -78,7 +78,7 @@ def test_service_names_include_the_environment(templates: dict[str, Template]) -
     assert {one.dimensions[METRIC_DIMENSION] for one in own if "-production/" not in one.dimensions["service"]} == set()
 
 
-def test_dimensions_name_resources_of_the_stack(templates: dict[str, Template]) -> None:
+def test_metric_dimensions_refer_to_resources_in_the_stack(templates: dict[str, Template]) -> None:
     checked = set()
     for template, metric in everything(templates):
         for name, value in metric.dimensions.items():

@@ -64,7 +64,7 @@ def test_canary_strings_are_stored_in_the_expected_places(canaries: CanaryRun) -
     assert set(canaries.holding()) <= canaries.content.secrets
 
 
-def test_canary_strings_in_payloads_and_file_names_do_not_leak_from_their_storage(
+def test_payload_contents_and_file_names_do_not_leak_into_logs_or_other_outputs(
     canaries: CanaryRun, places: Texts
 ) -> None:
     assert [name for name, texts in places.items() if not texts] == []
@@ -107,7 +107,7 @@ def _command(run: CanaryRun, _: Deployment, secret: str) -> None:
 
 
 @pytest.mark.parametrize("plant", [_log, _metric, _dlq_attribute, _inbox_text, _exception, _command])
-def test_a_planted_leak_is_found(
+def test_the_leak_check_finds_a_deliberately_leaked_canary_string(
     canaries: CanaryRun, places: Texts, documents: Deployment, plant: Callable[[CanaryRun, Deployment, str], None]
 ) -> None:
     planted = Canary()

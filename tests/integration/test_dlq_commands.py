@@ -177,7 +177,7 @@ def test_list_groups_messages_and_shows_the_remaining_retention(dlq: Dlq) -> Non
     assert group["retentionLeftDays"] == pytest.approx(days, abs=0.01)
 
 
-def test_show_hides_the_object_key_unless_revealed(dlq: Dlq) -> None:
+def test_the_show_command_prints_the_object_key_only_with_the_reveal_option(dlq: Dlq) -> None:
     (dead, _) = dlq.dead(2)
     assert dead.claim is not None
     for identity in (dead.message_id, dead.sqs_message_id):

@@ -52,7 +52,7 @@ def test_the_replay_drill_fails_when_payloads_are_read_too_fast_or_not_at_all(re
     assert not run.succeeded
 
 
-def test_peak_returns_the_highest_count_and_bytes_in_any_window() -> None:
+def test_the_peak_function_returns_the_most_reads_and_bytes_in_any_time_window() -> None:
     reads = [Read(0.0, 1), Read(1.0, 10), Read(9.9, 100), Read(10.0, 5), Read(25.0, 50)]
     assert peak(reads, 10.0) == (3, 115)
     assert peak([], 10.0) == (0, 0)

@@ -203,7 +203,9 @@ def test_permissions_documented_as_necessary_match_the_permissions_that_roles_ar
     assert {(one.target, one.action) for one in every if one.unseen and one not in with_get} == set(roles.UNSEEN)
 
 
-def test_roles_page_generation_fails_on_an_unexplained_permission(roles: ModuleType, templates: dict[str, Any]) -> None:
+def test_generating_the_iam_documentation_fails_when_a_permission_has_no_explanation(
+    roles: ModuleType, templates: dict[str, Any]
+) -> None:
     with pytest.raises(ValueError, match="consumer: dynamodb:Scan on inbox"):
         roles.page({"Documents": _scanning(templates["Documents"])})
 

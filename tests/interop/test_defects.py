@@ -115,7 +115,7 @@ def test_message_that_points_to_an_untrusted_bucket_never_reaches_the_handler(pi
     assert pipeline.reasons() == [ErrorCode.UNTRUSTED_REFERENCE]
 
 
-def test_fifo_deduplication_works_for_our_claims_but_not_for_random_pointers(fifo: Pipeline) -> None:
+def test_fifo_deduplication_works_for_our_producer_and_fails_for_the_extended_client(fifo: Pipeline) -> None:
     """amazon-sqs-extended-client 1.0.1: the same body twice is two messages and two objects."""
     for _ in range(2):
         fifo.sqs(always=True).send_message(QueueUrl=fifo.queue_url, MessageBody=SMALL, MessageGroupId="theirs")

@@ -259,7 +259,7 @@ def test_producer_uses_a_new_key_if_another_producer_stored_the_payload_compress
     assert consumed(pipeline) == [("doc-789-v3", base64.b64decode(vector["payloadBase64"]))]
 
 
-def test_envelope_carries_optional_fields_and_sensitive_or_large_json_goes_to_s3(pipeline):
+def test_the_typescript_producer_stores_sensitive_or_large_json_payloads_in_s3(pipeline):
     event = EVENT | {"contentType": "application/json", "payloadBase64": base64.b64encode(b"{}").decode()}
     optional = {"correlationId": "case-41", "occurredAt": "2026-07-06T10:15:30Z", "sensitive": True}
     escaped = base64.b64encode(json.dumps('"' * 20_000).encode()).decode()  # small only outside of the envelope

@@ -102,7 +102,7 @@ def test_dlq_check_reports_each_payload_and_changes_nothing(world):
     assert world.all_visible()
 
 
-def test_reveal_key_shows_the_key_and_never_a_body(world):
+def test_the_reveal_key_option_shows_the_s3_key_without_the_message_body(world):
     stored = world.send()
     inline = world.send(world.envelope(b"confidential", inline=True))
     world.die(stored, inline)
@@ -181,7 +181,7 @@ def consumer(monkeypatch):
 @pytest.mark.usefixtures("consumer")
 @pytest.mark.parametrize("separator", [" ", "="])
 @pytest.mark.parametrize("former, today, count", [("PARKING", "DEAD_LETTERING", 1), ("PARKED", "DEAD_LETTERED", 2)])
-def test_old_state_names_filter_rows_and_compatibility_mode_prints_them(separator, former, today, count):
+def test_the_inbox_list_command_still_supports_the_old_state_names(separator, former, today, count):
     result = run(f"inbox list --state{separator}{former} --json")
     assert result.stderr == f"--state {former} is deprecated. Use --state {today}.\n"
     rows = json.loads(result.stdout)["rows"]
@@ -200,7 +200,7 @@ def test_an_unknown_compatibility_value_is_rejected():
     assert f"{SETTING} = '0.2': must be 0.1" in run("inbox list", code=2, env={SETTING: "0.2"}).stderr
 
 
-def test_status_keeps_its_0_1_consumer_counts(consumer):
+def test_the_status_command_still_reports_the_consumer_fields_of_release_0_1(consumer):
     consumer.services.sqs.queues[status_world.DLQ] = status_world.VISIBLE
     (shown,) = printed("status", code=1)["consumers"]
     assert (shown["consumer"], shown["problems"]) == ("documents", ["dead letters", "stuck work"])

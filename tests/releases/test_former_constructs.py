@@ -184,7 +184,7 @@ def test_deprecated_monitors_keep_their_logical_ids_and_members(name):
     assert_keeps(stack, name)
 
 
-def test_dlq_archive_applies_its_options_and_lets_operators_decrypt_a_supplied_bucket():
+def test_the_dlq_archive_uses_the_given_bucket_and_retention_and_kms_key():
     stack = new_stack()
     bucket = s3.Bucket(stack, "Own")
     archive = former("DlqArchive")(
@@ -617,7 +617,7 @@ def test_a_copied_0_1_construct_that_imports_a_removed_name_fails_with_a_fix():
         from claim_check_cdk.alarm_rules import AlarmSet  # noqa: F401 - what is tested
 
 
-def test_a_current_app_loads_no_shims_and_sees_no_deprecated_names():
+def test_importing_the_cdk_library_loads_no_compatibility_shims():
     program = "import sys; from claim_check_cdk import *; print([name for name in sys.modules if '.shims' in name])"
     output = subprocess.check_output([sys.executable, "-W", "error", "-c", program], text=True)  # noqa: S603 - our own
     assert output == "[]\n"
@@ -705,7 +705,7 @@ def test_a_copied_0_2_construct_creates_the_same_resources_as_the_current_one(co
 
 
 @pytest.mark.filterwarnings("ignore::DeprecationWarning")
-def test_foreign_message_constructs_vendored_from_release_0_2_produce_the_same_template(copied):
+def test_copied_constructs_from_release_0_2_produce_the_same_template_as_the_current_ones(copied):
     templates = []
     for module in (copied("0.2", "extended_client"), library):
         stack = new_stack()

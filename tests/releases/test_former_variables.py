@@ -149,7 +149,7 @@ def test_deprecated_variables_are_read_with_a_warning(kind, given, expected):
 
 @pytest.mark.filterwarnings("error")
 @pytest.mark.parametrize("kind, given, expected", CASES)
-def test_translated_variables_load_without_a_warning(kind, given, expected):
+def test_old_environment_variables_cause_no_warning_once_converted_to_their_current_form(kind, given, expected):
     loaded = kind.from_environment(variables.translated(prefixed(**given | {"TRACING": "true"})))
     assert {name: getattr(loaded, name) for name in expected} == expected
 

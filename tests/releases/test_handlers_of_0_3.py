@@ -63,7 +63,7 @@ def test_a_payment_is_credited_once_when_two_messages_stage_the_same_outbox_even
     assert (second.dead_lettered, total_of(outbox.writes + second.writes)) == ("AlreadyStaged", 500)
 
 
-def test_a_message_goes_to_the_dlq_when_a_duplicate_event_is_staged_before_a_resumable_loop():
+def test_staging_a_duplicate_event_before_a_resumable_load_dead_letters_the_message():
     outbox = InMemoryOutbox()
 
     def count(_, tx):

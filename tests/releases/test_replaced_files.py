@@ -63,7 +63,7 @@ def test_a_load_resumes_with_the_replacement_file_and_ignores_the_old_message(pi
 
 
 @pytest.mark.parametrize("store_url", ["dynamodb"], indirect=True)
-def test_release_0_3_processes_the_new_file_and_dead_letters_the_old_one(pipeline, releases):
+def test_release_0_3_processes_a_replacement_file_and_dead_letters_the_original_file(pipeline, releases):
     def consume_as_released():
         records = [pipeline._record(message) for message in pipeline.receive(pipeline.queue_url)]
         return releases.run(

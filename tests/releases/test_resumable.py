@@ -72,7 +72,7 @@ def test_a_load_that_outlasts_many_invocations_needs_one_attempt_and_keeps_the_o
     assert world.dead_lettered() == []
 
 
-def test_a_slow_item_is_committed_before_the_next_one_begins():
+def test_a_resumable_load_commits_after_every_item_when_processing_is_slow():
     world = Fakes()
     world.send()
     world.deliver(world.consumer(loader(world, 4, seconds=5)))
@@ -130,7 +130,7 @@ def test_the_error_for_a_failed_condition_names_its_item(count):
     assert world.row(sent).state == "DEAD_LETTERED"
 
 
-def test_deleting_the_message_of_a_partial_load_keeps_its_position():
+def test_the_progress_of_a_partial_load_is_kept_when_its_message_is_deleted():
     world = Fakes()
     sent = world.send()
     row = world.seed_row(sent, "DEAD_LETTERED", fingerprint=f"{sent.envelope.fingerprint}@1/5", ttl=2**40)
@@ -285,7 +285,7 @@ def test_the_timeout_error_suggests_a_fix_when_a_resumable_load_writes_nothing()
     assert "let each item write to tx" in world.row(sent).last_message
 
 
-def test_resumable_raises_on_a_transaction_without_an_inbox_row():
+def test_starting_a_resumable_load_fails_when_the_transaction_has_no_inbox_row():
     with pytest.raises(InvalidSetting, match="needs an event's inbox row"):
         Transaction(Deadline(Runtime(), math.inf)).resumable([1])
 

@@ -71,7 +71,9 @@ def test_an_interrupted_load_continues(database, url, load, committed):
         ("SELECT pg_advisory_xact_lock(1)", "would end with the first commit"),
     ],
 )
-def test_a_resumable_loop_is_rejected_when_earlier_sql_left_state_in_the_transaction(database, url, statement, text):
+def test_a_resumable_load_is_rejected_when_the_transaction_holds_locks_or_local_settings(
+    database, url, statement, text
+):
     database.execute(b"INSERT INTO written VALUES (-5)")
 
     def handle(_, tx):

@@ -155,7 +155,7 @@ def test_events_that_are_published_again_are_processed_unless_they_are_completed
 
 
 @of_each_release("inbox")
-def test_rows_are_listed_by_their_states(pipeline):
+def test_inbox_rows_from_past_releases_can_be_listed_and_filtered_by_state(pipeline):
     states = {
         name: name.upper().replace("-", "_") for name in ("failed", "in-progress", "dead-lettering", "dead-lettered")
     }
@@ -165,7 +165,7 @@ def test_rows_are_listed_by_their_states(pipeline):
 
 
 @of_each_release("inbox")
-def test_rows_in_every_state_are_erased(pipeline):
+def test_erasing_a_tenant_removes_its_inbox_rows_in_every_state(pipeline):
     command(pipeline, f"erase --tenant {TENANT} --go")
     assert list(wiring.inbox_table(pipeline.database or pipeline.table("inbox")).tenant_rows(TENANT)) == []
     assert pipeline.keys(pipeline.name) == []
@@ -390,7 +390,7 @@ def test_an_upload_from_a_past_release_can_be_confirmed_after_an_upgrade(pipelin
 
 @pytest.mark.parametrize("days, status", [(0, 412), (8, 200)])
 @of_each_release("uploads")
-def test_a_completed_upload_that_is_repeated_is_a_duplicate(pipeline, days, status):
+def test_repeating_a_completed_upload_does_not_call_the_handler_again(pipeline, days, status):
     pipeline.ahead = days * 24 * HOUR
     assert pipeline.upload("completed") == status
     pipeline.ahead = 0
@@ -410,7 +410,7 @@ def test_an_upload_never_shares_an_idempotency_key_with_another_event(pipeline):
 
 @pytest.mark.parametrize("name, identity", [("completed", "completed"), ("unconfirmed", "upload:unconfirmed")])
 @of_release("0.1", "uploads")
-def test_an_upload_confirmed_under_0_1_keeps_its_idempotency_key_after_a_0_2_upload(pipeline, name, identity):
+def test_an_upload_from_release_0_1_keeps_its_idempotency_key_when_repeated_in_release_0_2(pipeline, name, identity):
     pipeline.ahead = 0
     pipeline.restore(json.loads((RELEASES["0.2"] / "uploads.json").read_text(encoding="utf-8")))
     assert pipeline.post("/events", declaration(name))[1]["idempotencyKey"] == identity

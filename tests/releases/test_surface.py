@@ -162,7 +162,7 @@ def undocumented_additions():
     return sorted(".".join(promise) for promise in new if not is_in_reference(*promise))
 
 
-def test_every_earlier_release_in_the_changelog_has_a_record_and_a_commit():
+def test_every_earlier_release_in_the_changelog_has_an_api_snapshot_and_a_commit_hash():
     changelog = (PROJECT / "CHANGELOG.md").read_text(encoding="utf-8")
     listed = {version.removesuffix(".0") for version in re.findall(r"^## \[?(\d[\d.]*)", changelog, re.MULTILINE)}
     earlier = listed - {record.current_release()}
@@ -171,7 +171,7 @@ def test_every_earlier_release_in_the_changelog_has_a_record_and_a_commit():
     assert earlier - COMMITS.keys() == set(), "Fix: add the release's commit to released_code.py."
 
 
-def test_a_new_public_name_is_in_the_reference():
+def test_the_api_reference_documents_every_public_name_added_since_the_last_release():
     assert undocumented_additions() == []
 
 
@@ -224,7 +224,7 @@ def test_each_kind_of_breaking_change_is_detected():
     ]
 
 
-def test_recording_a_release_twice_is_rejected(monkeypatch, tmp_path):
+def test_saving_a_second_api_snapshot_for_the_same_release_is_rejected(monkeypatch, tmp_path):
     monkeypatch.setattr(record, "RELEASES", tmp_path)
     monkeypatch.setattr(record, "PROJECT", tmp_path)
     monkeypatch.setattr(record, "record", Path.mkdir)

@@ -112,7 +112,7 @@ REJECTED = [
 
 
 @pytest.mark.parametrize("build, error", REJECTED, ids=[build.__name__ for build, _ in REJECTED])
-def test_a_mistake_that_0_3_rejected_is_still_an_error_without_the_feature_flag(build, error):
+def test_validation_errors_from_release_0_3_are_still_raised_when_no_feature_flags_are_set(build, error):
     stack = new_stack()
     build(stack)
     with pytest.raises(RuntimeError, match=error):

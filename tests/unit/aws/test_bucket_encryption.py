@@ -89,7 +89,7 @@ def sign(bucket: Bucket) -> Any:
 
 @pytest.mark.parametrize("headers", [SSE_S3, SSE_KMS, {ALGORITHM: "aws:kms"}], ids=["s3", "kms", "aws managed"])
 @pytest.mark.parametrize("write", [put, start_upload])
-def test_a_denied_write_is_retried_with_headers_and_later_writes_include_them(write, headers):
+def test_encryption_headers_are_added_to_the_retry_and_to_later_writes_after_a_denied_write(write, headers):
     bucket = Bucket(headers)
     write(bucket)
     write(bucket)

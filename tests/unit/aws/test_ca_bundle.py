@@ -81,7 +81,7 @@ def test_a_consumer_reads_the_ca_bundle_only_twice_for_a_batch_of_ten_messages(b
     assert reads == [str(bundle)] * 2
 
 
-def test_the_context_for_a_proxy_reads_the_bundle_once(server, bundle, reads):
+def test_the_ssl_context_for_a_proxy_reads_the_ca_bundle_once(server, bundle, reads):
     manager = Clients().s3._endpoint.http_session._get_proxy_manager(server.endpoint)
     for _ in range(2):
         manager.connection_pool_kw["ssl_context"].load_verify_locations(str(bundle), None, None)

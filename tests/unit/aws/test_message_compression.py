@@ -66,7 +66,7 @@ def test_a_message_of_the_maximum_length_round_trips():
 
 
 @pytest.mark.parametrize("damage", [lambda text: text[:-8], lambda text: text + "é", lambda text: "z2" + text[2:]])
-def test_a_corrupt_message_is_preserved_and_its_row_stays_completed(damage):
+def test_reading_and_rewriting_an_inbox_row_leaves_a_corrupt_stored_message_unchanged(damage):
     item = inbox_item(ROW)
     item["message"] = damage(item["message"])
     row = inbox_row(item)

@@ -164,7 +164,7 @@ def test_head_failures_return_none_or_map_to_the_right_error(
 
 
 @pytest.mark.parametrize("code, error", [("InvalidArgument", None), ("ExpiredToken", Unavailable)])
-def test_a_400_response_to_head_is_repeated_as_a_get_to_find_the_cause(
+def test_a_get_request_is_sent_to_find_the_cause_when_a_head_request_fails_with_400(
     client: Any,
     stub: Stubber,
     code: str,

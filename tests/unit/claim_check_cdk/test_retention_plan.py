@@ -45,7 +45,7 @@ def test_two_14_day_queues_without_a_redrive_need_30_days_of_payload_retention()
     assert plan.refusal(argument="expiration", given=29 * DAY) is not None
 
 
-def test_two_14_day_queues_with_one_redrive_round_need_58_days() -> None:
+def test_payloads_are_kept_for_58_days_with_two_14_day_queues_and_one_redrive_round() -> None:
     plan = RetentionPlan(source=14 * DAY, dlq=14 * DAY, redrive_rounds=1, before_send=DAY, processing=18 * 60, triage=0)
     assert plan.days == 58
 
