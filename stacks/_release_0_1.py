@@ -28,10 +28,10 @@ class UpgradableStack(PlainStack):
         super().__init__(scope, construct_id, settings=settings, **stack)
 
     def _publishers(self) -> list[str]:
-        """Return the names of the services that publish events, so that the dashboard can show their metrics.
+        """Return the names of the services that publish events, and create the version 0.1 upload API if it's kept.
 
-        If the stack keeps the upload API from version 0.1, that API is one of these services. The API is created here
-        because its service name is needed for this list.
+        The dashboard shows the metrics of these services. The upload API is one of them, so the API has to be created
+        before its name can be returned.
         """
         if not self._keeps_0_1:
             return super()._publishers()

@@ -103,16 +103,18 @@ def send(
 ) -> None:
     """Publish files as events, and print their event IDs.
 
-    If you have one pipeline in this account and Region, the files go there. Otherwise, choose one with --pipeline,
-    --function, or --queue-url. Without those options, the environment variables CLAIM_CHECK_BUCKET and
-    CLAIM_CHECK_QUEUE_URL take precedence if they're set.
+    Choose the pipeline with --pipeline, --function, or --queue-url. Without those options, the environment variables
+    CLAIM_CHECK_BUCKET and CLAIM_CHECK_QUEUE_URL are used. If those aren't set either, the files go to the only pipeline
+    in this account and Region.
 
     To correct a dead-lettered file, use `dlq replace`. Sending it as a new event would repeat whatever a partial load
     has already committed.
 
     Exits with 0 if every file was published, 1 if any was not, 2 on a usage error (nothing is sent), and 130 if
-    interrupted. With --wait, exits with 0 only if every file was completed, also exits with 1 if a file was
-    dead-lettered, skipped, or erased, and exits with 3 if an outcome was still unknown when the wait ended.
+    interrupted.
+
+    With --wait, the exit code is 0 only if every file was completed. It is 1 if any file was dead-lettered, skipped, or
+    erased. It is 3 if no file failed, but an outcome was still unknown when the wait ended.
     """
     _check_files(files, for_one={"--id": message_id, "--idempotency-key": idempotency_key})
     with terminal.exit_codes():

@@ -96,7 +96,9 @@ def _consumer_behind(
 
 
 def outcomes(awaited: Awaited, events: Iterable[Published], *, seconds: float) -> Iterator[EventState]:
-    """Yield each event's state in order, as soon as the event is done or the shared time limit has passed.
+    """Wait for each event in turn to be completed or dead-lettered, and yield its state.
+
+    ``seconds`` limits the total wait. After that, the remaining events are yielded in their current state.
 
     Raises:
         CannotStart: The consumer's function can't start. This is raised after every state has been yielded.

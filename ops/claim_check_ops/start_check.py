@@ -195,8 +195,8 @@ def _fields(text: str | bytes) -> dict[str, Any]:
 def _is_of_start(error: Mapping[str, Any]) -> bool:
     """Return whether an error from Lambda's Python runtime occurred during startup, before a batch was handled.
 
-    An initialization error has no request ID. However, the library's entry points raise their startup errors during
-    each invocation, so those errors are recognized by their stack trace.
+    An error from Lambda's init phase is recognized by its empty request ID. This library's entry points raise their
+    startup errors during an invocation instead, so those errors are recognized by their stack trace.
     """
     if "stackTrace" not in error:
         return False

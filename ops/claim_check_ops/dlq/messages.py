@@ -410,7 +410,8 @@ def _length_and_sha256(stored: StoredObject, claim: Claim | UnverifiedClaim) -> 
 def _is_unchanged_since_its_mismatch(message: DeadLetteredMessage, stored: StoredObject) -> bool:
     """Return whether the consumer reported a checksum mismatch, and the object hasn't been written since.
 
-    Other producers store no SHA-256 with their objects, so the consumer's report is the only evidence.
+    An object that this library didn't write may have no stored SHA-256. The consumer's report is then the only evidence
+    that the object is corrupt.
     """
     if message.reason != ErrorCode.CHECKSUM_MISMATCH or stored.sha256 is not None:
         return False

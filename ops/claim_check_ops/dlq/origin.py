@@ -30,13 +30,13 @@ def source_queue_of(delivery: Delivery) -> str | None:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Origins:
-    """The source queues whose messages a command acts on.
+    """The source queues whose dead-lettered messages a command acts on.
 
     Attributes:
-        own: The name of the consumer's queue.
+        own: The name of the consumer's queue. By default, the command acts on the messages from this queue.
         named: The queue that the operator selected instead, with ``--source-queue``.
-        all_named: Whether the operator named a dead-letter queue other than the consumer's. All messages in that queue
-            can then be selected.
+        all_named: Whether to accept messages from every source queue, unless ``named`` is set. This is true when the
+            command reads a dead-letter queue that isn't the consumer's.
     """
 
     own: str

@@ -106,7 +106,7 @@ class Planned:
 
 
 class RedrivePlanner:
-    """Plans the redrive of one dead-letter queue."""
+    """Decides whether a redrive should resend each dead-lettered message, and to which queue."""
 
     def __init__(self, dlq: DeadLetterQueue, *, to: str | None = None, named_ids: Collection[str] = ()) -> None:
         """Plan to send each message to the queue that it came from, or all of them to the queue named ``to``.
@@ -284,7 +284,10 @@ class RedrivePlanner:
         )
 
     def _expires_at(self, message: DeadLetteredMessage, payload: PayloadCheck | None) -> float:
-        """Return when the event becomes ``Stale``, or when its payload is deleted if that is earlier."""
+        """Return when the event expires or its payload is deleted, whichever comes first.
+
+        An event expires when it's older than the inbox's TTL. The consumer then rejects the event as ``Stale``.
+        """
         retention = self._dlq.settings.inbox_ttl_seconds
         ends = [message.expires_at(retention)]
         if payload is not None:

@@ -112,13 +112,13 @@ Visit: TypeAlias = Callable[[Source, Sequence[DeadLetteredMessage]], object]
 
 @dataclass(slots=True)
 class Sample:
-    """The messages that one pass over a dead-letter queue and its archive has read, with counts of the rest.
+    """The result of reading a dead-letter queue and its archive once.
 
     Attributes:
-        seen: The number of distinct messages read, including those that weren't kept in ``messages``. It excludes the
-            messages counted in ``other_queues``.
-        received: The raw number of messages read, including those counted in ``other_queues``. A message that is in
-            both the queue and the archive counts twice.
+        seen: The number of distinct messages read from the selected source queues, before the caller's filter is
+            applied.
+        received: The number of messages read from all source queues. A message that is in both the dead-letter queue
+            and the archive counts twice.
         totals: The approximate total number of messages in each source.
         counted_all: False if counting the archived messages stopped at a limit. The archive's total is then a lower
             bound.
@@ -147,9 +147,8 @@ class DeadLetterQueue:
     """A dead-letter queue, with the clients and settings that are needed to work on its messages.
 
     Attributes:
-        source_queue: Selects only the messages that came from the queue with this name. By default, that is the queue
-            of the consumer in ``settings``. If ``url`` isn't that consumer's dead-letter queue, the default is to
-            select messages from every queue.
+        source_queue: The name of the queue whose dead-lettered messages are selected. None means the consumer's queue,
+            or every queue if ``url`` isn't the consumer's dead-letter queue.
         ingest: The settings of the S3 ingest that owns the dead-letter queue, or None if a consumer owns it.
         monitor: The settings of the function that archives the messages, if they are known.
     """
@@ -214,10 +213,7 @@ class DeadLetterQueue:
 
     @cached_property
     def inspector(self) -> MessageInspector | NotificationInspector:
-        """The object that decodes dead-lettered messages, just as the Lambda function that failed on them does.
-
-        That function belongs to either a consumer or an `S3Ingest` construct.
-        """
+        """The object that decodes this queue's messages, which are S3 notifications if an `S3Ingest` owns the queue."""
         own = queue_name(self.settings.queue_url)
         origins = Origins(own=own, named=self.source_queue, all_named=self.url != self.settings.dlq_url)
         if self.ingest is not None:
@@ -367,8 +363,8 @@ def find_dlq(
 ) -> DeadLetterQueue:
     """Find the dead-letter queue that is selected by a command's CLI options.
 
-    A consumer may have no dead-letter queue. In that case, passing ``required=False`` returns a placeholder whose
-    `is_missing` is true.
+    If the consumer has no dead-letter queue and ``required`` is false, the result is a placeholder whose `is_missing`
+    is true.
     """
     inventory = current_inventory()
     deployed = deployments.dead_letter_source(

@@ -93,8 +93,10 @@ def replace_(
     each one that needs the new file.
 
     The old message is deleted, along with its payload if the payload is inline. An old payload in S3 stays until it
-    expires. A copy of the old message is dead-lettered as `Conflict` if it arrives before the event is completed. Once
-    the event is completed, such a copy counts as a duplicate, and a redrive deletes it.
+    expires.
+
+    The old message can arrive again, for example if its producer resends it. Until the event is completed, that message
+    is dead-lettered as `Conflict`. Afterward, the message counts as a duplicate, and a redrive deletes it.
 
     A partial load resumes after its committed items. Items are the values that the handler loads, such as CSV rows. The
     new file must begin with the committed items, in the same order, and you can change anything after them. If the

@@ -74,7 +74,10 @@ class Unfinished(ClaimCheckError):
 
 
 def may_need_another_file(message: DeadLetteredMessage) -> bool:
-    """Return whether to suggest ``dlq replace`` for a message."""
+    """Return whether a corrected payload file might fix a dead-lettered message, so ``dlq replace`` may help.
+
+    For example, the payload may be missing or invalid, or a resumable load may have failed partway.
+    """
     row = message.row
     if row is None or row.state == "COMPLETED" or message.origin != "own" or message.refusal is not None:
         return False
@@ -116,9 +119,9 @@ class Replacement:
         old: The event as it was dead-lettered.
         new: The event with the new file. Its claim's key and compression aren't final until the file is uploaded.
         row: The event's inbox row before the replacement.
-        is_dropped: Whether the event came from a file that was uploaded to a ``load_from`` prefix.
-        is_received: Whether the consumer has already received the new file from an earlier run of the command. If so,
-            all that remains is to delete the event's dead-lettered messages.
+        is_dropped: Whether the event's original payload is a file that was uploaded to a ``load_from`` prefix.
+        is_received: Whether the consumer already has the new file, because the command was run before. If so, only the
+            event's dead-lettered messages remain to be deleted.
         warnings: Signs that the operator may not want to go ahead, such as a new file that is much smaller than the old
             one.
     """
@@ -223,9 +226,10 @@ class Replacement:
         return None if text is None else Inline(content_type=content_type, body=text)
 
     def _generation(self) -> int:
-        """Return the generation number for the new object's key, which is higher than the old object's generation.
+        """Return the generation number for the replacement file's S3 key.
 
-        The old key can't be reused even if the SHA-256 is the same, because the old object may be damaged.
+        The generation is the key's numeric suffix, such as ``.2``. The number is higher than the old payload's, so even
+        an identical file gets a new key. That matters because the object under the old key may be damaged.
         """
         claim = self.message.claim
         parts = None if claim is None else object_keys.parse_object_key(claim.key)

@@ -28,7 +28,7 @@ _CANNOT: Final = "The file cannot be replaced"
 
 
 def cannot(problem: str, fix: str) -> InvalidSetting:
-    """Return the error for a failed check, with its problem and its fix."""
+    """Return an error that tells the operator why the file can't be replaced, and what to do about it."""
     return InvalidSetting(f"{_CANNOT}: {problem}. Fix: {fix}")
 
 

@@ -44,7 +44,10 @@ def show_plan(replacement: Replacement, *, as_json: bool) -> None:
 
 
 def show_warnings(replacement: Replacement) -> None:
-    """Print the warnings before anything is changed, while the operator can still interrupt the upload."""
+    """Print any warnings about the replacement file, such as that it's much smaller than the old file.
+
+    Call this before the file is uploaded, so that the operator can still interrupt the command.
+    """
     for line in _warnings(replacement):
         terminal.echo(line, err=True)
 

@@ -25,10 +25,10 @@ ROWS_AT_ONCE: Final = 500
 
 @dataclass(slots=True)
 class Moved:
-    """A message that was redriven, with the outcome of its copy.
+    """A redriven message, and the outcome of processing it again.
 
     Attributes:
-        copy_sqs_message_id: The SQS message ID of the copy.
+        copy_sqs_message_id: The ID of the new SQS message that the redrive sent.
         final: Whether the outcome can no longer change.
         paused: Whether the handler has paused a resumable load, which continues when the message is next delivered.
             ``outcome`` is then ``open``.

@@ -72,10 +72,10 @@ def check_other_tenants(
 
 
 def _tenants_in_doubt(dlq: DeadLetterQueue, identity: str, named: Sequence[DeadLetteredMessage]) -> set[str]:
-    """Return the tenants of the messages that an ID matches, if another tenant could be using the same ID.
+    """Return the tenants of the messages in ``named`` for which the ID ``identity`` may be ambiguous.
 
-    Returns an empty set if the ID is unique across tenants. An SQS message ID is always unique, and so is the event ID
-    of a file that was uploaded to a ``load_from`` location.
+    An event ID can be ambiguous, because two tenants may use the same ID. An SQS message ID is never ambiguous, and
+    neither is the event ID of a file that was uploaded to a ``load_from`` location.
     """
     if len(dlq.settings.tenants) == 1 or dlq.ingest is not None:
         return set()

@@ -134,8 +134,11 @@ def verdict_on(dlq: DeadLetterQueue, message: DeadLetteredMessage) -> Verdict | 
 def _if_unstated(message: DeadLetteredMessage, current: KnownFile | None) -> Verdict | None:
     """Decide whether to redrive an uploaded file's message when its ``load_from`` location doesn't set ``once_per``.
 
-    Without that setting, a newer upload to the same S3 key may be either a correction or the next day's data. Returns
-    None if there is no newer upload.
+    Without that setting, a newer upload to the same S3 key may be either a correction or new data. Redriving a file
+    that has been corrected would apply its rows twice. So if any of the newer upload has been loaded, the message stays
+    in the dead-letter queue. Otherwise, the message is sent with a warning.
+
+    Returns None if there is no newer upload.
     """
     if current is None or current.event.message_id == message.event_id:
         return None

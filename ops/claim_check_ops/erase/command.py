@@ -38,7 +38,7 @@ def erase(
     ] = False,
     as_json: terminal.AsJson = False,
 ) -> None:
-    """Delete a tenant's data, or the data of single events. Without --go, print what would be deleted.
+    """Delete all of a tenant's data, or only the events named with --id. Without --go, print what would be deleted.
 
     This deletes payloads (all versions), derived data, unfinished uploads, outbox rows, dead-lettered messages
     (including archived ones), and webhook endpoints. Inbox rows are stripped of their data but kept, so that no event
@@ -49,7 +49,7 @@ def erase(
 
     - Objects under a legal hold or an Object Lock retention period. Each version is listed with a hash of its key.
       Remove the hold or wait for the retention period to end, and then run the command again.
-    - Payloads in another producer's bucket, and files that partners dropped. List their keys with --reveal, and
+    - Payloads in another producer's bucket, and files that partners uploaded. List their keys with --reveal, and
       delete them yourself. Save the list, because the inbox no longer has the keys after --go.
     - Dead-lettered messages that aren't valid envelopes, but contain the tenant or, with --id, the event ID. Delete
       them with `dlq delete --id`. That command saves copies to a file, so delete the file too.
@@ -128,7 +128,10 @@ def _warn_of_unknown_ids(ids: list[str]) -> None:
 
 
 def _unknown_workers(own: list[Deployment], stack: str | None) -> list[str]:
-    """Return a line for the report if workers couldn't be looked up, because their data may have been missed."""
+    """Return a warning for the report if the lookup of long-running workers fails.
+
+    The erasure may then miss the data of those workers.
+    """
     if any(function.deployed_name is None for function in own):  # the settings come from the environment
         return []
     try:
@@ -139,7 +142,11 @@ def _unknown_workers(own: list[Deployment], stack: str | None) -> list[str]:
 
 
 def _left_out(own: list[Deployment], stack: str | None) -> list[Deployment] | None:
-    """Return the known functions whose data isn't being erased, or None if the whole account is selected."""
+    """Return the deployed Lambda functions and workers that are outside ``stack``.
+
+    Without ``stack``, return None, because the whole account is selected. The exception is when the settings come from
+    environment variables: the account isn't searched then, so the result is an empty list.
+    """
     if stack is not None:
         return [function for function in every_function(current_inventory(), {}) if function not in own]
     return [] if any(function.deployed_name is None for function in own) else None

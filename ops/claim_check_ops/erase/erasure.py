@@ -1,4 +1,4 @@
-"""Deletes the selected data from each store."""
+"""Deletes a tenant's data from inboxes, outboxes, dead-letter queues, S3 buckets, and webhook endpoint tables."""
 
 from __future__ import annotations
 
@@ -122,7 +122,8 @@ class Erasure:
     def _webhooks(self) -> Iterator[Store]:
         """Yield the stores that hold the tenant's webhook endpoints.
 
-        With ``--id``, yield nothing, and instead add the IDs of the events' webhook deliveries to the selection.
+        If the operator named events with ``--id``, the endpoints are kept and nothing is yielded. Instead, the webhook
+        deliveries of those events are added to the IDs to erase.
         """
         tenant = self._report.tenant_id
         keys = [key for identity in self._selection.ids for key in idempotency_keys(identity)]
@@ -293,9 +294,10 @@ class Erasure:
 
 
 def _key_with_owner(row: InboxRow | OutboxRow) -> str:
-    """Return a row key that begins with the row's owner and tenant.
+    """Return a row's key, which normally begins with the name of a consumer or outbox destination, and a tenant.
 
-    A rejected message's key contains no consumer or tenant, so for such a row the result is ``consumer#tenant#``.
+    The row of a rejected message is keyed by its SQS message ID instead. For such a row, return the substitute key
+    ``consumer#tenant#``, so that the row can be matched like any other.
     """
     if isinstance(row, InboxRow) and is_rejection(row):
         return f"{row.consumer}#{row.tenant_id}#"

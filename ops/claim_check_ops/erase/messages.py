@@ -129,11 +129,13 @@ def _note_payloads(
 
 
 def _may_have_tenant(message: DeadLetteredMessage, selection: Selection, foreign: ForeignMessages | None) -> bool:
-    """Return whether an unparsed message might belong to a tenant being erased, although its body doesn't say so.
+    """Return whether an unparsed message could belong to the tenant being erased, without naming that tenant.
 
-    The body mentions no selected tenant or event ID, but the consumer can still assign a tenant in three ways. A custom
-    decoder can choose the tenant. An uploaded file gets the tenant of its ``load_from`` prefix. A message in another
-    producer's format gets the default tenant in ``foreign``.
+    This is possible because a tenant doesn't have to come from the message body:
+
+    - A custom decoder can choose the tenant.
+    - An uploaded file gets the tenant of its ``load_from`` prefix.
+    - A message in a third-party format can get the default tenant, ``foreign.tenant_id``.
     """
     if message.envelope is not None or message.origin == "other":
         return False

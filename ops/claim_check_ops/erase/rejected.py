@@ -21,10 +21,10 @@ if TYPE_CHECKING:
 def rejected_rows(
     inbox: InboxReader, settings: ConsumerSettings, selection: Selection, report: ErasureReport
 ) -> Iterator[InboxRow]:
-    """Yield the inbox rows that hold copies of rejected messages and that match ``selection``.
+    """Yield the inbox rows that match ``selection`` and hold a message that the consumer rejected.
 
-    An ordinary search by tenant would miss these rows, and their keys can't be computed from an event ID. So this
-    function reads the whole table.
+    These rows are keyed by SQS message ID, so a lookup by tenant or event ID would miss them. This function therefore
+    reads the whole table.
 
     If the tenant or event ID of a rejected message is unknown, its row isn't yielded. The message is listed in
     ``report.not_reached``, so that the operator can check it.

@@ -42,9 +42,9 @@ def _matters_to_id(gap: Gap, matches: Sequence[FoundEvent]) -> bool:
     ``matches`` are the events that were found for one requested ID. The warning can matter even though there are
     matches, because the same event may also be in another consumer or outbox.
 
-    If every match is an uploaded file, warnings about expired rows are left out. So are warnings about queued messages,
-    unless the consumer has yet to receive the file. ``find`` lists files straight from S3, so a file shows up even for
-    a consumer that has no record of the file.
+    If every match is an uploaded file, the search can't have missed a consumer, because ``find`` lists files straight
+    from S3. A warning about expired rows is then left out. A warning about queued messages is printed only if the
+    consumer hasn't received the file yet.
     """
     here = [event for event in matches if event.place == gap.place]
     could_be_missing = not here and not all(event.file for event in matches)

@@ -91,7 +91,7 @@ class ConsumerSearch:
     def add_file(self, file: KnownFile, event: FoundEvent) -> None:
         """Add an uploaded file to the results, unless its message was already found in the dead-letter queue.
 
-        Call this method for a file whose content has no inbox row.
+        Call this method when the inbox has no record of this version of the file.
         """
         key = row_key(self.settings.consumer, file.event)
         if (key, file.event.fingerprint) not in self._dead_contents:
@@ -189,10 +189,10 @@ class ConsumerSearch:
         self.reading.gaps.append(replace(gap, command=self.command(*command)))
 
     def _selection_for(self, bucket: str | None, key: str | None) -> Selection:
-        """Return the search criteria to apply to the event that refers to this S3 object.
+        """Return the search criteria for an event whose payload is this S3 object.
 
-        ``--id`` can be a file name instead of an event ID. If it names this object, the event has already matched, so
-        the returned criteria accept any event ID.
+        ``--id`` accepts file names as well as event IDs. If ``--id`` names this object, the ID filter is already
+        satisfied, so the returned criteria omit it.
         """
         selection = self.reading.selection
         return self._any_id if is_named(address_of(self.settings, bucket, key), selection.ids) else selection

@@ -104,9 +104,9 @@ class Gap:
         text: An explanation in full sentences, without the component's name.
         count: The number of affected messages or events, if known.
         command: A command that shows more.
-        hint: Set if the gap is only a tip about where else to look, and None otherwise. The value says what ``text`` is
-            about. ``"location"`` is the S3 prefix that a tenant's files are loaded from. ``"ingest"`` is an S3 ingest
-            that wasn't searched. ``"default tenant"`` is the tenant given to messages that have no tenant.
+        hint: The topic of the tip, if the gap is only a tip about where else to look. Otherwise, None. The topic
+            ``"location"`` is the S3 prefix that a tenant's files are loaded from. ``"ingest"`` is an S3 ingest that
+            wasn't searched. ``"default tenant"`` is the tenant given to messages that have no tenant.
         expired_before: For an ``expired`` gap, the time before which finished events may be missing.
     """
 

@@ -1,4 +1,7 @@
-"""Searches all deployed components for events. The search writes nothing, and receives only from dead-letter queues."""
+"""Searches all deployed components for events.
+
+The search writes nothing. It receives SQS messages only from dead-letter queues.
+"""
 
 from __future__ import annotations
 
@@ -50,12 +53,15 @@ def search(
     on_progress: Callable[[str], object] = lambda _: None,
     receive: Callable[..., Sample] = DeadLetterQueue.sample,
 ) -> SearchResult:
-    """Find the events that match all criteria and were active between ``since`` and ``before`` (epoch seconds).
+    """Find the events that match all the criteria.
 
-    ``ids`` can also contain a file's name, key, or ``s3://`` address.
+    An event must have been first seen before ``before``, and last updated at or after ``since``. Both are epoch
+    seconds. ``ids`` can also contain a file's name, key, or ``s3://`` address.
 
-    A store that can't be read, or has more than ``max_rows`` rows, is reported as a gap in the result. If you also read
-    dead-letter queues elsewhere, pass a ``receive`` function that keeps those reads from overlapping.
+    A store that can't be read, or has more than ``max_rows`` rows, is reported as a gap in the result.
+
+    ``receive`` reads a dead-letter queue. Two simultaneous reads hide messages from each other, so if your program also
+    reads those queues, pass a function that makes the reads take turns.
 
     Raises:
         DeploymentNotFound: Nothing is deployed, or the named consumer doesn't exist.

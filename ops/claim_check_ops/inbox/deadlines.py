@@ -24,10 +24,10 @@ _LOST: Final = "its payload is missing or has changed"
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Deadlines:
-    """The deadlines for a skipped event, in epoch seconds.
+    """The deadlines for recovering an event after an operator skips it, in epoch seconds.
 
     Attributes:
-        copy: When the copy of the message expires, or when its payload does if that is earlier.
+        copy: When the inbox's copy of the SQS message expires, or when the payload expires if that is earlier.
         rerun: The last moment at which ``inbox rerun`` will send the message, or None if it's unknown.
         no_rerun: The reason why the event can't be rerun, if a rerun is impossible.
     """

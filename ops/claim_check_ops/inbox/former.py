@@ -143,13 +143,12 @@ class InboxComparison:
             raise InvalidSetting(f"--from: this inbox has no rows of consumer {consumer}. {_NAME_IT}")
 
     def _note_erasure(self, row: InboxRow, present: InboxRow | None) -> None:
-        """Record whether an event has been erased in the live inbox, to help detect tenants that were erased entirely.
+        """Record whether this event was erased after the database restore, as evidence about the event's tenant.
 
-        ``row`` is the event's row from before the database was restored from a backup, and ``present`` is its live row.
+        ``row`` is the event's row in the pre-restore inbox, and ``present`` is its row in the live inbox.
 
-        A rerun must not bring back the data of a tenant that was erased after the restore. But an event that is missing
-        from the backup has no live row to mark as erased. So `_seems_erased` checks whether the tenant's other events
-        were erased.
+        A rerun must not bring back an erased tenant's data. But the restore lost some rows, and an erasure can't mark a
+        lost row. So `_seems_erased` judges by the tenant's other events.
         """
         if present is None or is_erased(row):
             return

@@ -91,8 +91,8 @@ def find(
 ) -> list[InboxRow]:
     """Find a consumer's rows for an ID by key lookup or, failing that, by searching its unfinished rows.
 
-    With ``with_rejections``, the result also includes the row of any rejected message that has the same ID and blocks
-    its FIFO group. That row is included even if the event's own row was found.
+    A rejected message can have the same ID as an event, but is stored in a separate row. Pass ``with_rejections`` to
+    get that row too, if the rejected message is blocking its FIFO group.
     """
     ids = EventIds([identity])
 

@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
 
 def object_of_row(row: InboxRow) -> tuple[str | None, str | None]:
-    """Return the bucket and key of a row's payload. For a replaced payload, return those of the original object."""
+    """Return the bucket and key of a row's original payload, even if ``dlq replace`` has since replaced it."""
     copy = copy_in(row)
     return _original(copy.delivery.body if copy else row.message) or (row.payload_bucket, row.payload_key)
 

@@ -1,6 +1,7 @@
-"""After a database restore, resends the messages that are stored in the inbox that was in use before the restore.
+"""Resends the events that were lost when a database was restored from a backup.
 
-No completed row is reopened, so the live inbox applies each event at most once.
+The messages come from the pre-restore inbox. An event that the live inbox has completed isn't resent, so no event is
+applied twice.
 """
 
 from __future__ import annotations

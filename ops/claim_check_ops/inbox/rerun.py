@@ -73,9 +73,8 @@ class CompletedEvents:
     The query selects the events that match ``selection`` and were completed between ``after`` and ``before``, in epoch
     seconds. A skipped or dead-lettered event is selected only if ``selection`` names its ID.
 
-    If ``before`` is None, the query leaves out events that were processed successfully. Requiring ``before`` for these
-    events makes the command safe to repeat: a rerun moves an event's completion time past ``before``, so the same query
-    doesn't select the event again.
+    Successfully processed events are selected only if ``before`` is set. This makes the command safe to repeat. A rerun
+    gives an event a completion time later than ``before``, so the same query doesn't select the event again.
     """
 
     selection: Selection
@@ -153,7 +152,7 @@ class InboxSource:
     name = "inbox"
 
     def __init__(self, rows: Sequence[InboxRow], settings: ConsumerSettings) -> None:
-        """Prepare to read the messages in the order of ``rows``."""
+        """Prepare to read the SQS message that is stored in each inbox row, in the order of ``rows``."""
         self.ordered = is_fifo(settings.queue_url)
         self._left = (kept_delivery(row, settings) for row in rows)
 
@@ -298,11 +297,11 @@ class Rerun(Redrive):
         return cast("KeptMessages", self._dlq)
 
     def _is_rerun(self, message: DeadLetteredMessage) -> bool:
-        """Return whether to mark the outgoing message as a rerun.
+        """Return whether the outgoing message needs the rerun mark.
 
-        An inbox row stores its message either in full or in a shortened form, which omits the fields that the row
-        already has. The mark tells the consumer that the message was rebuilt from the shortened form. A message that
-        was stored in full needs no mark, and is redriven as it was received.
+        An inbox row stores either a full copy of its message or a shortened one. A full copy is resent as it was
+        received, without the mark. A shortened copy has to be rebuilt from the row's other fields, and the mark tells
+        the consumer so.
         """
         return copy_in(self._events.row_with(message)) is None
 

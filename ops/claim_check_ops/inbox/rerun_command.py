@@ -82,14 +82,14 @@ def rerun(
     function: Function = None,
     as_json: AsJson = False,
 ) -> None:
-    """Process events from the messages that the inbox has kept. Without --go, list the events.
+    """Process events again, using the messages that are stored in the inbox. Without --go, list the events.
 
     With --before, completed events are processed again, for example after a handler failed to do its work. Counters are
     incremented again, and a resumable load starts again at its first item. `message.effect_token`, the idempotency
     token for a handler's calls to external services, is the same as in the first run.
 
-    With only --id, a skipped or dead-lettered event is processed, even if its message has expired from the
-    dead-letter queue. A partial load resumes at its position.
+    With only --id, a skipped or dead-lettered event is processed, even if its message has expired from the dead-letter
+    queue. A partial load resumes after its last committed item.
 
     Use --from after you restore a database from a backup, to process the events that the backup lacks. Pass the former
     inbox, which the consumer used until the restore. The former inbox is read in full, and isn't changed. The command
@@ -106,13 +106,13 @@ def rerun(
     One message is sent first, as a test. On a FIFO queue, each message joins the end of its message group. To continue
     after an interruption, run the same command again. Unless you pass both --id and --tenant, the whole inbox is read.
 
-    By default, you have 21 days from publishing to rerun an event whose payload is in S3. The payload is kept for 39
-    days, and has to outlast the message's 4 days in the queue and 14 in the dead-letter queue. For an inline payload,
-    you have all 39 days.
+    By default, an event whose payload is in S3 can be rerun for 21 days after it was published. The payload is kept for
+    39 days, but the resent message may need 18 of them: 4 in the queue and 14 in the dead-letter queue. An event with
+    an inline payload can be rerun for all 39 days.
 
-    If the inbox has not kept an event's message, the event is listed with the reason. For example, the pipeline may
-    have keep_messages=False. The inbox also doesn't keep a completed message that is larger than 2 KiB, or that was
-    accepted without a checksum because of `allow_unverified`.
+    An event whose message isn't stored in the inbox is listed with the reason. For example, the pipeline may have
+    keep_messages=False. The inbox also doesn't keep a completed message that is larger than 2 KiB, or that was accepted
+    without a checksum because of `allow_unverified`.
 
     If the handler of a completed event stages the same outbox event again in its `tx`, the outbox event isn't sent
     twice. An outbox event whose content has changed needs a new ID. For an event that the live inbox has never

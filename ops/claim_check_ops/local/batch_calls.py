@@ -28,7 +28,11 @@ def with_batch_calls(document: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def allow_batch_calls(aws: EmbeddedAws) -> None:
-    """Add batch actions to every role's inline policies, if IAM is enforced. Call this after each deployment."""
+    """Make every role's inline policies allow SQS and SNS batch calls, if the emulator enforces IAM.
+
+    For example, AWS lets a role with ``sqs:SendMessage`` send batches, but the emulator requires
+    ``sqs:SendMessageBatch``. Call this after each deployment.
+    """
     if not aws.enforce_iam:
         return
     iam = aws.iam
@@ -42,7 +46,10 @@ def allow_batch_calls(aws: EmbeddedAws) -> None:
 
 
 def _widened(statement: Mapping[str, Any]) -> dict[str, Any]:
-    """Return a copy of a statement with batch actions added, and with secret names converted to ARNs."""
+    """Return a copy of an IAM policy statement, adapted to the emulator.
+
+    Batch actions are added, such as ``sqs:SendMessageBatch`` for ``sqs:SendMessage``. Secret names become ARNs.
+    """
     actions = _as_list(statement.get("Action", []))
     changed = dict(statement)
     if batches := [BATCH_CALLS[action] for action in actions if action in BATCH_CALLS]:

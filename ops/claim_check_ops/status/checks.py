@@ -524,7 +524,8 @@ def removed_destination(unsent: int) -> Iterator[Finding]:
 def renamed_consumer(deployed_names: Iterable[str]) -> Iterator[Finding]:
     """Yield a note about inbox rows that belong to no deployed consumer.
 
-    The consumer that wrote the rows may have been renamed, or may be a worker.
+    The consumer that wrote the rows may have been renamed. Or it may be a worker that runs outside Lambda, where
+    ``status`` didn't find it.
     """
     yield Finding(
         f"has rows in the inbox of {', '.join(sorted(deployed_names))}, but no function. If it was renamed, duplicates "

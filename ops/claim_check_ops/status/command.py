@@ -42,8 +42,8 @@ def status(
 ) -> None:
     """Show whether everything is healthy: one line for each component, worst first, and what to run next.
 
-    Rates are averages over ten minutes. The "out" rate subtracts the messages that were dead-lettered, so it's too low
-    while another consumer is dead-lettering to the same queue.
+    Rates are averages over ten minutes. The "out" rate counts the messages that were deleted from the queue, minus
+    those that were dead-lettered. If consumers share a dead-letter queue, this rate can be too low.
 
     Each problem comes with its three most frequent errors. The errors are read from the inbox, up to 1,000 rows for
     each state. The command doesn't receive SQS messages, because receiving them would make them invisible to a running
@@ -56,9 +56,10 @@ def status(
     two, or by up to 15 minutes if the queue had been inactive for six hours. A stopped worker with an empty queue
     counts as healthy.
 
-    Unfinished events can lose their messages, for example in a purge. This is reported as a note until the queue's
-    metrics confirm the loss, which takes a few minutes. If the queue and its dead-letter queue still hold at least half
-    as many messages as there are unfinished events, the loss isn't noticed until the events are stuck.
+    Unfinished events can lose their messages, for example in a purge. The command notices when more than half of those
+    messages seem to be gone, counting both the queue and its dead-letter queue. The loss is reported as a note until
+    the queue's metrics confirm it, which takes a few minutes. A smaller loss shows up only when the events become
+    stuck.
 
     For `load_from`, the bucket's notifications and its EventBridge rules are checked. If you aren't allowed to read
     those settings, the command only prints a note.
