@@ -231,7 +231,9 @@ def noting(**attributes: str | bytes) -> Delivery:
         *("no object", "no JSON", "too deep", "bytes"),
     ],
 )
-def test_the_redrive_attribute_marks_a_message_as_redriven_at_least_once(value: str | bytes, number: int) -> None:
+def test_a_message_counts_as_redriven_even_when_its_redrive_attribute_is_malformed(
+    value: str | bytes, number: int
+) -> None:
     found = noting(redrive=value)
     assert (found.redrive_round, found.redriven, found.sent_back) == (number, True, True)
 

@@ -109,7 +109,7 @@ def emf(text: str) -> list[dict[str, Any]]:
     return [json.loads(line) for line in text.splitlines() if '"_aws"' in line]
 
 
-def test_every_metric_is_emitted_by_running_code() -> None:
+def test_every_declared_metric_is_actually_emitted() -> None:
     declared = {value for name, value in vars(Metric).items() if name.isupper()}
     assert sorted(declared - flushed_metrics()) == []
 

@@ -227,7 +227,9 @@ def test_content_type_is_guessed_from_the_file_name(tmp_path: Path, name: str, c
 
 
 @pytest.mark.parametrize("name, content_type", [("orders.CSV", "text/csv"), ("scans.zip", "application/zip")])
-def test_common_extensions_ignore_the_systems_mime_types(monkeypatch, tmp_path, name, content_type) -> None:
+def test_the_content_type_of_a_csv_or_zip_file_does_not_depend_on_the_operating_system(
+    monkeypatch, tmp_path, name, content_type
+) -> None:
     monkeypatch.setattr("mimetypes.guess_type", lambda _: ("application/vnd.ms-excel", None))
     assert Event("DocumentUploaded", tenant_id="t-1", payload=tmp_path / name).content_type == content_type
 

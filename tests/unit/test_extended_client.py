@@ -96,7 +96,7 @@ def test_a_pointer_can_have_extra_fields_in_any_order() -> None:
     assert envelope_of(received(body, {NEW: size(1)})).idempotency_key == identity_of("in/1")
 
 
-def test_a_pointer_written_as_a_bare_object_is_read_and_has_its_own_metric() -> None:
+def test_an_s3_pointer_without_the_usual_array_wrapper_is_read_and_counted_separately() -> None:
     """aspecto-io/sns-sqs-big-payload#42: one library writes an object where the other writes an array."""
     body = json.dumps({"s3BucketName": FOREIGN_BUCKET, "s3Key": "in/1"})
     found = read(received(body, {NEW: size(1)}), FOREIGN)
@@ -122,7 +122,9 @@ def test_an_sns_like_body_with_a_non_string_type_is_a_plain_payload() -> None:
 
 
 @pytest.mark.parametrize("identity", ["\ud800", "x" * 700_000], ids=["no Unicode", "too long"])
-def test_an_sns_message_id_that_the_inbox_cannot_store_is_dead_lettered(identity: str, world: ForeignWorld) -> None:
+def test_a_message_is_dead_lettered_when_the_inbox_cannot_store_its_sns_message_id(
+    identity: str, world: ForeignWorld
+) -> None:
     sent = world.send_body(notification("text", MessageId=identity))
     assert world.deliver() == []
     assert world.dead_lettered() == [(sent, ErrorCode.INVALID_ENVELOPE)]

@@ -20,7 +20,7 @@ class Sizes(Settings):
     seconds: float = 1
 
 
-def test_a_setting_error_prints_its_limits_in_full() -> None:
+def test_a_setting_error_prints_large_limits_without_scientific_notation() -> None:
     with pytest.raises(InvalidSetting, match=r"at least 5242880 and at most 5368709120$"):
         Sizes.from_environment({"CLAIM_CHECK_PART_BYTES": "1"})
 

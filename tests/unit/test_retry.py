@@ -54,7 +54,7 @@ def test_sdk_timeouts_fit_within_the_call_time_that_the_retry_budget_assumes() -
     assert pytest.approx(session.SDK_ATTEMPTS * timeouts + 3) == session.CALL_SECONDS
 
 
-def test_a_rejected_send_is_retried_when_the_response_to_an_earlier_attempt_was_lost() -> None:
+def test_an_access_denied_error_is_retried_when_an_earlier_send_may_have_succeeded() -> None:
     """The message may have been sent: a caller that takes it for refused would send another."""
     clock, faults = ManualClock(), Faults()
     queue = InMemoryQueues(clock, faults=faults)

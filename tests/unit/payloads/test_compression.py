@@ -223,7 +223,7 @@ def test_extended_clients_never_get_a_compressed_object(wire_format):
     assert extended_client.is_pointer(json.loads(world.queued()[-1].message.body))
 
 
-def test_a_compressed_object_under_the_same_key_does_not_block_a_direct_upload():
+def test_a_direct_upload_succeeds_when_a_compressed_copy_is_already_in_s3():
     uploads = UploadWorld()
     declared = declaration(CONTENT)
     forwarded = replace(event(), idempotency_key=f"upload:{declared['messageId']}")
@@ -266,7 +266,7 @@ def test_handlers_read_the_decompressed_payload(read, expected):
     assert all(body.closed for body in world.objects.bodies)
 
 
-def test_an_archive_can_be_opened_and_downloaded(tmp_path):
+def test_a_handler_can_open_and_download_a_gzipped_zip_file(tmp_path):
     archive = io.BytesIO()
     with zipfile.ZipFile(archive, "w") as writing:
         writing.writestr("rows.json", CONTENT)
@@ -304,7 +304,7 @@ def test_a_claim_in_another_producers_message_keeps_its_compression():
     assert seen == [(claim, CONTENT)]
 
 
-def test_a_webhook_link_gives_the_encoding_and_the_uncompressed_size_and_hash(monkeypatch):
+def test_a_webhook_request_states_the_payload_encoding_and_uncompressed_size_and_hash(monkeypatch):
     deliveries = Deliveries(monkeypatch, InMemoryEndpoints("https://a"))
     producer_of(deliveries.world).publish(event())
     deliveries.settle()
@@ -334,7 +334,7 @@ def test_a_broken_connection_raises_unavailable_rather_than_checksum_mismatch():
         stream.read()
 
 
-def test_decompression_stops_at_the_length_of_the_claim():
+def test_decompression_stops_at_the_payload_size_stated_in_the_claim():
     objects = InMemoryObjects()
     store = PayloadStore(BUCKET, objects=objects, compression="gzip")
     claim = store.put(CONTENT)

@@ -149,7 +149,7 @@ def test_the_error_for_a_write_only_file_suggests_passing_its_path(take, tmp_pat
             take(file)
 
 
-def test_the_error_for_a_deleted_path_suggests_yielding_the_open_file():
+def test_publish_batch_suggests_an_open_file_when_a_payload_path_was_deleted():
     def events(payload_of):
         with tempfile.NamedTemporaryFile() as file:
             file.write(CONTENT)

@@ -147,7 +147,7 @@ def test_one_unchanged_file_can_be_the_payload_of_many_events(way, kind, sources
 
 @pytest.mark.parametrize("way", LAZY)
 @pytest.mark.parametrize("kind", REUSED)
-def test_a_generator_can_reuse_an_open_file(way, kind, sources, contents):
+def test_each_event_gets_its_own_content_when_one_file_object_is_reused(way, kind, sources, contents):
     assert WAYS[way](getattr(sources, kind)(contents)) == contents
 
 
@@ -184,7 +184,7 @@ def test_a_stream_shared_by_several_events_is_published_once_and_intact(way, kin
 
 @pytest.mark.parametrize("way", WAYS)
 @pytest.mark.parametrize("kind", DOWNLOADS)
-def test_a_download_that_is_cut_off_fails_and_so_does_its_retry(way, kind, sources, contents):
+def test_a_truncated_download_stream_fails_to_publish_and_cannot_be_reused(way, kind, sources, contents):
     stream = getattr(sources, kind)(contents[0], missing=3)
     assert isinstance(WAYS[way]([stream])[0], PublishError | IncompleteReadError)
     assert isinstance(WAYS[way]([stream])[0], InvalidEvent)

@@ -179,7 +179,7 @@ def test_the_memory_size_suggested_for_large_json_is_exactly_enough():
     assert results_of(read, records, memory_size_mib=advice) == [records.count(b"{")]
 
 
-def test_the_memory_budget_is_ignored_with_an_explicit_read_limit_or_in_memory_access_mode(world):
+def test_the_memory_budget_is_ignored_when_a_read_limit_is_given_or_access_is_set_to_memory(world):
     lengths = []
     for read, access in [(lambda m: m.read(limit=2 * MIB), "stream"), (lambda m: m.text(), "memory")]:
         world.send(world.envelope(bytes(2 * MIB)))

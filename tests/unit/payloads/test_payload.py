@@ -66,7 +66,7 @@ def deliver(world, read, content=LARGE, **settings):
 
 
 @pytest.mark.parametrize("name", FORMATS)
-def test_common_libraries_can_read_the_payload_streams_of_pipelines_s3_ingest_and_payload_store(name):
+def test_common_libraries_can_read_every_kind_of_payload_stream(name):
     make, read, expected = FORMATS[name]
     content = make()
     assert len(content) > MIB
@@ -196,7 +196,7 @@ class TestAnyOrderOfReads:
         assert found == self.results([io.BytesIO(content) for _ in range(3)], steps)
 
     @given(wrong=st.lists(st.booleans(), min_size=1, max_size=4), place=st.integers(0, 99), steps=steps)
-    def test_verification_fails_if_a_reader_saw_a_corrupt_byte_from_any_s3_request(self, wrong, place, steps):
+    def test_verification_fails_if_any_stream_returned_a_corrupt_byte(self, wrong, place, steps):
         """Some requests return a wrong byte: either no reader has seen it, or the payload does not verify."""
         content = noise(100)
         changed = content[:place] + bytes([content[place] ^ 1]) + content[place + 1 :]

@@ -186,7 +186,7 @@ def test_finish_verifies_the_rest_after_an_early_close() -> None:
     assert (early, stream.verified, source.closed) == (False, True, 1)
 
 
-def test_finish_after_an_early_close_finds_tampering() -> None:
+def test_tampering_is_detected_even_when_the_stream_is_closed_early() -> None:
     stream, _ = stream_of(b"abcdeX", claimed=b"abcdef", pieces=[1])
     with stream:
         stream.read(1)

@@ -88,7 +88,7 @@ def test_two_events_with_the_same_bytes_get_separate_objects(setup: Setup) -> No
     assert setup.put().key != setup.put(idempotency_key="other").key
 
 
-def test_a_retry_returns_the_same_version_id() -> None:
+def test_writing_a_payload_twice_returns_the_same_s3_version_id() -> None:
     setup = Setup(versioned=True)
     assert setup.put().version_id == "v1"
     assert setup.put().version_id == "v1"
@@ -178,7 +178,7 @@ def test_a_put_whose_response_was_lost_finds_its_object_on_retry(setup: Setup) -
     assert setup.objects.content(BUCKET, claim.key) == CONTENT
 
 
-def test_the_final_head_request_finds_the_object_if_every_response_was_lost(setup: Setup) -> None:
+def test_the_writer_finds_the_object_with_a_head_request_when_no_put_is_answered(setup: Setup) -> None:
     setup.put()
     setup.calls.clear()
     setup.objects.faults.fail("put_if_absent", Unavailable("no answer"), times=99)

@@ -104,7 +104,7 @@ def test_the_benchmark_runner_rejects_the_page_option_combined_with_the_only_opt
         (Unit.SECONDS, 1000, (424, 96), "worse"),
     ],
 )
-def test_better_results_extend_right_and_extreme_values_stay_inside_the_chart(unit, ours, bar, label) -> None:
+def test_chart_bars_point_right_for_better_results_and_never_overflow(unit, ours, bar, label) -> None:
     image = ET.fromstring(chart.as_svg({PEER: [Row("a < b", unit, ours, 1)], PRICE: NOTED.rows}))  # noqa: S314 - our own
     assert [(int(found.get("x")), int(found.get("width"))) for found in image.findall("{*}rect[@x]")] == [bar]
     assert image.findall("{*}text")[-1].text.endswith(label)

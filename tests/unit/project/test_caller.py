@@ -25,7 +25,7 @@ SHELL = {
 
 
 @pytest.mark.slow
-def test_unit_tests_pass_when_the_shell_sets_aws_color_and_locale_variables():
+def test_unit_tests_pass_regardless_of_the_environment_variables_in_the_shell():
     tests = ["tests/unit/ops/test_terminal.py", "tests/unit/aws/test_sqs.py"]
     done = subprocess.run(  # noqa: S603 - our own tests
         [sys.executable, "-m", "pytest", "-q", "-p", "no:cacheprovider", *tests],
@@ -38,7 +38,7 @@ def test_unit_tests_pass_when_the_shell_sets_aws_color_and_locale_variables():
     assert done.returncode == 0, done.stdout
 
 
-def test_the_report_path_is_outside_the_project_directory_during_tests():
+def test_tests_write_the_demo_report_outside_the_project_directory():
     assert not command.REPORT.is_relative_to(command.PROJECT)
 
 

@@ -62,7 +62,7 @@ def test_a_messages_steps_and_timings_are_read_from_the_log(sqs_message_id: str 
     ]
 
 
-def test_a_failed_attempt_goes_back_to_the_queue_and_is_not_deleted() -> None:
+def test_the_report_shows_a_message_returning_to_the_queue_after_a_failed_attempt() -> None:
     first = [log_line(2, "received"), log_line(3, "inbox checked"), log_line(4, "gone", errorCode="MissingPayload")]
     second = [log_line(9, "received"), log_line(9.5, "conflict", errorCode="Conflict"), returned(10)]
     assert steps_of(*first, returned(4.5), "START RequestId: 3", *second)[2:] == [

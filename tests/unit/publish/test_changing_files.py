@@ -62,7 +62,7 @@ def test_a_file_is_published_whole_when_a_generator_flushes_it_after_yielding_it
     assert content_of(result.payload, objects) == b"all rows"
 
 
-def test_publish_batch_rejects_an_event_whose_file_was_overwritten_for_the_next_event(producer, objects, path):
+def test_publish_batch_rejects_an_event_when_a_later_event_overwrites_its_file(producer, objects, path):
     def events():
         for content in (b"header\n", b"header\nrow\n"):
             path.write_bytes(content)

@@ -175,5 +175,5 @@ def test_a_text_payload_causes_a_warning_when_sent_in_the_wrong_field_or_charset
         {"payloadBase64": "6Q==", "contentType": "text/csv; charset=windows-1252"},
     ],
 )
-def test_a_payload_causes_no_warning_when_its_field_and_charset_are_correct(fields: dict[str, Any]) -> None:
+def test_a_correctly_encoded_payload_causes_no_warning(fields: dict[str, Any]) -> None:
     assert invocation.payload_warning(fields) is None

@@ -90,7 +90,7 @@ def test_both_fixes_that_the_dataclass_warning_suggests_work():
     assert published(dataclasses.asdict(USER)) == ALL_FIELDS
 
 
-def test_items_passed_to_load_cause_no_warning():
+def test_pydantic_items_in_a_resumable_load_cause_no_serialization_warning():
     items = [USER, Tagged(tags={"a", "b"})]
     applied = []
     run(lambda _, tx: tx.load(items, lambda batch, _: applied.extend(batch)), interruptions=0)

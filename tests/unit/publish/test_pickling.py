@@ -63,7 +63,7 @@ def test_pickling_an_encoding_error_preserves_the_offsets_of_the_invalid_bytes()
 
 
 @pytest.mark.parametrize("mappings", [{}, MAPPINGS])
-def test_an_event_stays_equal_and_read_only(mappings):
+def test_an_unpickled_event_equals_the_original_and_is_read_only(mappings):
     event = Event.json({"total": 3}, **FIELDS, **mappings)
     copy = copy_of(event)
     assert copy == event

@@ -248,7 +248,7 @@ def test_a_missing_file_is_rejected_before_anything_is_written(setup: Setup, tmp
     assert setup.calls == []
 
 
-def test_a_path_is_stored_in_s3_unless_it_holds_small_json(setup: Setup, tmp_path: Path) -> None:
+def test_a_small_file_is_sent_inline_only_when_its_content_type_is_json(setup: Setup, tmp_path: Path) -> None:
     path = tmp_path / "file"
     path.write_bytes(b"[1]")
     assert isinstance(setup.producer.publish(event(path)).payload, Claim)

@@ -75,7 +75,7 @@ def test_output_of_the_csv_module_is_read_back_unchanged(rows, separator):
     ],
     ids=["decimal comma", "list", "one column", "years", "spacer", "groups", "all text", "address", "only a header"],
 )
-def test_a_csv_file_that_resembles_another_layout_is_read_correctly(content, rows):
+def test_the_csv_delimiter_and_header_are_detected_despite_misleading_content(content, rows):
     assert read(content) == rows
 
 

@@ -72,7 +72,7 @@ STATED = {
 
 
 @pytest.mark.parametrize("name", STATED)
-def test_each_explicit_format_gives_the_same_row_without_a_warning(order, name, caplog):
+def test_a_file_is_read_without_a_warning_when_its_format_is_given_explicitly(order, name, caplog):
     content, stated = STATED[name]
     assert values(read(content, order, format=stated)) == EXPECTED
     assert values(read(gzip.compress(content.encode()), order, format=stated)) == EXPECTED
@@ -221,7 +221,7 @@ class Priced(pydantic.BaseModel):
 
 
 @pytest.mark.parametrize("decimal, cell", [(",", "1.250 €"), (",", "€1.250"), (".", "$1,250")])
-def test_a_number_with_a_currency_reaches_its_validator_without_thousands_marks(decimal, cell):
+def test_thousands_separators_are_removed_from_a_price_before_a_field_validator_runs(decimal, cell):
     assert read(f"id;price\n1;{cell}\n", Priced, format=FileFormat(decimal=decimal)) == [Priced(price=1250)]
 
 

@@ -120,7 +120,7 @@ def test_day_month_order_is_inferred_only_if_enough_dates_are_unambiguous(ambigu
 
 
 @pytest.mark.parametrize("clear, stray", [("03/14/2026", "14/03/2026"), ("14.03.2026", "03.14.2026")])
-def test_lone_date_with_day_and_month_swapped_is_rejected_without_affecting_the_rest(clear, stray):
+def test_only_one_row_is_rejected_when_a_single_date_has_day_and_month_swapped(clear, stray):
     ambiguous = clear.replace("14", "04")
     rows, rejects = read_with_rejects(column(stray, ambiguous, *[clear] * 10), model_of(date))
     assert (rows[0].value, len(rows), [reject.line for reject in rejects]) == (MARCH_4, 11, [2])
@@ -215,14 +215,14 @@ def test_date_format_applies_to_a_field_with_a_before_validator():
     assert [row.value for row in rows] == [MARCH_4, None]
 
 
-def test_an_integer_field_uses_the_convention_that_gives_whole_numbers():
+def test_the_decimal_separator_is_chosen_so_that_an_integer_column_has_whole_numbers():
     assert [row.value for row in read('id,value\na,"1,250"\nb,"2,000"\n', model_of(int))] == [1250, 2000]
     rows, rejects = read_with_rejects(column("1,250", "2,0"), model_of(int))
     assert ([row.value for row in rows], [reject.line for reject in rejects]) == ([2], [2])
     assert "is ambiguous" in error_of(column("1.250", "2.375", "0.125"), model_of(int))
 
 
-def test_an_integer_that_a_spreadsheet_shortened_is_rejected():
+def test_an_integer_is_rejected_when_scientific_notation_has_dropped_some_digits():
     rows, rejects = read_with_rejects(column("4.00638E+12", "1e+05", "4.006381333931E+12"), model_of(int))
     assert [row.value for row in rows] == [100_000, 4006381333931]
     assert rejects == [(2, "column 'value' is not a whole number: its exponent stands for missing digits")]

@@ -68,7 +68,7 @@ def column(*cells):
         (Optional[Annotated[int, "cents"]], ["5"], 5),  # noqa: UP045 - users write it
     ],
 )
-def test_every_supported_spelling_parses_to_the_same_value(model_of, kind, cells, value):
+def test_equivalent_cell_texts_parse_to_the_same_typed_value(model_of, kind, cells, value):
     values = [row.value for cell in cells for row in read(column(cell), model_of(kind))]
     assert values == [value] * len(cells)
     assert {type(found) for found in values} == {type(value)}
@@ -157,7 +157,7 @@ def test_the_decimal_separator_is_inferred_from_the_unambiguous_numbers_in_a_col
     assert read(separated(separator, *cells), model_of(Decimal))[0].value == Decimal("1.25")
 
 
-def test_a_rejected_row_does_not_affect_the_decimal_mark(model_of):
+def test_decimal_separator_detection_ignores_a_rejected_row(model_of):
     rows, rejects = read_with_rejects(column("1.000", "2.500,00", "86.67"), model_of(int))
     assert ([row.value for row in rows], [reject.line for reject in rejects]) == ([1000, 2500], [4])
 
@@ -180,7 +180,7 @@ def test_a_column_with_a_default_can_be_missing_and_other_columns_are_ignored(mo
     assert [(row.id, row.value) for row in read("remark,ID\nx,a\n", model_of(int, 7))] == [("a", 7)]
 
 
-def test_two_columns_that_match_one_field_fail_the_file(model_of):
+def test_a_file_is_rejected_when_two_columns_match_the_same_field(model_of):
     assert "columns 1 and 2 are both named 'id'" in error_of("_id,I D,value\na,b,1\n", model_of(int))
 
 
@@ -240,7 +240,7 @@ def test_an_unsupported_model_raises_invalid_setting(model):
         read("id,value\na,1\n", model)
 
 
-def test_the_reader_is_imported_on_demand_and_a_dataclass_needs_no_pydantic():
+def test_the_rows_module_is_imported_lazily_and_works_without_pydantic():
     program = """
 import dataclasses, sys
 sys.modules["pydantic"] = None

@@ -44,7 +44,7 @@ def test_a_reject_unpacks_and_serializes_as_line_and_reason():
     assert pickle.loads(pickle.dumps(reject)).cells == CELLS[0]  # noqa: S301 - our own bytes
 
 
-def test_the_error_for_too_many_rejects_carries_the_rejects():
+def test_the_error_includes_the_rejected_rows_when_too_many_rows_are_rejected():
     error = run(lambda message, _: message.rows(Sale, max_rejects=2), CONTENT.encode()).error
     assert [reject.cells for reject in error.rejects] == CELLS
     assert SECRET not in f"{error!r} {vars(error)}"

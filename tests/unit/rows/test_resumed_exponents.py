@@ -62,7 +62,7 @@ def test_a_load_resumes_after_an_upgrade_when_both_releases_reject_the_same_rows
     assert resume(loop, number, begun_by=release) == (None, [*first, *NAMES])
 
 
-def test_a_resumed_load_uses_the_earlier_releases_rules_for_the_whole_handler_call():
+def test_a_handler_keeps_the_old_parsing_rules_when_resuming_a_load_after_an_upgrade():
     def handle(message, tx):
         tx.load(message.rows(Count), save)
         tx.put(COUNTS, {"id": str(len(message.rows(Count)))})

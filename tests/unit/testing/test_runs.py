@@ -109,7 +109,7 @@ def test_after_a_crash_the_handler_runs_again_with_the_same_token() -> None:
     assert len(set(tokens)) == 1
 
 
-def test_a_change_that_cannot_be_applied_is_dead_lettered() -> None:
+def test_an_s3_notification_is_dead_lettered_when_the_s3_ingest_handler_raises() -> None:
     def refuse(*_: object) -> None:
         raise EmptyDocument
 

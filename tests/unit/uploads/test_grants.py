@@ -156,7 +156,7 @@ def test_altered_or_expired_upload_is_rejected_by_s3_and_cannot_be_confirmed() -
         (CONTENT, {}, "application/pdf", "tenantId"),
     ],
 )
-def test_confirming_a_different_object_at_the_key_returns_409(
+def test_confirming_an_upload_returns_409_when_the_stored_object_does_not_match_the_request(
     content: bytes, metadata: dict[str, str], content_type: str, field: str
 ) -> None:
     """Somebody with rights of his own wrote there."""
@@ -207,7 +207,7 @@ def test_an_upload_about_to_expire_cannot_be_confirmed(age: int, late: bool) -> 
         assert claim_of(setup).key == KEY
 
 
-def test_a_new_upload_gets_a_new_key_once_the_old_one_is_too_old_to_confirm() -> None:
+def test_a_repeated_upload_gets_a_new_s3_key_when_the_first_upload_has_expired() -> None:
     """The old object is still there; it may take S3 a day to delete it."""
     setup = UploadWorld()
     setup.uploaded(declaration())
@@ -221,7 +221,7 @@ def test_a_new_upload_gets_a_new_key_once_the_old_one_is_too_old_to_confirm() ->
     assert claim_of(setup).key == f"{KEY}.1"
 
 
-def test_a_grant_is_rejected_after_too_many_expired_uploads() -> None:
+def test_permission_to_upload_is_denied_after_too_many_expired_uploads() -> None:
     setup = UploadWorld()
     for _ in range(MAX_GENERATIONS):
         setup.uploaded(declaration())
@@ -297,7 +297,7 @@ def test_a_producer_never_reuses_a_direct_uploads_object() -> None:
     ],
 )
 @pytest.mark.parametrize("step", ["grant", "confirm"])
-def test_an_invalid_declaration_is_rejected_before_any_request(
+def test_an_invalid_upload_request_is_rejected_before_any_aws_call(
     step: str, changed: dict[str, Any], error: type[InvalidEvent], field: str
 ) -> None:
     setup = UploadWorld()

@@ -90,7 +90,7 @@ def test_webhook_routing_metadata_is_passed_unchanged_to_a_non_webhook_handler()
     assert [(one.message_id, json.dumps(one.domain_ref)) for one in seen] == [(HASH, '{"webhook.endpoint": "erp"}')]
 
 
-def test_the_inbox_copy_of_a_message_keeps_the_flag_for_delivery_to_all_endpoints(deliveries):
+def test_the_inbox_copy_of_a_message_records_that_the_message_is_for_all_endpoints(deliveries):
     envelope = decode(json.dumps(json.loads(queued_by_0_2({ENDPOINT: "e-0"}, "{}")) | {"forAllEndpoints": True}))
     sent = deliveries.world.send(envelope)
     deliveries.settle()

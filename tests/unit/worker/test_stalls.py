@@ -71,7 +71,7 @@ def logged(world, text):
 # --- Possibly crashing messages ---------------------------------------------------------------------------------------
 
 
-def test_a_message_suspected_of_a_crash_does_not_wait_for_a_long_job(world):
+def test_the_retry_of_a_crashed_message_does_not_wait_for_another_slow_message(world):
     long = world.send()
     handler = _Handler(long)
     with running(world, handler, concurrency=10, time_limit_seconds=100) as worker:
@@ -86,7 +86,7 @@ def test_a_message_suspected_of_a_crash_does_not_wait_for_a_long_job(world):
     assert handler.remaining[crashing.envelope.message_id] == 100  # its wait did not count
 
 
-def test_a_slow_message_suspected_of_a_crash_blocks_others_for_only_ten_seconds(world):
+def test_the_slow_retry_of_a_crashed_message_blocks_other_messages_for_only_ten_seconds(world):
     handler = _Handler(interrupted(world))
     with running(world, handler, concurrency=4) as worker:
         handler.gate.reached()
