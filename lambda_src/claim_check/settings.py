@@ -416,7 +416,8 @@ class ConsumerSettings(TelemetrySettings):
     def __post_init__(self) -> None:
         """Validate ``load_from`` and ``foreign``.
 
-        These settings can't name the consumer's own bucket, which is reserved for payloads with a known hash.
+        Both settings name buckets that other systems write to, so neither may name the consumer's own payload bucket.
+        That bucket is only for payloads that this library has hashed.
 
         Raises:
             InvalidSetting: Either setting names the consumer's own bucket, or a tenant or event type is malformed.

@@ -179,7 +179,10 @@ def inbox_key_of_hash(*, consumer: str, tenant_id: str, id_hash: str) -> str:
 
 
 def dead_letter_key(sqs_message_id: str) -> str:
-    """Return the row key for a dead-lettered message that has no valid event, or can't use its event's row."""
+    """Return the inbox key for a dead-lettered message that is recorded by its SQS message ID.
+
+    This key is used if, for example, the message can't be decoded, or reuses another event's idempotency key.
+    """
     return f"dead-letter#{sqs_message_id}"
 
 

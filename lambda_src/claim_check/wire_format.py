@@ -86,20 +86,20 @@ _DELIVERY_ID: Final = re.compile("[0-9a-f]{64}")
 
 
 class OrdinaryDomainRef(dict[str, str | int]):
-    """The ``domain_ref`` of an ordinary event that could be mistaken for an internal webhook delivery message.
+    """A ``domain_ref`` that tells the library not to treat its event as a webhook delivery.
 
-    The library recognizes a delivery by an `ENDPOINT` key in its ``domain_ref``, and a message ID of 64 hex digits. A
-    publisher's own event can have both by coincidence.
+    A delivery is an internal message for one webhook endpoint. The library recognizes it by a message ID of 64 hex
+    digits and a ``webhook.endpoint`` key in ``domain_ref``. A publisher's own event can have both by coincidence.
 
-    This type tells the library to treat the `ENDPOINT` and `STORED` keys as the publisher's data, and not as routing
-    information. The event's envelope is marked with `FOR_ALL_ENDPOINTS`.
+    With this type, the ``webhook.*`` keys are treated as the publisher's data, and the event's envelope is marked with
+    `FOR_ALL_ENDPOINTS`.
     """
 
 
 def is_webhook_delivery(message_id: str | None, idempotency_key: str | None, domain_ref: Mapping[str, object]) -> bool:
     """Return whether these fields identify a message as a delivery to a single webhook endpoint.
 
-    In any other message, the `ENDPOINT` and `STORED` keys are just the publisher's own data.
+    If it isn't a delivery, any ``webhook.*`` keys in ``domain_ref`` are just the publisher's own data.
     """
     if ENDPOINT not in domain_ref or message_id is None or isinstance(domain_ref, OrdinaryDomainRef):
         return False

@@ -117,7 +117,7 @@ def store_report(message: Message, tx: Transaction) -> None:
 
 
 def load_history(message: Message, tx: Transaction) -> None:
-    """Store each valid line and add it to its article's totals, then record the invalid lines."""
+    """Store each valid row of a sales history file, update the totals per product, and record the invalid rows."""
     tenant = message.tenant_id
     shop = _shop_of(message)
 

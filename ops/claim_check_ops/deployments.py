@@ -231,14 +231,17 @@ def consumer_settings(
     function: str | None = None,
     consumer: str | None = None,
 ) -> ConsumerSettings:
-    """Return the settings of the only matching consumer."""
+    """Return the settings of the consumer that `consumer_function` finds by function name or consumer name."""
     return ConsumerSettings.from_environment(consumer_function(inventory, environment, function, consumer).variables)
 
 
 def consumer_function(
     inventory: Inventory, environment: Mapping[str, str], function: str | None, consumer: str | None = None
 ) -> Deployment:
-    """Return the Lambda function or worker of the only matching consumer."""
+    """Find a consumer's Lambda function or worker, optionally by function name or consumer name.
+
+    Raise `DeploymentNotFound` unless exactly one consumer is found.
+    """
     return _only(_CONSUMER, _find(inventory, _CONSUMER, environment, function=function, name=consumer))
 
 
@@ -492,7 +495,10 @@ def reconciler_settings(
 
 
 def _inboxes(inventory: Inventory, bucket: str | None) -> dict[str, str]:
-    """Build the reconciler variables for a bucket that has no `Reconciler`, from the inboxes of its consumers."""
+    """Build the environment variables that a `Reconciler` for this bucket would have, for when none is deployed.
+
+    The variables list the inbox table of each consumer that uses the bucket.
+    """
     bucket_variable, consumer_variable, table_variable = _PAYLOADS.variables
     named = _find(inventory, _PAYLOADS, {}, function=None, name=bucket)
     buckets = sorted({function.variables[bucket_variable] for function in named})
@@ -540,7 +546,8 @@ def _archive_variables(inventory: Inventory, environment: Mapping[str, str], dlq
 def _workers_to_choose(inventory: Inventory, kind: _Kind, name: str | None) -> list[Deployment]:
     """Return the workers that a lookup should consider.
 
-    Workers are ignored if a Lambda function matches, so that deploying a worker doesn't break existing scripts.
+    If a Lambda function has the requested ``kind`` and ``name``, no workers are returned. That way, deploying a worker
+    doesn't make the commands in existing scripts ambiguous.
 
     Raises:
         WorkersUnknown: There is no function of this kind, and the stacks can't be read.

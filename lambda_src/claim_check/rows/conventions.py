@@ -134,7 +134,7 @@ class ColumnEvidence:
         raise self._error()
 
     def format_for(self, convention: str) -> FileFormat:
-        """Return a `FileFormat` that explicitly sets the decimal mark or date order that ``convention`` names."""
+        """Return a `FileFormat` that specifies the given convention, such as a decimal comma or day-first dates."""
         if self._notation is NUMBERS:
             return FileFormat(decimal="." if convention == DECIMAL_POINT else ",")
         [example_format, *_] = formats_for(self._example) or ["%d/%m/%Y"]
@@ -143,7 +143,7 @@ class ColumnEvidence:
         return FileFormat(date_format=mark.join([*order, "%Y"]))
 
     def _is_default_unopposed(self) -> bool:
-        """Return whether the column's ambiguous numbers or dates can be read in a default way that no cell contradicts.
+        """Return whether the column has a default convention, and no cell contradicts that default.
 
         There are only two defaults. Dates with dots, such as ``01.02.2026``, have the day first. Numbers in JSON have a
         decimal point.

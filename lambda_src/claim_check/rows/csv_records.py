@@ -50,7 +50,7 @@ class Dialect(NamedTuple):
 
 
 def dialect_of(lines: list[str], file_format: FileFormat) -> Dialect:
-    """Return the dialect from the format, detecting the separator from ``lines`` if the format has none."""
+    """Return the file's CSV dialect. If ``file_format`` doesn't specify a separator, detect it from ``lines``."""
     quote = '"' if file_format.quote is None else file_format.quote
     escape = file_format.escape or ""
     return Dialect(file_format.separator or _separator_of(lines, quote, escape), quote, escape)

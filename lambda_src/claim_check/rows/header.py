@@ -116,7 +116,7 @@ def long_title_advice(records: Sequence[Record]) -> str:
 
 
 def header_by_shape(records: Sequence[Record]) -> Record:
-    """Return the most likely header when there is no model. Raise `InvalidPayload` if it's uncertain."""
+    """Guess the header row from the file's layout alone. Raise `InvalidPayload` if the guess is uncertain."""
     index = likeliest_header(records)
     for above_index in range(index):
         if _starts_table(records, above_index, index):
@@ -150,7 +150,7 @@ def _header_on(line: int) -> str:
 
 
 def _may_be_title(records: Sequence[Record], index: int) -> bool:
-    """Return whether the row at ``index`` could be a title, because the next row is just as likely to be the header."""
+    """Return whether the row at ``index`` could be a title line, with the real header in the next row."""
     cells = records[index][1]
     rows_below = len(records) - index - 1
     if rows_below > 2 and _heads_values(records, index + 1):  # noqa: PLR2004 - a single data row proves nothing
@@ -227,7 +227,7 @@ def _follows_empty_row(records: Sequence[Record], index: int) -> bool:
 
 
 def _heads_values(records: Sequence[Record], index: int) -> bool:
-    """Return whether the row at ``index`` has a name above a column that contains only numbers or dates."""
+    """Return whether the row at ``index`` has a text heading above a column of only numbers or dates."""
     cells = records[index][1]
     rows = [row for _, row in records[index + 1 :] if len(row) == len(cells)]
     for name, *column in zip(cells, *rows, strict=True):

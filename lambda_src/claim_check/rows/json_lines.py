@@ -89,7 +89,7 @@ class JsonLinesTable:
     def skipped_rows(self, is_valid: Callable[[str], bool]) -> Iterator[int]:
         """Yield the line number of each skipped title or footer line that looks like data.
 
-        A line looks like data if it's a valid row and has no key that the first data row lacks.
+        A line looks like data if it's a valid row and all its keys also appear in the first data row.
         """
         title_rows = self._format.title_rows or 0
         title = takewhile(lambda record: record[0] <= title_rows, self._file.filled_lines(0)) if title_rows else ()

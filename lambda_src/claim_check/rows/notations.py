@@ -150,7 +150,7 @@ def iso_reading(cell: str) -> datetime | None:
 
 
 def date_readings(cell: str) -> dict[str, datetime]:
-    """Parse a cell as a day-first date and as a month-first date, and return the valid results by convention.
+    """Parse a cell as a day-first date and as a month-first date. Return the valid results, keyed by date order.
 
     For example, ``01/02/2026`` gives two results, and ``13/02/2026`` gives only the day-first result.
     """

@@ -118,13 +118,13 @@ def _has_only_paths(info: FieldInfo) -> bool:
 
 
 def _other_inputs(name: str, info: FieldInfo, *, by_name: bool, raw: bool) -> list[Field]:
-    """Return a `Field` for each input key from which pydantic may read this model field.
+    """Return a `Field` for each input key of an optional model field that has an ``AliasPath``.
 
-    The result is empty unless the model field is optional and has an ``AliasPath``.
+    For example, with ``AliasPath("address", "city")``, pydantic expects a mapping under the key ``address``. It may
+    also accept a plain value under the field's own name. If a value were passed under the wrong key, pydantic would
+    silently use the field's default. So each key gets its own `Field`.
 
-    Pydantic looks up a value differently under each key. For example, with ``AliasPath("address", "city")``, it expects
-    a mapping under ``address``, but a plain value under the field's own name. Each value must therefore be passed under
-    its original key. Under another key, pydantic wouldn't find the value, and would silently use the field's default.
+    For any other model field, return an empty list.
     """
     paths = [choice for choice in _choices(info) if isinstance(choice, pydantic.AliasPath)]
     if not paths or info.is_required():

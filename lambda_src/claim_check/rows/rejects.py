@@ -1,4 +1,4 @@
-"""Collects the invalid rows of a file. Reasons and error messages are logged, so they never quote a cell."""
+"""Collects the invalid rows of a file. Error messages never quote a cell's value, because they are logged."""
 
 from __future__ import annotations
 

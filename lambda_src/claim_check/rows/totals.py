@@ -60,7 +60,8 @@ class Totals:
     def __init__(self, records: Iterator[Record], reject: Callable[[Record], None], *, is_lenient: bool) -> None:
         """Prepare to search one file's ``records`` for summary rows, such as a "Total" or "Subtotal" line.
 
-        If ``is_lenient`` is set, amounts with a currency sign count as text, as in release 0.4.
+        A possible summary row is compared with the column sums. If ``is_lenient`` is set, the rules of release 0.4
+        apply. For example, amounts with a currency sign are left out of those sums.
         """
         self.data: list[Record] = []
         self._is_lenient = is_lenient

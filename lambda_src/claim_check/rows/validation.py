@@ -64,11 +64,10 @@ class TypedRows:
         return evidence.accepted_rows
 
     def reader(self) -> tuple[Callable[[Any], Any], list[str]]:
-        """Return ``(build, readings)`` for one pass over the validated file.
+        """Return a function that converts a raw row to a model instance, and a list that the function appends to.
 
-        ``build`` converts a raw row to a model instance. ``readings`` is a list that ``build`` fills as it runs. Some
-        cells, such as ``1,234``, mean different things in different number or date formats. For each such cell, the
-        list records the value that was parsed.
+        The list records how each ambiguous cell was parsed, such as whether ``01/02/2026`` was read as January or
+        February. ``tx.load`` uses this to check that a resumed load parses the file in the same way.
         """
         build, readers = self._builder(self._assumptions[0], checked_by=self._checked_by)
         return build, readers.readings

@@ -150,7 +150,7 @@ class HandlerConnection(psycopg.Connection[tuple[Any, ...]]):
             raise
 
     def _start_query(self) -> Any:
-        """Count a statement. Every cursor calls this hook, including cursors that `cursor` didn't create."""
+        """Count the statement as a possible write. Psycopg calls this hook for every statement, from any cursor."""
         self._count_statement()
         if _is_type_lookup(sys._getframe(1)):  # noqa: SLF001 - sys._getframe is documented
             self._state.reset.note_harmless()
@@ -249,10 +249,9 @@ class JoinedConnection(HandlerConnection):
     def note_result(self, text: str, tag: str | None) -> None:
         """Record a completed statement's effects, and track savepoints.
 
-        ``ROLLBACK TO SAVEPOINT`` can undo the writes of a handler's other connections, because they all share one
-        database transaction. So ``ROLLBACK TO SAVEPOINT`` counts as an uncommitted write on this connection if any
-        connection has written since the savepoint. The caller must then confirm it with ``commit()``. Calling
-        ``rollback()`` instead fails the attempt.
+        All of a handler's connections share one database transaction, so ``ROLLBACK TO SAVEPOINT`` can undo another
+        connection's writes. If it may have undone any write, the caller must call ``commit()`` on this connection to
+        accept that. Calling ``rollback()`` instead fails the attempt.
         """
         super().note_result(text, tag)
         if tag == "SAVEPOINT" and self._writes_at_savepoint is None:

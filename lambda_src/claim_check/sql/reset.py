@@ -135,9 +135,9 @@ class Reset:
         return bool(self._due())
 
     def send(self) -> None:
-        """Queue the SQL that resets the database session in psycopg's open pipeline.
+        """Queue the SQL statements that reset the database session.
 
-        Call `note_done` if the pipeline succeeds.
+        The connection must be in psycopg's pipeline mode. Call `note_done` once the statements have succeeded.
         """
         for statement in self._due():
             self.has_lost_settings = not self._is_own

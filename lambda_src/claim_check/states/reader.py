@@ -2,9 +2,10 @@
 
 ``EventStates`` requests a fixed list of attributes, and its IAM grant allows only those attributes. An application
 therefore can't read stored messages or error details. If an attribute is added to the list, deployed policies deny the
-read until their stack is redeployed. Rows are read one at a time, although ``BatchGetItem`` would need fewer requests.
-The emulator ignores the list of attributes in a ``BatchGetItem`` call, so it can't tell that the call stays within the
-IAM grant, and denies it.
+read until their stack is redeployed.
+
+Rows are read one at a time, because the emulator denies ``BatchGetItem`` under this IAM grant. The emulator's
+permission check ignores that call's list of attributes.
 
 A rejected message has no row under its event's key, because such a row could block a valid event with the same key. You
 can look up a rejected message's state only by its SQS message ID.
@@ -160,9 +161,10 @@ class EventStates:
         return state
 
     def _refusal(self, query: Query) -> EventState | None:
-        """Look up a dead-lettered message by its SQS message ID, and return its state or None.
+        """Look up a dead-lettered message in the inbox by its SQS message ID, and return its state or None.
 
-        This finds messages that weren't recorded in their event's inbox row, such as messages rejected outright.
+        Some messages are recorded under that ID instead of their event's key, such as messages that the consumer can't
+        decode.
         """
         if query.sqs_message_id is None:
             return None

@@ -15,7 +15,10 @@ from claim_check.consume.progress import Paused, Progress
 
 @contextmanager
 def interrupting(transaction: Any, progress: Progress) -> Iterator[None]:
-    """Make the loads in one handler call pause after items 1, 2, 4, and so on, and again at the end."""
+    """Interrupt a handler's resumable loads after items 1, 2, 4, and so on, and again after the last item.
+
+    Each interruption ends the handler call. The load resumes when the message is redelivered.
+    """
     interruptions = _Interruptions(transaction, progress)
     progress.advance = interruptions.advance
     transaction.load = interruptions.load

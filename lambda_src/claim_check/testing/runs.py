@@ -129,8 +129,8 @@ def run_batch(
         crashes: How many times to simulate a crash after the handler returns but before the commit. The message is
             redelivered each time.
         interruptions: The maximum number of times to interrupt ``tx.load``. A load is interrupted after items 1, 2, 4,
-            8, and so on, and at the end. After each interruption, the handler runs again, and its first batch is rolled
-            back and repeated. This exposes handlers that rely on state kept in variables.
+            8, and so on, and at the end. The handler then runs again, and the load's next batch of items is rolled back
+            and repeated. This exposes handlers that rely on state kept in variables.
         database: The URL of a test database, for a handler that writes to PostgreSQL. The library creates its own
             tables there. The handler's writes are committed to the database and aren't listed in the result.
         dynamodb: A DynamoDB client for moto or the emulator, with your tables already created. The handler reads and

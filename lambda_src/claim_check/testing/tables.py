@@ -45,7 +45,7 @@ class TablesOfClient(DynamoDbItems):
         return _Ledger(self)
 
     def apply(self, writes: Sequence[TableWrite]) -> WriteRefused | None:
-        """Commit the writes atomically. An `InMemoryOutbox`'s writes are skipped unless there's a table for them."""
+        """Commit the writes atomically. Skip outbox writes if the test's DynamoDB has no table named ``outbox``."""
         indexes = [index for index, write in enumerate(writes) if write.table != OUTBOX_TABLE or self._has_outbox()]
         if not indexes:
             return None

@@ -140,7 +140,7 @@ def to_declaration(document: object, *, max_bytes: int) -> Declaration:
 def _event(declared: Mapping[str, Any]) -> Event:
     """Build an `Event` from the fields of a client's upload request.
 
-    The event's idempotency key is prefixed with `IDENTITY_PREFIX`.
+    The idempotency key gets the prefix ``upload:``, so that a client can't take the key of a producer's event.
     """
     event = Event(**invocation.event_fields(declared), payload=b"")
     key = f"{IDENTITY_PREFIX}{event.idempotency_key or event.message_id}"

@@ -1,12 +1,12 @@
 """An endpoint's circuit breaker, which decides which delivery may be sent and how long the others wait.
 
-While the breaker is open, deliveries take turns. The next turn goes to the delivery with the fewest attempts, and the
-newest delivery wins a tie. Otherwise, events that always fail would take every turn, and an endpoint that accepts all
-other events would stay paused.
+The breaker opens after five consecutive failures. Deliveries are then sent one at a time. The delivery with the fewest
+attempts goes first, and the newest wins a tie. This order stops a few events that always fail from keeping a healthy
+endpoint paused.
 
-An open breaker still lets each delivery's first attempt through. Five failures could mean that the endpoint is down, or
-only that it fails on those five events, and sending a new event tells the two cases apart. First attempts do wait their
-turn after a 429 response, and after a timeout, because a request that hangs ties up a Lambda invocation.
+A delivery's first attempt bypasses an open breaker, because a new event shows whether the endpoint is down or only
+fails on certain events. First attempts do wait after a 429 response. They also wait after a timeout, because a request
+that hangs ties up a Lambda invocation.
 """
 
 from __future__ import annotations

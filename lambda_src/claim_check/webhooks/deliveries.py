@@ -1,12 +1,15 @@
-"""Builds and reads deliveries. A delivery is a message that takes one event to one endpoint.
+"""Builds and reads webhook deliveries. A delivery is a queue message that takes one event to one endpoint.
 
-A delivery copies the fields of the original event, and adds the key `ENDPOINT` to ``domainRef``. It also adds `STORED`
-if the payload is in S3. If the event already uses those keys, the event's own keys are escaped until the HTTP request
-is made.
+A delivery is a copy of the event, with up to two extra keys in ``domainRef``:
 
-A message counts as a delivery only if its message ID also has the form of a delivery ID. The `ENDPOINT` key alone isn't
-enough, because any publisher could set that key and so choose an endpoint. Deliveries aren't marked with a new envelope
-field, because earlier releases would ignore the field and send the message to every endpoint.
+- `ENDPOINT` holds the endpoint's ID.
+- `STORED` is present if the payload is in S3.
+
+If the event has its own keys with these names, they are renamed in the delivery and restored for the HTTP request.
+
+A delivery must also have a message ID of 64 hex digits. If the `ENDPOINT` key alone were enough, any publisher could
+set it and so choose an endpoint. A new envelope field can't mark deliveries, because earlier releases would ignore the
+field and send the message to every endpoint.
 """
 
 from __future__ import annotations

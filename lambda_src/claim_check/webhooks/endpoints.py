@@ -109,10 +109,11 @@ class EndpointTable(Protocol):
         """Return an endpoint, or None if it has been removed."""
 
     def take_turn(self, endpoint: Endpoint, *, until: float) -> bool:
-        """Acquire the right to send the next request to an endpoint, while its circuit breaker allows one at a time.
+        """Try to acquire the right to send the next request to an endpoint, and return whether that succeeded.
 
-        This sets the endpoint's ``open_until`` to ``until``, so that other deliveries wait. It also clears
-        ``next_rank``. Return False if ``open_until`` has changed since ``endpoint`` was read.
+        This is used while the circuit breaker allows only one request at a time. It sets ``open_until`` to ``until``,
+        so that other deliveries wait, and clears any reservation made with `reserve_turn`. It fails if ``open_until``
+        has changed since ``endpoint`` was read.
         """
 
     def reserve_turn(self, endpoint: Endpoint, rank: str) -> None:

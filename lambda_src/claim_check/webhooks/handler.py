@@ -105,7 +105,7 @@ class Webhooks:
             raise Unavailable(f"the endpoints cannot be read. {error}") from error
 
     def _dispatch(self, message: Message, payload: Inline | Claim) -> None:
-        """Queue a delivery for each subscribed endpoint. If this runs twice, the repeats count as duplicates."""
+        """Queue a delivery for each subscribed endpoint. A retry is safe, because the consumer drops duplicates."""
         endpoints = self.endpoints.of(message.tenant_id)
         endpoint_ids = [endpoint.endpoint_id for endpoint in endpoints if endpoint.wants(message.event_type)]
         events = make_deliveries(message, payload, endpoint_ids)

@@ -155,13 +155,14 @@ class Worker:
     def run(self) -> None:
         """Process messages until `stop` is called, then shut down within the grace period plus 5 seconds.
 
-        Running handlers get the grace period to finish. Messages that haven't started or finished by then become
-        visible to other workers. Those attempts don't count, and their handlers can no longer commit.
+        Running handlers get the grace period to finish, and can't commit after it. Unfinished messages become visible
+        to other workers. The interrupted attempts don't count toward ``max_attempts``.
 
         Raises:
             ReceiveRefused: SQS rejected the first receive.
             DeadlineExceeded: The worker shut down because too many handlers overran their time limit.
-            BaseException: A handler raised `SystemExit` or `KeyboardInterrupt`. The queue wasn't updated.
+            BaseException: A handler raised `SystemExit` or `KeyboardInterrupt`. The worker then stops at once, without
+                releasing its messages to SQS.
         """
         self._log("worker started")
         pollers = self._schedule.pollers

@@ -166,7 +166,7 @@ class Schedule:
     # --- The threads that run groups ---------------------------------------------------------------------------------
 
     def take(self) -> OrderingGroup | None:
-        """Wait for a group that can run, and return it. Return None once the schedule is closed."""
+        """Wait until a group of messages is ready for a handler thread, and return it. Return None after `close`."""
         with self._work:
             while not self._closed:
                 group = self._may_run()
@@ -240,12 +240,11 @@ class Schedule:
     def limit_isolation(self) -> list[list[Record]]:
         """Limit how long messages that may crash the process hold up the worker. Call this periodically.
 
-        Such messages run one at a time, so that a crash doesn't affect other messages. They share one time limit,
-        `ISOLATION_SECONDS`, which starts when the first of them is set aside. If one is running after that time, the
-        groups that are waiting to run alone are removed from this `Schedule`. This method also wakes the waiting
-        threads.
+        These suspect messages run one at a time, so that a crash doesn't affect other messages. Together they get
+        `ISOLATION_SECONDS`. If one is still running after that time, the suspect messages that haven't started are
+        removed, along with the rest of their ordering groups. Idle threads are woken, so that normal work can resume.
 
-        Returns the messages of each removed group, so that the caller can release them to SQS.
+        Returns the removed messages, in one list for each group, so that the caller can release them to SQS.
         """
         with self._changed:
             if self._isolated_since is None:
@@ -310,7 +309,10 @@ class Schedule:
         return self._concurrency - len(self._groups)
 
     def _possible_poll(self) -> Poll | None:
-        """Return the poll that could start now, if any. A partial batch is allowed only if no other poll is running."""
+        """Return a `Poll` that says how many messages to request from SQS now, or None if no receive call may start.
+
+        A call may request fewer than ten messages only if no other call is running.
+        """
         if self._closed or self._isolates() or len(self._polls) >= self._demand.polls:
             return None
         free = self._room() - sum(poll.count for poll in self._polls)
@@ -368,9 +370,10 @@ class Schedule:
         self._wake()
 
     def _wake(self) -> None:
-        """Wake the receiving threads.
+        """Wake the receiving threads, and also the idle handler threads if a message is being isolated.
 
-        Also wake the idle handler threads if they have been held back for a message that may crash the process.
+        A message that may crash the process is isolated: handler threads start no other messages while it runs. Waking
+        these threads lets them check whether they can continue.
         """
         self._changed.notify_all()
         if self._isolated_since is None:

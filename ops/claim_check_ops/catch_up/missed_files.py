@@ -66,12 +66,12 @@ class File:
 
     Attributes:
         notified: The event that an S3 notification for this version would produce.
-        known: The event as the inbox records it, and its inbox row if there is one. This event may have the message ID
-            of an earlier upload, and so differ from ``notified``.
+        known: The result of looking up this version in the inbox: an event, and its inbox row if there is one. Unlike
+            ``notified``, this event may have the message ID of an earlier upload.
         written_at: When the version was uploaded, in epoch seconds.
         replaced_at: When the next version or a delete marker was written, or None for the current version.
         is_counted: Whether ``claim-check catch-up`` includes the version in the totals that it prints. False for a
-            noncurrent version that only needs the expiry removed from its inbox row.
+            noncurrent version that is listed only because ``is_expiring`` is true.
         is_expiring: Whether the version's inbox row has an expiry that must be removed. With ``once_per``, rows must be
             kept forever, so that a file isn't loaded twice. A row that was written before ``once_per`` was set still
             has an expiry.
@@ -108,9 +108,9 @@ class _VersionsOfKey:
     def add(self, file: File) -> tuple[bool, bool]:
         """Record an object version, and return ``(is_newest, is_newest_loaded)``.
 
-        Both flags compare the version with the key's other versions that have the same event ID. ``is_newest`` is true
-        for the newest of those versions. ``is_newest_loaded`` is true for the newest version that the consumer has
-        loaded, fully or partly.
+        Both flags compare versions of the same S3 object that have the same event ID. ``is_newest`` is true for the
+        newest version. ``is_newest_loaded`` is true for the newest version that the consumer has loaded, fully or
+        partly.
         """
         if file.claim.key != self._key:
             self._key = file.claim.key
@@ -219,8 +219,8 @@ class CatchUp:
     def is_held_back(self, file: File) -> bool:
         """Return whether a file looks missed, but is unsafe to enqueue because it may already have been loaded.
 
-        Such a file is recent and has no inbox row, which normally proves that it was never loaded. But if the inbox's
-        retention used to be shorter than it is now, the file may have had a row that has already expired.
+        Such a file has no inbox row, although it was uploaded within the inbox's current retention period. But the
+        retention used to be shorter, so the file may have had a row that has already expired.
         """
         return file.state == "tooOld" and self._would_have_row(self._earliest_load(file))
 
@@ -383,7 +383,8 @@ class CatchUp:
     def _may_have_lost_row(self, file: File) -> bool:
         """Return whether a file's inbox row may have expired under an earlier, shorter retention.
 
-        The result is always False if the operator passed the file's whole key as ``--prefix``.
+        The operator can skip this check to force a file to be enqueued, by passing its full S3 key as ``--prefix``. The
+        result is then False.
         """
         now = self.runtime.now()
         earliest_load = self._earliest_load(file)

@@ -93,7 +93,7 @@ class Deletion:
             self.left_in_inbox |= any(message.row and message.row.message for message in deleted)
 
     def remove_from_inbox(self, messages: Sequence[DeadLetteredMessage]) -> None:
-        """Back up and delete the selected messages among the ones that `only_in_inbox` returned."""
+        """Back up and delete messages that exist only as copies in the inbox, if they match the operator's filters."""
         for message in messages:
             if message.row is not None and self._selection.matches(message, now=self.now):
                 self._back_up([message.delivery])
@@ -128,7 +128,7 @@ class Deletion:
             pool.start(self._keep_loaded_content, messages, wait=True)()
 
     def _keep_loaded_content(self, message: DeadLetteredMessage) -> None:
-        """Record that the operator rejected an upload by deleting its message.
+        """Record in the inbox that an upload was discarded, after the operator has deleted its dead-lettered message.
 
         This applies only to an upload that conflicts with a fully loaded file of the same name.
         """

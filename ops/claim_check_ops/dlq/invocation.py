@@ -125,8 +125,8 @@ def checked_selection(dlq: DeadLetterQueue, sample: Sample, selection: Selection
     """Return the messages in a sample that match the selection, and warn if another tenant uses a selected ID.
 
     Raises:
-        InvalidSetting: The ID is ambiguous, because the other tenant's event is also dead-lettered and may be missing
-            from the sample.
+        InvalidSetting: Another tenant has a dead-lettered event with the same ID, and the sample is incomplete. The
+            operator may have meant that tenant's message.
     """
     selected = selected_messages(sample, selection, dlq.runtime.now())
     if selection.can_be_ambiguous:
