@@ -63,7 +63,7 @@ def outputs_with(outputs: Iterable[Mapping[str, str]], name: str) -> Mapping[str
 
 
 def find_deployment(aws: EmbeddedAws, outputs: Iterable[Mapping[str, str]], *, table: str) -> Deployment:
-    """Find the pipeline whose stack has the output that ``table`` names.
+    """Find a deployed pipeline by a stack output. ``table`` is the key of the output that holds its table's name.
 
     Raises:
         LookupError: No stack has that output.

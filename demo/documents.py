@@ -57,7 +57,10 @@ class Documents(Scenario):
         self.sent: dict[str, tuple[Case, Sent]] = {}
 
     def phases(self) -> Iterator[Sequence[Step]]:
-        """Send the files and the invalid messages first, and then the messages that repeat a processed event."""
+        """Yield the demo's two phases.
+
+        The first sends sample files and invalid messages. The second sends duplicate and conflicting events.
+        """
         self._before = self._totals()
         with tempfile.TemporaryDirectory() as folder:
             messages = Messages(

@@ -48,7 +48,7 @@ class ConsumerSwitch:
     def __init__(self, deployment: Deployment, *, s3_endpoint: str) -> None:
         """Save the consumer function's environment variables, so that `restore` can put them back.
 
-        `fail` and `repair` both point the function's S3 calls at ``s3_endpoint``. `restore` undoes that.
+        ``s3_endpoint`` is where the function sends its S3 requests during the drill, so that they can be counted.
         """
         self._deployment = deployment
         self._before = variables_of(deployment.aws, deployment.consumer_function)

@@ -166,7 +166,7 @@ class Filler:
         """Return a payload size in bytes for each message in ``kinds``.
 
         The "large claim" messages get evenly spaced sizes from ``mix.smallest`` to ``mix.largest``, in random order.
-        Every other size is 100,000 bytes, but `_publish` ignores the size for messages with an inline payload.
+        All remaining messages get 100,000 bytes, though `_publish` ignores the size for an inline payload.
         """
         step = (self.mix.largest - self.mix.smallest) / max(1, self.mix.claims - 1)
         large = [round(self.mix.smallest + number * step) for number in range(self.mix.claims)]

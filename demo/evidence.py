@@ -33,7 +33,7 @@ EVIDENCE_TABLE: Final = "EvidenceTableName"
 
 @dataclass(frozen=True, slots=True)
 class File:
-    """A file, and what the consumers must find in it."""
+    """A sample file, and the expected results of scanning it for viruses and extracting its words."""
 
     path: Path
     content_type: str

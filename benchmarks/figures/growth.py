@@ -1,4 +1,4 @@
-"""Checks how the reads of `erase`, `inbox rerun`, and `dlq list` grow when there's ten times as much data."""
+"""Counts the reads that `erase`, `inbox rerun`, and `dlq list` make, and compares them at two data sizes."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Measures loading a CSV file with `tx.load`: its memory, and its speed against plain loops that can't resume."""
+"""Measures the memory use and speed of `tx.load` on a CSV file. The baselines are plain loops that can't resume."""
 
 from __future__ import annotations
 

@@ -144,7 +144,10 @@ def _item(key: dict[str, dict[str, str]]) -> dict[str, Any]:
 
 
 def server_seconds(url: str) -> list[float]:
-    """Return PostgreSQL's CPU seconds per event, first with few blocked rows and then with many."""
+    """Return PostgreSQL's CPU seconds per sent event, first with 50 and then with 50,000 blocked outbox rows.
+
+    A row is blocked when it waits behind a failed row in its FIFO group.
+    """
     with closing(postgres.database(url)) as database, closing(large_tables.connect(url)) as application:
 
         class Busy(PostgresOutbox):

@@ -1,4 +1,7 @@
-"""Compares the Lambda consumer with Powertools' batch and idempotency utilities. Both make two calls per record."""
+"""Compares the Lambda consumer with a consumer built from Powertools' batch and idempotency utilities.
+
+Each consumer makes two DynamoDB calls per record.
+"""
 
 from __future__ import annotations
 

@@ -69,7 +69,7 @@ def as_text(counts: Mapping[str, int]) -> str:
 
 
 def count() -> dict[str, dict[str, int]]:
-    """Run every step once, and return the requests that each one made."""
+    """Count the AWS requests of each publishing and consuming scenario, such as "consume a duplicate"."""
     clients = Clients()
     pipeline = Pipeline.make(clients, "requests")
     publisher = pipeline.producer()

@@ -102,7 +102,7 @@ def cpu_seconds(path: str, rows: int, model: str | None, *, is_stated: bool) -> 
 
 
 def json_cpu_seconds(path: str, rows: int) -> list[float]:
-    """Return the CPU seconds to read the same rows as JSON Lines with `rows()`, and with `json.loads`."""
+    """Convert a CSV file to JSON Lines, and return the CPU seconds that `rows()` and `json.loads` take to read it."""
     sale = sales.example("load_sql.py")["Sale"]
     converted = Path(path).with_suffix(".jsonl")
     sales.write_json_lines(Path(path), converted)

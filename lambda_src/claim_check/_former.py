@@ -245,7 +245,8 @@ class Refusals:
     def add(self, error: Exception) -> None:
         """Convert a new `InvalidEvent` to the subclass that release 0.1 raised, if the program uses the 0.1 API.
 
-        Otherwise, remember the error, so that `use_former_classes` can convert it if the program uses that API later.
+        Otherwise, remember the error. A later ``except`` clause may name a 0.1 class, and `use_former_classes` then
+        reassigns the error's ``__class__`` so that the clause can match.
         """
         with self._lock:
             if not (self.specific or selects_0_1()):

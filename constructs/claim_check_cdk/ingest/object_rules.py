@@ -33,9 +33,8 @@ class ObjectRules(Construct):
     updates the rules from last to first, so the later rule gains the filter before the earlier rule drops it. No event
     is lost, because one of the rules always matches.
 
-    If there are several rules, the target's permissions are updated first, so that a new rule can deliver events right
-    away. The rules therefore depend on the permissions, and a reference back to the rules would be a circular
-    dependency. So the permissions identify the rules by a name pattern.
+    If there are several rules, they depend on the target's permissions, so that a new rule can deliver events right
+    away. To avoid a circular dependency, the permissions identify the rules by a name pattern.
     """
 
     def __init__(

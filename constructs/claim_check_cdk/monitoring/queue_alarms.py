@@ -61,7 +61,8 @@ _NEW_DEAD_LETTERS: Final = {
 def queue_rules(age: int, blocking_retention: int | None, *, age_alarm: str) -> dict[str, Rule]:
     """Return the alarm rules for a queue's SQS metrics.
 
-    ``age`` is the threshold of the consumer's own age alarm, in seconds, and ``age_alarm`` is that alarm's ID.
+    The consumer has its own alarm for messages that are processed late. ``age_alarm`` is that alarm's ID, and ``age``
+    is its threshold in seconds. The returned rules include a fallback for that alarm.
     """
     return {**_QUEUE, **_unread_queue(age, blocking_retention, age_alarm)}
 

@@ -309,13 +309,11 @@ class Outbox(Construct):
     # --- Making -----------------------------------------------------------------------------------------------------
 
     def _late_seconds(self) -> int:
-        """Return the extra time, in seconds, that an operator has to retry a failed outbox row.
+        """Return how many seconds an operator has to retry a failed outbox row after its send deadline.
 
-        A row must normally be sent within ``before_send``. The extra time starts at that deadline.
-
-        Each receiving pipeline keeps payloads for a limited time. That time must cover ``before_send``, the extra time,
-        and one pass of the message through the queue and the DLQ. The result is the longest extra time that all
-        receiving pipelines allow.
+        The deadline is ``before_send`` after the row was staged. A retried message must still have time to pass through
+        the queue and the DLQ before its payload expires. The receiving pipeline with the least time to spare sets the
+        result.
         """
         receivers: list[Any] = list(self._destinations.values())
         receivers += [
@@ -380,7 +378,7 @@ class Outbox(Construct):
 
 
 def _sweep_alarms(max_lag: int, sweep_seconds: int) -> dict[str, Rule]:
-    """Return the alarm rules for the metrics that the sweep emits once per run."""
+    """Return the alarm rules for the sweep, which is the scheduled function that sends leftover outbox rows."""
     return {
         "OutboxLag": Rule(
             metric=Metric.OUTBOX_LAG,

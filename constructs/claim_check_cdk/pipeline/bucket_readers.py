@@ -82,17 +82,16 @@ class BucketReaders:
         return [other for other in retained if isinstance(other, Subscription) and _is_same_queue(other, queue)]
 
     def _must_be_listed(self, queue: PlannedQueue) -> bool:
-        """Return True if the reconciler's list of consumers must include this queue's consumer.
+        """Return whether it's an error to omit this queue's consumer from the reconciler's list of consumers.
 
-        If the consumer is missing from the list, True means an error, and False means only a warning. The result is
-        False if all of these are true:
+        The omission is only a warning if all of these are true:
 
         - The consumer's pipeline was given an imported bucket, or another construct's ``bucket`` attribute.
         - The pipeline shares no topic with any listed consumer.
         - The queue doesn't deliver webhooks for any listed consumer.
 
-        Earlier releases accepted that setup. It's safe unless the pipeline receives the same event as a listed
-        consumer.
+        Earlier releases allowed the omission in that case. It's safe unless the pipeline receives the same event as a
+        listed consumer.
         """
         if queue in queues_retained_by(self.bucket, all_wrappers=False):
             return True

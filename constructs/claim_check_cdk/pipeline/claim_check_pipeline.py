@@ -97,8 +97,8 @@ class ClaimCheckPipeline(PipelineMetrics):
     """Runs your handler for each event, and creates the queue, bucket, inbox, function, and alarms that it needs.
 
     The pipeline adds a stack output from which `Producer.from_stack` and `EventStates.from_stack` read their settings.
-    Instead of a Lambda function, a long-running worker process can consume the queue. So if the pipeline has no
-    function, it adds a second output, from which the ``claim-check`` CLI reads the worker's settings.
+    A pipeline without a Lambda function also outputs the settings for a long-running worker, which the ``claim-check``
+    CLI reads.
 
     Attributes:
         bucket: The construct for the payload bucket. The S3 bucket itself is ``bucket.bucket``.
@@ -938,10 +938,10 @@ class ClaimCheckPipeline(PipelineMetrics):
         return put.combine(self.queue.grant_publish(grantee))
 
     def _is_consumer_or_topic_producer(self, grantee: iam.IGrantable) -> bool:
-        """Return whether a grantee is exempt from the warning about bypassing the topic.
+        """Return whether a grantee is this pipeline's own consumer, or a producer that publishes to a topic.
 
-        Two kinds of grantee are exempt. The pipeline's own consumer sends to the queue on purpose, to give itself more
-        work. A producer that is configured for a topic never uses its permission to send to the queue.
+        Other grantees can get a warning from `warn_if_topic_is_bypassed`, but these two don't need it. The consumer
+        sends to its own queue on purpose, and a topic producer never sends to the queue.
         """
         exempt = [*self._handler_grants.consumers, *self._topic_producers]
         # Comparing principals isn't enough: for a role that the CDK generated, jsii returns a new proxy each time.
@@ -997,8 +997,9 @@ class ClaimCheckPipeline(PipelineMetrics):
     def grant_handler_table(self, table: dynamodb.ITable, actions: Collection[TableAction]) -> iam.Grant:
         """Grant your handler access to one of your DynamoDB tables, including through ``tx``.
 
-        The grant covers all of the pipeline's functions and workers, including those that you add later. One is
-        skipped, with a warning, if its grant could make two stacks depend on each other.
+        The grant covers all of the pipeline's functions and workers, including those that you add later. If granting
+        access to a function or worker could make two stacks depend on each other, you get a warning instead of that
+        grant.
 
         Args:
             table: The table that your code reads or writes.

@@ -119,7 +119,7 @@ class DroppedFiles:
                 set_variable(variable, value)
 
     def keep_up_to_date(self, set_variable: Callable[[str, str], object]) -> None:
-        """Register a callback that updates a function's or container's variables whenever a location is added."""
+        """Register a callback that updates a consumer's environment variables after each later ``load_from`` call."""
         self._variable_setters.append(set_variable)
 
     def grant_read(self, reader: iam.IGrantable) -> list[iam.Grant]:

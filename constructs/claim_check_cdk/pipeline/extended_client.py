@@ -126,7 +126,10 @@ def check_foreign(
     event_types: Mapping[str, Collection[int]] | None,
     tenants: Collection[str] | None,
 ) -> None:
-    """Report ``foreign`` options that are invalid, or that conflict with the pipeline's event types and tenants."""
+    """Validate the pipeline's ``foreign`` argument, which accepts messages from producers that don't use this library.
+
+    Its tenant and event type must also be listed in ``tenants`` and ``event_types``, if those are given.
+    """
     if foreign is None:
         return
     for argument, name in (("tenant_id", foreign.tenant_id), ("event_type", foreign.event_type)):

@@ -95,9 +95,8 @@ class InboxTable(RetainedTable):
         Besides the base class's warnings, this method warns if a pipeline keeps its rows for less time than this
         inbox's ``time_to_live``.
 
-        That can happen with PostgreSQL, when the pipeline is given only the database (``store``) and not this
-        `InboxTable`. Such a pipeline ignores ``time_to_live`` and computes its own TTL. The TTL isn't inherited,
-        because pipelines that share a database may be unrelated.
+        That can happen when a pipeline uses the same PostgreSQL database, but wasn't passed this `InboxTable`. The
+        pipeline then computes its own TTL, because pipelines that share a database may be unrelated.
         """
         yield from super()._conflicts()
         if self._given is None:

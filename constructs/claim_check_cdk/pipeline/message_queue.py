@@ -431,8 +431,8 @@ class MessageQueue(Construct):
 def group_settings(queue: object) -> dict[str, bool]:
     """Return the producer settings that control message groups.
 
-    ``queue`` is a `MessageQueue`, or an instance of an app's own copy of that class. ``tenant_groups`` is omitted when
-    it has its default value, because version 0.2 rejects an outbox destination that includes ``tenant_groups``.
+    ``queue`` is a `MessageQueue`, or a customized copy of that construct. The default value of ``tenant_groups`` is
+    omitted, because version 0.2 rejects an outbox destination that has this setting.
     """
     options = getattr(queue, "fifo", None)
     return {} if getattr(options, "tenant_groups", True) else {"tenant_groups": False}

@@ -126,11 +126,11 @@ class RetainedForQueues(Construct):
     Each queue has a retention plan, which calculates that time. By default, the data is kept for the longest time that
     any queue needs. That time is computed at synthesis, from everything that the app knows about the resources.
 
-    An explicit retention that is too short for a queue passed to `retain_for` is an error.
+    If you set the retention yourself, synthesis checks it:
 
-    Constructs elsewhere in the app can increase the time that is needed. For example, a second `MessageQueue` that
-    wraps the same SQS queue can add a dead-letter archive. If the retention is too short only because of such an
-    increase, synthesis just warns, because earlier releases accepted such apps.
+    - It's an error if the retention is too short for a queue passed to `retain_for`.
+    - It's a warning if only another construct needs a longer retention, because earlier releases allowed that. An
+      example is a second `MessageQueue` that adds a dead-letter archive to the same SQS queue.
     """
 
     def __init__(self, scope: Construct, construct_id: str, *, argument: str, given: Duration | None) -> None:
@@ -299,14 +299,10 @@ def retain_indirectly(keeper: object, queue: PlannedQueue, terms: RetentionTerms
 def queues_retained_by(keeper: object, *, all_wrappers: bool = True) -> list[PlannedQueue]:
     """Return the queues that were passed to `retain_for` on ``keeper``, which is a bucket or table construct.
 
-    Several constructs can wrap the same S3 bucket. By default, the result includes the queues of all of those
-    constructs.
+    Several constructs can wrap the same S3 bucket. By default, the result includes the queues of all those wrappers.
 
-    With ``all_wrappers=False``, another construct's queues are included only if all of these are true:
-
-    - That construct and ``keeper`` hold the very same ``s3.Bucket`` object.
-    - The bucket isn't imported.
-    - The bucket wasn't created by a `RetainedForQueues` construct.
+    With ``all_wrappers=False``, the result normally has only the queues of ``keeper``. The exception is an
+    ``s3.Bucket`` that the app created itself. Wrappers that were passed that same object still count.
     """
     if not isinstance(keeper, RetainedForQueues):
         return list(getattr(keeper, "queues", ()))

@@ -82,8 +82,8 @@ class RetryNeeds:
     def warn_of_crashes(self, scope: Construct, queue: PipelineQueue) -> None:
         """Warn if repeated crashes could dead-letter a message before ``retry_for`` has passed.
 
-        The warning applies when the highest maxReceiveCount that SQS allows is enough for handler errors, but not for
-        crashes.
+        A crash can use up receives faster than a handler error does. The warning appears only if crashes would need a
+        higher maxReceiveCount than SQS allows, and handler errors wouldn't.
         """
         if queue.dead_letter_queue is None or self.crash_seconds is None:
             return

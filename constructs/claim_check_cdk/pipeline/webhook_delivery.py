@@ -138,11 +138,10 @@ class WebhookDelivery(Construct):
             scope: The parent construct, usually your stack.
             construct_id: An ID that is unique within ``scope``.
             retry_delays: The delay before each retry. By default, an event gets 51 attempts over at least 38 minutes.
-                Your own delays must total at most 60 hours. In that total, each delay counts as at least 30 minutes,
-                because an endpoint can request that long a wait with ``Retry-After``. Retries also have a time limit,
-                because an open circuit breaker postpones attempts. The time limit is one day by default. With your own
-                delays, it's the sum of the delays as you gave them, but at least one minute. Retries stop at the time
-                limit even if attempts remain.
+                An open circuit breaker postpones attempts, so retries also stop at a time limit, even if attempts
+                remain. The limit is one day by default. If you pass delays, the limit is their sum, but at least one
+                minute. An endpoint can stretch any shorter delay to 30 minutes with ``Retry-After``. Even then, your
+                delays must fit in 60 hours.
             allow_private: Whether to allow endpoints with private IP addresses.
             pipeline: Additional arguments for `ClaimCheckPipeline`, such as ``bucket`` or ``alarm_topic``. You can't
                 pass ``handler``, ``timeout``, ``max_attempts``, ``retry_for``, ``payload_access``, ``isolate_tenants``,
@@ -212,7 +211,7 @@ class WebhookDelivery(Construct):
         self.pipeline.bucket.retain_for(self)  # payload links are used after their events are completed
 
     def retention_plan(self, terms: RetentionTerms | None = None) -> RetentionPlan:
-        """Return the retention plan for the delivery queue."""
+        """Calculate how long payloads must be kept for the messages in the webhook delivery queue."""
         return replace(self.pipeline.queue.retention_plan(terms), name=describe(self))
 
 

@@ -74,8 +74,8 @@ def check_declared_lifecycle(
 
     Only the properties in `_BASIC_RULE_PROPERTIES` are checked. The rule whose ID is ``own_rule`` is skipped.
 
-    Callers also check the final template, where a problem normally causes only a warning. If this function finds the
-    same problem, synthesis fails by default. See `errors_if_declared`.
+    Callers use the result to decide how severe a problem in the final template is. By default, a problem is an error if
+    it exists even without overrides, and otherwise a warning. See `errors_if_declared`.
     """
     if plan is None:
         return

@@ -14,7 +14,10 @@ from claim_check_cdk.rules.template import Templates, parse_json
 
 
 class Location(NamedTuple):
-    """The keys in a bucket that have a given prefix and suffix. ``bucket`` is the name in the consumer's settings."""
+    """A set of S3 objects, selected by bucket, key prefix, and key suffix.
+
+    ``bucket`` is the bucket name as it appears in the consumer's settings.
+    """
 
     bucket: str
     prefix: str

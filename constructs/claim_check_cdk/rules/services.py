@@ -27,9 +27,9 @@ def check_service_can_send(
 ) -> Iterator[Finding]:
     """Check that a queue's policy and KMS key let a service, such as ``sns.amazonaws.com``, send to the queue.
 
-    The policy of an imported key isn't in the templates, so it's reported as unverified. Pass ``knows_key=True`` to
-    skip that report if the queue's ``encryption_master_key`` is set. In that case, `let_service_encrypt` has already
-    warned that the key's policy must allow the service.
+    An imported key's policy isn't in the templates, so it's reported as unverified, unless ``knows_key`` is True. The
+    caller passes True when the queue has an ``encryption_master_key``, because `let_service_encrypt` already warns
+    about that key.
     """
     limit = f"must let {service} send, or its events never arrive"
     if not _allows(statements_on(templates, queue), service, "sqs:SendMessage"):

@@ -82,9 +82,9 @@ def _checked(method: Callable[..., Any], annotated: object, token_units: Mapping
 def _fail_with_advice(
     method: Callable[..., object], annotated: object, args: tuple[object, ...], kwargs: Mapping[str, object]
 ) -> object:
-    """Raise a `TypeError` with advice for a call that doesn't match the signature.
+    """Call a method with arguments that don't match its signature, and add a suggested fix to Python's `TypeError`.
 
-    The call is made anyway, to get Python's own message, which names the method.
+    Python's own message is kept because it names the method.
     """
     try:
         return method(*args, **kwargs)

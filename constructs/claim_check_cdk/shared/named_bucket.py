@@ -1,4 +1,4 @@
-"""Refers to a bucket in another stack by name, so that the bucket's stack can still depend on the referring stack.
+"""Refers to a bucket in another stack by name, because a cross-stack reference could cause a circular dependency.
 
 See `docs/internals/decisions.md#a-drop-bucket-in-another-stack-is-named-not-referenced`.
 """

@@ -280,7 +280,7 @@ def _choose_versions(resolver: _Resolver, file: Path, preferred: Sequence[str]) 
 
 
 def _refuse_replacements(other_lock: Path, packages: Sequence[Mapping[str, Any]], lines: Sequence[str]) -> None:
-    """Raise if the lock file takes a package from a file or repository, but uv took it from a package index."""
+    """Raise if uv chose a package from an index, although the lock file specifies a file or repository for it."""
     sources = _direct_sources(packages)
     # A lock file can take a package from a file on one platform, and from an index on the others.
     from_indexes = _pins([package for package in packages if other_tools.direct_source(package) is None])

@@ -71,7 +71,7 @@ class Mistakes:
         self._mistakes: list[Mistake] = []
 
     def add(self, argument: str, value: object, limit: str, fix: str) -> None:
-        """Record a mistake."""
+        """Record an invalid argument. ``limit`` states the rule that ``value`` breaks, and ``fix`` says what to do."""
         self._mistakes.append(Mistake(argument, value, limit, fix))
 
     def require(self, ok: bool | None, argument: str, value: object, limit: str, fix: str) -> None:  # noqa: FBT001 - `ok` is a condition, not a flag
@@ -113,7 +113,10 @@ class Mistakes:
 
 
 def _shown(value: object) -> object:
-    """Format a setting for an error message. CDK objects would print only their class and memory address."""
+    """Format a setting for an error message. Any value but a bool, string, or known `Duration` is shown as "given".
+
+    That avoids printing a CDK object's class and memory address.
+    """
     seconds = known_seconds(value) if isinstance(value, Duration) else None
     if seconds is not None:
         return format_seconds(seconds)

@@ -19,7 +19,11 @@ class FormerPayloadStore(PayloadWriter, PayloadStore):
     """The object that ``PayloadStore(...)`` returns when it's called with 0.1 arguments."""
 
     def put(self, source: PayloadSource, *, kept: bool = False, **identity: Any) -> Claim:  # type: ignore[override]
-        """Write a payload. ``kept`` is ignored, because the reconciler no longer deletes unpublished payloads."""
+        """Write a payload. ``kept`` is accepted for compatibility, but has no effect.
+
+        In release 0.1, ``kept`` marked an outbox payload for the reconciler's cleanup of unpublished payloads. That
+        cleanup no longer exists.
+        """
         if kept:
             without_effect("PayloadStore.put(kept=)")
         return super().put(source, **identity)

@@ -20,7 +20,7 @@ _KEYS_OF_A_READ: Final = 100
 
 @dataclass
 class _Observed:
-    """The sample findings and statistics that only 0.1 reports include, collected during one reconciliation call."""
+    """The sample findings and statistics of one reconciliation call. Only the report format of 0.1 needs them."""
 
     samples: list[Finding] = field(default_factory=list)
     kinds: Counter[str] = field(default_factory=Counter)

@@ -3,9 +3,11 @@
 A handler writes ``for item in tx.resumable(items)``. The loop commits the handler's writes in parts, and saves its
 position in the inbox row, so that a later attempt can skip the committed items.
 
-The writes for one item form a *step*. The writes that come before the loop also form a step. A finished step is *kept*,
-which means that it waits for the next commit. A step is never split across commits. The saved position is that of the
-last step that wrote something, so no items are lost if a handler collects several items and writes them together.
+The writes for one item form a *step*, and so do the writes before the loop. A finished step is *kept* (buffered) until
+the next commit, and is never split across commits.
+
+The saved position advances only when a step writes something. A handler may collect several items in memory before it
+writes them, and a later attempt must not skip those unwritten items.
 
 If the loop ends before its first commit, its writes are committed together with the writes that follow the loop. A
 small file is therefore all or nothing, which matches release 0.3. Once the loop has made a commit, it also commits when
@@ -78,8 +80,9 @@ class Steps(Protocol):
     def begin_loop(self, *, repeated: bool) -> None:
         """Check the writes that the handler made before a ``tx.resumable`` loop began.
 
-        ``repeated`` means that an earlier attempt committed those writes, so the DynamoDB implementation discards them.
-        The PostgreSQL implementation never allows writes before a loop.
+        ``repeated`` means that an earlier attempt already committed the same writes. The DynamoDB implementation then
+        drops this attempt's copies, so that nothing is written twice. The PostgreSQL implementation never allows writes
+        before a loop.
 
         Raises:
             InvalidSetting: The writes can't be applied exactly once, or a commit isn't possible at this point.
@@ -99,7 +102,7 @@ class Steps(Protocol):
         """Return whether the ``tx.resumable`` loop should commit its pending writes before it starts another item."""
 
     def can_commit(self) -> bool:
-        """Return whether a commit now would contain only the writes that `keep` has set aside for it."""
+        """Return whether a commit now would contain only finished loop items and writes from before the loop."""
 
     def drop_step(self) -> bool:
         """Discard the writes for the loop item that just failed, so that the earlier items can still be committed.
@@ -136,7 +139,10 @@ class Steps(Protocol):
         """
 
     def kept(self) -> Any:
-        """Return the uncommitted writes that `keep` has set aside, including any from before the loop."""
+        """Return the writes that are waiting for the next commit of the ``tx.resumable`` loop.
+
+        They include any uncommitted writes that the handler made before the loop.
+        """
 
     def forget(self) -> None:
         """Clear the ``tx.resumable`` loop's pending writes, because they've just been committed."""

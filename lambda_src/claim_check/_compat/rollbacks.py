@@ -23,8 +23,8 @@ _Module = Mapping[str, Any]
 def is_deliberate(users: Iterable[_Module]) -> bool:
     """Return whether the application, rather than a library, asked for the current rollback.
 
-    ``users`` describes the modules that used ``tx.connection``. A rollback is deliberate if its caller is in the same
-    package or folder as one of those modules.
+    ``users`` holds the modules that used ``tx.connection``. Those modules count as application code, and so does any
+    module in the same package or folder as one of them.
     """
     caller = _caller()
     return any(_package(user) == _package(caller) or _are_neighbors(user, caller) for user in users)

@@ -87,7 +87,7 @@ def fix_in_shell(error: ClientError | BotoCoreError) -> str | None:
 
 
 def fix_for_lookup(error: ClientError | BotoCoreError) -> str:
-    """Return the fix for a lookup that failed for a reason other than a missing resource."""
+    """Return advice for the user when looking up an AWS resource fails with an error other than "not found"."""
     if fix := fix_in_shell(error):
         return fix
     return "try again" if kind_of(error) == "transient" else "check your credentials and their permissions"

@@ -209,10 +209,10 @@ class _StatedQueue:
 
 
 def state_term(call: Call, argument: Argument, duration: Duration) -> None:
-    """Implement a deprecated duration argument of ``retain_for``.
+    """Move a deprecated duration argument of ``retain_for`` into the queue's `RetentionPlan`.
 
-    The duration is used to calculate how long payloads must be kept for the queue. ``argument.target`` names the
-    `RetentionPlan` field that the duration sets.
+    The plan calculates how long payloads must be kept. ``argument.target`` names the plan's field that the duration
+    sets.
     """
     accept(duration, Duration, token_unit="seconds")  # noqa: S106 - a unit of time, not a password
     queue = call.arguments["queue"]

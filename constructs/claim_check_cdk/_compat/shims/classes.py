@@ -80,7 +80,7 @@ class DlqArchive(DlqMonitor):
     def grant_operator(self, grantee: iam.IGrantable) -> iam.Grant:
         """Grant access to the archive, and permission to decrypt with ``encryption_key``.
 
-        As in version 0.1, the key is granted even if the archive is in an existing bucket.
+        As in version 0.1, this includes ``kms:Decrypt`` even for an existing bucket, which may not use that key.
         """
         return with_key(super().grant_operator(grantee), grantee, self._key, "kms:Decrypt")
 
