@@ -461,7 +461,7 @@ def test_a_modified_copy_of_a_construct_type_checks_with_the_library_constructs(
         assert "Found 1 error in 1 file (checked 5 source files)" in summary
 
 
-def test_copied_folders_work_without_an_installation(tmp_path: Path) -> None:
+def test_the_library_works_when_its_source_is_copied_into_a_project_instead_of_installed(tmp_path: Path) -> None:
     """What the page on changing a construct says, with only the packages that it lists."""
     to_synthesize, to_publish = (
         part.splitlines()[1:]

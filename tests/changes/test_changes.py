@@ -51,7 +51,7 @@ def test_old_kms_key_is_needed_until_its_data_has_expired(name):
         check_grants(case.versions)
 
 
-def test_a_renamed_consumer_applies_repeated_events_and_files_twice(aws):
+def test_renaming_a_consumer_causes_duplicate_events_and_files_to_be_processed_again(aws):
     with pytest.raises(DrillFailed, match="applied 2 times: First 1/acme") as failure:
         drill(aws, [Version(partners=1), Version(partners=1, consumer_name="Renamed")])
     assert "applied 2 times: First partner-0/1.csv" in str(failure.value)

@@ -20,7 +20,7 @@ def test_each_tested_stack_change_has_the_steps_that_the_upgrade_page_lists(name
     assert (case.shortcut_fails is None) == steps[0].startswith(JUST_DEPLOY)
 
 
-def test_every_change_on_the_upgrade_page_has_a_test_case_with_three_known_exceptions():
+def test_all_but_three_changes_on_the_upgrade_page_have_a_test_case():
     """The last two have no steps that keep a repeated event from being applied again."""
     without_case = [change for change in ROWS if not any(case.row in change for case in CASES.values())]
     assert without_case == [

@@ -38,7 +38,7 @@ def test_stack_update_deletes_resources_at_the_end_in_reverse_dependency_order()
     ]
 
 
-def test_rule_routes_files_only_if_the_queue_policy_allows_it():
+def test_a_file_counts_as_routed_only_if_the_queue_policy_allows_the_eventbridge_rule():
     def routed(source_arn):
         pattern = {"detail": {"object": {"key": ["acme/"]}}}
         rule = {"EventPattern": pattern, "Targets": [{"Arn": {"Fn::GetAtt": ["Queue", "Arn"]}}]}

@@ -55,7 +55,7 @@ def test_no_row_is_dropped_after_a_throttled_read(clients, table, where):
     assert (result.dead_lettered, [row["pk"] for row in result.rows(table)]) == (None, keys)
 
 
-def test_a_read_that_the_handler_retries_successfully_needs_no_second_attempt(clients, table):
+def test_an_event_is_not_redelivered_when_the_handler_successfully_retries_a_failed_read(clients, table):
     result = run(lambda _, tx: create(table, ["7", "7"], tx), dynamodb=clients.dynamodb)
     assert (result.attempts, result.rows(table)) == (1, [{"pk": "7"}])
 
@@ -125,7 +125,7 @@ def outbox(request, monkeypatch):
 
 
 @pytest.mark.parametrize("calls, attempts", [(1, 2), (2, 1)])
-def test_an_event_is_not_dropped_after_an_outage(outbox, calls, attempts):
+def test_an_outgoing_event_is_still_staged_when_the_handler_suppresses_an_outbox_error(outbox, calls, attempts):
     def book(_, tx):
         for _ in range(calls):
             with suppress(Exception):

@@ -402,7 +402,7 @@ def test_a_resumable_load_is_rejected_when_the_handler_has_already_read_a_table_
 
 
 @pytest.mark.filterwarnings("ignore::DeprecationWarning")
-def test_a_read_inside_a_resumable_loop_is_rejected(bank):
+def test_calling_tx_get_inside_a_tx_resumable_loop_fails_the_handler(bank):
     def withdraw_each(message, tx):
         for _ in tx.resumable(range(3)):
             bank.withdraw(message, tx)
@@ -448,7 +448,7 @@ def test_a_concurrent_update_is_not_lost_when_the_handler_writes_the_same_item_t
     assert bank.run(withdraw_twice, lambda: bank.put(A, balance=500)) == [{**A, "balance": 480}]
 
 
-def test_a_read_by_another_thread_does_not_let_a_stale_put_through(bank):
+def test_a_put_based_on_a_stale_read_fails_even_if_another_thread_rereads_the_item(bank):
     def withdraw_twice(_, tx):
         account = tx.get(bank.table, A)
         with ThreadPoolExecutor(1) as pool:
@@ -458,7 +458,7 @@ def test_a_read_by_another_thread_does_not_let_a_stale_put_through(bank):
     assert (bank.run(withdraw_twice), bank.result.dead_lettered) == ([{**A, "balance": 1000}], "HandlerFailed")
 
 
-def test_a_resumable_load_loses_no_update_when_the_handler_ignores_the_result_of_a_second_get(bank):
+def test_a_load_applies_every_withdrawal_when_the_handler_reuses_a_stale_balance(bank):
     def withdraw_each(amounts, tx):
         account = tx.get(bank.table, A)
         for index, amount in enumerate(amounts):

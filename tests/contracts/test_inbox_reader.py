@@ -116,7 +116,7 @@ def test_open_rows_filters_by_exact_state(case: Case, consumer: str, state: Inbo
     assert {row.state for row in found} == {state}
 
 
-def test_under_steady_traffic_a_row_enters_the_open_index_only_on_retry_or_lease_renewal(clients: Clients) -> None:
+def test_a_busy_inbox_indexes_an_in_progress_row_only_after_a_retry_or_a_lease_renewal(clients: Clients) -> None:
     table = DynamoDbInbox(clients.dynamodb, create_table(clients))
     first = row_of("IN_PROGRESS")
 

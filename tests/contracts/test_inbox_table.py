@@ -265,7 +265,7 @@ def test_a_write_without_a_guard_fails_if_the_row_exists(case: Case) -> None:
 @pytest.mark.parametrize("state", STATES)
 @pytest.mark.parametrize("same_owner", [True, False])
 @pytest.mark.parametrize("lease", ["same", "other", "any"])
-def test_a_guarded_write_requires_the_same_owner_state_and_lease(
+def test_a_conditional_write_succeeds_only_if_the_row_has_the_expected_owner_and_state_and_lease(
     case: Case,
     state: InboxState,
     same_owner: bool,  # noqa: FBT001 - a parameter of the test

@@ -201,7 +201,7 @@ def test_only_one_of_several_concurrent_writes_succeeds(case: Case) -> None:
     assert replies.count(None) == 1
 
 
-def test_failures_are_counted_by_message_and_once_for_each_receive(case: Case) -> None:
+def test_the_failure_count_of_a_message_increases_at_most_once_per_delivery(case: Case) -> None:
     """The SDK repeats a call whose answer was lost."""
     message, count = str(uuid.uuid4()), case.table.count_failure
     received = [1, 2, 2, 5]

@@ -160,7 +160,7 @@ def test_a_second_message_with_the_same_deduplication_id_is_dropped(fifo: Case) 
     assert (found.body, found.system["MessageGroupId"], found.system["MessageDeduplicationId"]) == ("one", "g", "d")
 
 
-def test_same_body_twice_under_two_ids_arrives_twice(fifo: Case) -> None:
+def test_a_fifo_queue_delivers_identical_messages_with_different_deduplication_ids(fifo: Case) -> None:
     for number in range(2):
         fifo.queue.send_batch(
             fifo.url,

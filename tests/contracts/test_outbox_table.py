@@ -418,7 +418,7 @@ def test_a_group_waits_while_its_first_row_is_backing_off(case: Case) -> None:
     assert Hand(case, *rows, now=NOW + 15).next() == [second.key]
 
 
-def test_ending_a_backoff_keeps_the_groups_order(case: Case) -> None:
+def test_a_fifo_group_stays_in_order_when_an_operator_cancels_a_retry_delay(case: Case) -> None:
     first, second = rows = [replace(row, due_at=NOW + 300, attempts=3) for row in two()]
     case.stage(*rows)
     assert case.table.end_backoff(second.key, now=NOW)
@@ -434,7 +434,7 @@ def test_ending_a_backoff_keeps_the_groups_order(case: Case) -> None:
 
 
 @pytest.mark.parametrize("group", [False, True], ids=["row", "group"])
-def test_ending_a_backoff_does_not_take_a_leased_row_from_its_relay(case: Case, *, group: bool) -> None:
+def test_a_relay_keeps_its_lease_on_a_row_when_an_operator_cancels_the_retry_delay(case: Case, *, group: bool) -> None:
     """The operator's clock is behind, so that the row seems to wait."""
     row = replace(row_of(group_name()) if group else row_of(), due_at=NOW)
     case.stage(row)
@@ -481,7 +481,7 @@ def test_a_missing_table_raises_read_refused_or_commit_failed(clients: Clients) 
         table.settle_head(row_of("g"), group="@g", owner="me")
 
 
-def test_the_largest_group_fits_in_one_dynamodb_item() -> None:
+def test_the_pending_keys_of_a_full_fifo_group_fit_in_one_dynamodb_item() -> None:
     longest = len(f"{'t' * 128}#{'f' * 32}") + 1
     assert OUTBOX_GROUP_MAX_PENDING * longest < 400_000 - 1000  # DynamoDB's 400 KB, and the rest of the item
 

@@ -205,7 +205,7 @@ def test_django_keeps_its_connection_and_replaces_a_closed_one(django_order, dat
     assert backends[0] == backends[1] != backends[2]
 
 
-def test_run_closes_djangos_connections(django_order):
+def test_the_django_connection_is_closed_after_the_test_harness_runs_a_handler(django_order):
     used = []
     run(lambda _message, _tx: used.extend([django_order.objects.count(), connection.connection]))
     assert used[1].closed

@@ -355,7 +355,7 @@ def write_with_the_plain_connection(tx, *, closes=False):
         connection.close()
 
 
-def test_sqlalchemy_engine_on_tx_connection_commits_if_nothing_was_written_before_it(deliver):
+def test_a_handler_can_wrap_tx_connection_in_a_sqlalchemy_engine_before_its_first_write(deliver):
     def steps(tx):
         write_with_the_plain_connection(tx)
         tx.connection.execute(INSERT)

@@ -129,7 +129,7 @@ STEPS: tuple[Step, ...] = (
 
 
 @pytest.mark.filterwarnings("ignore:this rollback has undone:FutureWarning")
-def test_a_random_handler_commits_all_of_its_writes_or_none(database: Database) -> None:
+def test_a_randomly_generated_handler_commits_all_of_its_writes_or_none(database: Database) -> None:
     database.execute(b"CREATE TABLE written (number int)")
     new, states = count(), set()
     for seed in range(effort(2000, sample=100)):

@@ -256,7 +256,7 @@ def raising_its_own_error(tx):
     ],
     ids=["not caught", "caught", "replaced"],
 )
-def test_only_one_transaction_fails_after_a_failover(database, stale_outbox, write, error):
+def test_after_a_failover_the_first_transaction_fails_and_the_next_one_succeeds(database, stale_outbox, write, error):
     with pytest.raises(error), stale_outbox.transaction(Runtime()) as tx:
         write(tx)
     with stale_outbox.transaction(Runtime()) as tx:

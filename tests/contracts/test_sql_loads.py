@@ -65,7 +65,7 @@ def test_the_example_loads_each_row_once(database, url):
 
 
 @pytest.mark.usefixtures("url")
-def test_a_load_stops_exactly_before_the_row_that_copy_rejects(database):
+def test_a_load_with_postgres_copy_commits_only_the_rows_before_an_invalid_row(database):
     def copy(values, tx):
         with tx.connection.cursor().copy("COPY written FROM STDIN") as stream:
             for value in values:
@@ -202,7 +202,7 @@ def with_a_caught_error(tx):
     ],
 )
 @pytest.mark.usefixtures("url")
-def test_a_load_that_would_lose_writes_fails(database, misuse, text):
+def test_a_load_fails_and_writes_nothing_when_the_handler_misuses_the_transaction(database, misuse, text):
     assert text in last_error(database, lambda _, tx: misuse(tx))
     assert written(database) == []
 

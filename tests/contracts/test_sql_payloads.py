@@ -113,7 +113,7 @@ def test_a_reader_can_seek_during_the_transaction(world, database):
     assert deliver(world, database, handle) == (1, 3)
 
 
-def test_a_payload_larger_than_the_disk_is_rejected_only_if_read_in_the_transaction(world, database):
+def test_a_payload_must_fit_on_disk_only_if_the_handler_reads_it_during_a_sql_transaction(world, database):
     def streamed_first(message, tx):
         lines = sum(1 for _ in message.open())
         tx.connection.execute("INSERT INTO sale VALUES ('lines', %s)", [lines])

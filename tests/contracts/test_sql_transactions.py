@@ -451,7 +451,9 @@ def test_a_violated_constraint_is_named(pipeline: Pipeline) -> None:
     ],
     ids=["write", "read", "a text of the application"],
 )
-def test_a_denied_statement_names_its_table(pipeline: Pipeline, statement: str, ending: str) -> None:
+def test_the_recorded_error_names_the_table_when_postgres_denies_permission(
+    pipeline: Pipeline, statement: str, ending: str
+) -> None:
     def denied(_: Message, tx: Transaction) -> None:
         tx.connection.execute("SET LOCAL ROLE pg_monitor")
         tx.connection.execute(statement.encode())

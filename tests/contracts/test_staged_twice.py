@@ -81,7 +81,7 @@ def store(request):
     return DynamoDb() if request.param == "dynamodb" else Postgres(request.getfixturevalue("database"))
 
 
-def test_a_duplicate_with_no_other_writes_completes_with_a_warning(store):
+def test_a_handler_succeeds_with_a_warning_when_it_only_stages_a_duplicate_event(store):
     def handle(_, tx):
         store.outbox.stage(event("shared"), tx)
 
@@ -139,7 +139,7 @@ def test_staging_an_event_twice_in_one_transaction_raises_an_error_that_the_hand
     assert outcome == (([], ["shared"], ["0"]) if catches else (["AlreadyStaged"], [], []))
 
 
-def test_a_redelivery_succeeds_when_an_uncaught_duplicate_event_has_no_accompanying_write(store):
+def test_a_redelivery_succeeds_when_the_handler_restages_its_events_and_skips_its_write(store):
     def handle(_, tx):
         store.outbox.stage(event("seen", event_type="Seen"), tx)
         with suppress(AlreadyStaged):
@@ -177,7 +177,7 @@ def test_load_commits_no_row_for_an_item_whose_outbox_event_is_a_duplicate(store
 
 
 @pytest.mark.parametrize("catches", [False, True])
-def test_a_handler_must_catch_duplicate_event_errors_to_write_data_after_repeating_a_load(store, catches):
+def test_a_write_after_a_repeated_load_fails_unless_the_handler_catches_duplicate_errors(store, catches):
     def announce(numbers, tx):
         for number in numbers:
             with suppress(AlreadyStaged) if catches else nullcontext():
@@ -304,7 +304,7 @@ def test_a_redriven_load_fails_again_unless_the_handler_catches_every_duplicate_
 
 @pytest.mark.integration
 @pytest.mark.parametrize("statement", ["INSERT INTO claim_check.own VALUES (1)", "SELECT * FROM booking"])
-def test_a_duplicate_event_fails_a_load_that_also_writes_through_a_view_or_to_the_library_schema(database, statement):
+def test_a_duplicate_event_fails_a_load_even_if_the_other_sql_writes_are_hard_to_detect(database, statement):
     store = Postgres(database)
     database.execute(b"""
         CREATE TABLE IF NOT EXISTS claim_check.own (id int);

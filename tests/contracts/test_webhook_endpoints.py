@@ -48,7 +48,7 @@ def breaker(items, now, *, attempt=2, age=0.0):
     return Breaker(items, endpoint, delivery_id="d", attempt=attempt, published_at=now - age)
 
 
-def test_five_failures_in_a_row_open_the_circuit_breaker_until_one_trial_delivery_is_allowed(items) -> None:
+def test_the_circuit_breaker_opens_after_five_consecutive_failures(items) -> None:
     def pause(now):
         return breaker(items, now).pause(now)
 
@@ -115,7 +115,7 @@ def test_a_delivery_loses_its_retry_priority_after_a_timeout_or_when_the_endpoin
     assert items.find(TENANT, ONE.endpoint_id).next_rank is None
 
 
-def test_first_attempts_bypass_an_open_breaker_without_delaying_the_next_probe(items) -> None:
+def test_a_first_attempt_bypasses_an_open_circuit_breaker_without_keeping_it_open_longer(items) -> None:
     due = NOW + OPEN_SECONDS
     items.add(replace(ONE, failures=FAILURES, open_until=due, last_answer="503"))
     first = breaker(items, NOW + 20, attempt=1)

@@ -18,6 +18,6 @@ EXCERPTS = [
 
 
 @pytest.mark.parametrize("page, path, lines", EXCERPTS)
-def test_an_excerpt_is_part_of_a_file_that_the_page_links(page, path, lines):
+def test_each_code_excerpt_in_the_docs_matches_and_links_to_its_source_file(page, path, lines):
     assert f"\n{lines}" in path.read_text(encoding="utf-8"), "Fix: copy the lines from the file again"
     assert f"]({os.path.relpath(path, page.parent)})" in prose(page)

@@ -72,7 +72,7 @@ def changed_types(before: dict[str, Any], after: dict[str, Any]) -> list[str]:
 
 
 @pytest.mark.slow
-def test_a_deployed_pipeline_is_forked_without_losing_a_message(
+def test_no_message_is_lost_when_a_deployed_construct_is_replaced_with_a_customized_copy(
     embedded_aws: EmbeddedAws, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     for name, value in embedded_aws.environment().items():

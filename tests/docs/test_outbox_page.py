@@ -38,7 +38,7 @@ def test_an_order_is_stored_once_together_with_its_message() -> None:
     assert envelope.message_id == "OrderPlaced-o-1"
 
 
-def test_an_order_that_fails_has_no_message() -> None:
+def test_no_event_is_staged_when_saving_the_order_fails() -> None:
     world, place = OutboxWorld(fifo=True), load("outbox/place.py").place
     world.table.refuse_write = 2
     with pytest.raises(Exception, match="condition"):

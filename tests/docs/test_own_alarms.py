@@ -20,7 +20,7 @@ def assembly(tmp_path_factory: pytest.TempPathFactory) -> Path:
     return folder
 
 
-def test_only_your_alarms_are_created(assembly: Path) -> None:
+def test_the_example_with_default_alarms_disabled_creates_only_its_custom_alarms(assembly: Path) -> None:
     (template,) = assembly.glob("*.template.json")
     resources = json.loads(template.read_text())["Resources"].values()
     alarms = [resource["Properties"] for resource in resources if resource["Type"] == "AWS::CloudWatch::Alarm"]

@@ -130,7 +130,7 @@ def test_every_claim_check_command_exists() -> None:
 GLOBAL_OPTIONS = {"query", "output", "endpoint-url", "region", "profile", "cli-binary-format", "cli-read-timeout"}
 
 
-def test_every_aws_command_exists_and_has_its_options() -> None:
+def test_every_aws_cli_command_in_the_docs_uses_a_real_operation_and_valid_options() -> None:
     session = botocore.session.get_session()
     seen = 0
     for line in re.findall(

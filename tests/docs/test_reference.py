@@ -65,7 +65,7 @@ def test_arguments_are_listed_with_type_default_and_meaning() -> None:
     assert "\n| `max_attempts: int = 5` | How many times a message" in (REFERENCE / "constructs.md").read_text()
 
 
-def test_methods_are_explained_beyond_their_summary() -> None:
+def test_the_library_reference_includes_more_than_the_first_line_of_a_method_docstring() -> None:
     page = (REFERENCE / "library.md").read_text()
     assert "\n- Returns: A copy of the item" in page
     assert "\nA failed event doesn't raise an exception" in page

@@ -29,7 +29,7 @@ def day_of_alarm(account):
     [(False, LARGE, 14), (False, inline(100), 14), (True, LARGE, 42)],
     ids=["claim", "inline", "archive"],
 )
-def test_the_deadline_is_when_the_message_expires_and_the_alarm_is_3_days_earlier(account, shop, archive, payload, day):
+def test_the_alarm_fires_three_days_before_a_dead_letter_expires(account, shop, archive, payload, day):
     shop.deploy(monitored, archive=archive)
     shop.dead_letter("order", payload)
     deadline = shop.invariants.outlive_printed_deadline()

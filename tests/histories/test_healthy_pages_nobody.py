@@ -24,7 +24,7 @@ def total(account, metric):
 
 
 @pytest.mark.parametrize("app", [apps.pipeline, apps.ingest, apps.archived])
-def test_a_first_deployment_and_an_idle_weekend_page_nobody(account, deploy, app):
+def test_no_alarm_notification_is_sent_after_a_first_deployment_or_an_idle_weekend(account, deploy, app):
     scene = deploy(app)
     account.wait(hours=60 if app is apps.pipeline else effort(60, sample=8))
     scene.send()

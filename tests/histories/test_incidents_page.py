@@ -268,7 +268,7 @@ def test_the_dlq_expiry_alarm_fires_three_days_ahead_even_for_an_old_message(acc
     assert scene.pager.pages(only=["DeadLettersExpiring"]) == [(7 * DAY, "DeadLettersExpiring", "ALARM", True)]
 
 
-def test_every_kind_of_alarm_is_covered_by_an_incident():
+def test_every_kind_of_failure_alarm_is_tested_with_a_simulated_incident():
     """The reference's table is generated from the constructs."""
     reference = (DOCS / "reference" / "metrics.md").read_text(encoding="utf-8")
     kinds = dict(re.findall(r"^\| \[(\w+)\]\(\.\./runbook\.md#alarm-(\w+)\)", reference, re.MULTILINE))

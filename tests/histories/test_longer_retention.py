@@ -98,7 +98,7 @@ def test_redrive_skips_a_partly_loaded_file_when_the_inbox_row_expires_during_th
     assert "has just expired" in " ".join(result.output.split())
 
 
-def test_redrive_needs_permission_to_extend_the_inbox_ttl_only_when_the_row_has_expired(
+def test_a_failure_to_extend_the_inbox_ttl_stops_a_redrive_only_if_the_row_has_expired(
     account, shop, monkeypatch, store_url
 ):
     day, rows, exit_code = (41, 60, 1) if store_url else (38, 100, 0)
@@ -110,7 +110,7 @@ def test_redrive_needs_permission_to_extend_the_inbox_ttl_only_when_the_row_has_
     assert ("was denied" in " ".join(result.output.split())) == bool(exit_code)
 
 
-def test_after_its_row_expires_a_message_is_redriven_only_by_id_with_a_warning(account, shop):
+def test_redriving_a_message_requires_its_id_after_its_inbox_row_expires(account, shop):
     shop.deploy(monitored)
     shop.dead_letter("order")
     shop.deploy(monitored, archive=True)
@@ -205,7 +205,7 @@ def test_an_expired_inbox_row_blocks_the_redrive_of_later_messages_in_the_same_f
     assert "GroupWaits" in account.cli("dlq redrive --go").output
 
 
-def test_catch_up_loads_an_existing_file_after_its_s3_prefix_is_added_to_an_old_pipeline(account, shop):
+def test_catch_up_loads_a_file_uploaded_before_the_pipeline_began_watching_its_prefix(account, shop):
     def build(stack, *, loads):
         added, bucket = pipeline(stack), s3.Bucket(stack, "Drops", bucket_name=DROPS)
         if loads:

@@ -172,7 +172,7 @@ def test_provisioned_pollers_replace_the_maximum_concurrency() -> None:
     "name, fix",
     [("function", "call add_consumer"), ("event_source", "call add_consumer"), ("consumer", "pass handler")],
 )
-def test_an_attribute_that_needs_a_consumer_raises_an_error_with_the_fix(name: str, fix: str) -> None:
+def test_accessing_a_consumer_attribute_raises_a_helpful_error_when_there_is_no_consumer(name: str, fix: str) -> None:
     pipeline = without_alarms(make_stack(), "Scans")
     with pytest.raises(AttributeError, match=f"'Stack/Scans' has no {name}.*Fix: .*{fix}"):
         getattr(pipeline, name)

@@ -218,7 +218,7 @@ def unchanged():
     return ValidArguments()
 
 
-def test_the_generated_cases_cover_constructors_methods_and_option_classes():
+def test_the_argument_test_cases_cover_constructors_and_methods_and_option_classes():
     names = {str(case) for case in CASES}
     assert names >= {
         "ClaimCheckPipeline.__init__(max_attempts)",
@@ -358,7 +358,7 @@ def test_all_invalid_arguments_are_reported_together_with_the_construct_path():
     assert [mistake.argument for mistake in raised.value.mistakes] == ["apply_delete", "through"]
 
 
-def test_passing_a_wrapper_construct_instead_of_its_resource_suggests_the_attribute():
+def test_the_error_suggests_the_topic_attribute_when_an_alarm_topic_construct_is_passed():
     stack = make_stack()
     with pytest.raises(InvalidSettingsError, match=r"Fix: pass its attribute \.topic"):
         ours.ClaimCheckPipeline(stack, "Orders", alarm_topic=ours.AlarmTopic(stack, "Alarms"))
@@ -407,7 +407,7 @@ def test_argument_checks_tolerate_unsupported_annotations_in_a_forked_construct(
         Fork(str.upper, (1, "a"), ["b"], "2")
 
 
-def test_the_type_check_accepts_a_library_class_when_the_annotated_class_has_the_same_name():
+def test_a_copied_construct_accepts_the_original_version_of_a_copied_options_class():
     @checks_arguments()
     class TeamQueue:
         def __init__(self, fifo: dataclasses.make_dataclass("FifoOptions", ["on_poison"])):

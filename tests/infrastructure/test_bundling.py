@@ -91,7 +91,9 @@ def test_the_asset_contains_no_local_paths_or_installer_metadata(tmp_path: Path)
     assert not [path for path in asset.rglob("*") if path.is_file() and str(tmp_path).encode() in path.read_bytes()]
 
 
-def test_every_input_changes_the_digest(tmp_path: Path, runtime: Path, wheelhouse: Path) -> None:
+def test_the_lambda_asset_hash_changes_when_any_source_file_or_build_setting_changes(
+    tmp_path: Path, runtime: Path, wheelhouse: Path
+) -> None:
     package = make_package(tmp_path)
     lock = tmp_path / "requirements.lock"
     lock.write_text(make_wheel(wheelhouse, "another"))
@@ -147,7 +149,7 @@ def test_a_second_build_reuses_the_asset_without_running_a_program(
     assert snapshot_of_build(tmp_path / "build") == before
 
 
-def test_wheels_in_the_cache_need_no_network(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_bundling_works_offline_when_the_wheels_are_cached(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     first = bundle(build_dir=tmp_path / "one")
     monkeypatch.setenv("UV_OFFLINE", "1")
     assert contents(bundle(build_dir=tmp_path / "two").path) == contents(first.path)
@@ -214,7 +216,7 @@ def test_the_default_build_folder_is_under_the_current_directory(
 
 
 @pytest.mark.usefixtures("runtime")
-def test_bytecode_is_used_without_checking_the_source(tmp_path: Path) -> None:
+def test_python_imports_the_bundled_bytecode_even_if_the_source_file_has_changed(tmp_path: Path) -> None:
     made = bundle(build_dir=tmp_path / "build", python_version=HERE)
     assert made.has_byte_code
     sources = {path.relative_to(made.path) for path in made.path.rglob("*.py")}

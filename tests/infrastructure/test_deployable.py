@@ -164,7 +164,7 @@ def test_a_filtered_lifecycle_rule_that_aborts_multipart_uploads_is_rejected(sel
         PayloadBucket(make_stack(), "Bucket", lifecycle_rules=[rule])
 
 
-def test_a_bucket_uses_a_plain_sqs_queues_retention_if_known_and_otherwise_the_sqs_maximum():
+def test_payload_retention_is_based_on_the_queue_retention_or_on_the_sqs_maximum_if_unknown():
     stack = make_stack()
     dead_letters = sqs.Queue(stack, "DeadLetters", retention_period=cdk.Duration.days(10))
     queues = {

@@ -253,7 +253,7 @@ def test_archiving_dead_letters_extends_the_retention_of_payloads_and_inbox_rows
     assert variables_of(sample.template)["CLAIM_CHECK_INBOX_TTL_SECONDS"] == str(plan.days * DAY)
 
 
-def test_the_retention_plan_counts_the_archive_once_per_redrive_round() -> None:
+def test_allowing_a_second_redrive_adds_another_archive_period_to_the_payload_retention() -> None:
     parts = Parts()
     one = parts.queue.retention_plan()
     two = parts.queue.retention_plan(RetentionTerms(redrive_rounds=2))
@@ -360,7 +360,7 @@ def test_a_dlq_monitor_without_an_archive_is_granted_use_of_its_encryption_key()
     assert found["Action"] == ["kms:Decrypt", "kms:GenerateDataKey"]
 
 
-def test_the_monitor_reads_only_the_inbox_when_poison_messages_block_their_fifo_group() -> None:
+def test_the_monitor_reads_the_inbox_instead_of_a_dlq_when_poison_messages_block_a_fifo_queue() -> None:
     stack = make_stack()
     queue = MessageQueue(stack, "Queue", fifo=FifoOptions(on_poison="block"))
     inbox = InboxTable(stack, "Inbox")
@@ -408,7 +408,7 @@ def test_a_monitor_with_neither_a_dlq_nor_an_inbox_is_rejected() -> None:
         DlqMonitor(stack, "Sampler", queue=queue, consumer_name="wallet")
 
 
-def test_the_archive_age_for_an_imported_dlq_follows_its_declared_retention() -> None:
+def test_messages_in_an_imported_dlq_are_archived_a_day_before_the_declared_retention_ends() -> None:
     stack = make_stack(env=cdk.Environment(account="111122223333", region="eu-west-1"))
     queue = {"dead_letter_queue": imported_queue(stack), "dead_letter_retention": cdk.Duration.days(7)}
     parts = Parts(stack, queue=queue)
