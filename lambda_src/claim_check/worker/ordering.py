@@ -372,8 +372,8 @@ class Schedule:
     def _wake(self) -> None:
         """Wake the receiving threads, and also the idle handler threads if a message is being isolated.
 
-        A message that may crash the process is isolated: handler threads start no other messages while it runs. Waking
-        these threads lets them check whether they can continue.
+        A message that may crash the process is isolated: for up to `ISOLATION_SECONDS`, handler threads start no other
+        messages while it runs. Waking these threads lets them check whether they can continue.
         """
         self._changed.notify_all()
         if self._isolated_since is None:

@@ -220,7 +220,7 @@ class CatchUp:
         """Return whether a file looks missed, but is unsafe to enqueue because it may already have been loaded.
 
         Such a file has no inbox row, although it was uploaded within the inbox's current retention period. But the
-        retention used to be shorter, so the file may have had a row that has already expired.
+        retention may have been shorter before, so the file may have had a row that has already expired.
         """
         return file.state == "tooOld" and self._would_have_row(self._earliest_load(file))
 

@@ -136,7 +136,7 @@ def _if_unstated(message: DeadLetteredMessage, current: KnownFile | None) -> Ver
 
     Without that setting, a newer upload to the same S3 key may be either a correction or new data. Redriving a file
     that has been corrected would apply its rows twice. So if any of the newer upload has been loaded, the message stays
-    in the dead-letter queue. Otherwise, the message is sent with a warning.
+    in the dead-letter queue by default. If none has, the message is sent with a warning.
 
     Returns None if there is no newer upload.
     """

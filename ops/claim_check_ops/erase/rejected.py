@@ -26,8 +26,8 @@ def rejected_rows(
     These rows are keyed by SQS message ID, so a lookup by tenant or event ID would miss them. This function therefore
     reads the whole table.
 
-    If the tenant or event ID of a rejected message is unknown, its row isn't yielded. The message is listed in
-    ``report.not_reached``, so that the operator can check it.
+    A row can't be matched if its tenant is unknown, or if ``selection`` has IDs and the row's event ID is unknown. If
+    such a row holds a message, it is listed in ``report.not_reached``, so that the operator can check it.
     """
     blocking = inbox.open_rows(settings.consumer, state="FAILED")
     skipped = inbox.completed_rows(settings.consumer, after=0, before=END_OF_TIME)
