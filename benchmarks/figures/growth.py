@@ -1,4 +1,4 @@
-"""Counts the reads that `erase`, `inbox rerun`, and `dlq list` make, and compares them at two data sizes."""
+"""Counts the reads that `erase`, `inbox rerun`, and `dlq list` make, and how they grow with ten times the data."""
 
 from __future__ import annotations
 

@@ -74,7 +74,8 @@ def receives_for_retries(seconds: int, *, max_attempts: int, fifo: bool, crash_s
         max_attempts: The consumer's attempt limit. A handler that raises `RetryLater` can use this many attempts with
             no delay between them, so the result includes this many extra receives.
         fifo: Whether the queue is a FIFO queue. If so, the attempts are multiplied by ten, because a message can be
-            behind nine others in its batch. It's received again whenever one of those nine is retried.
+            behind nine others in its batch. It's received again whenever one of those nine is retried, and each of them
+            can keep failing for ``seconds``.
         crash_seconds: The shortest time until the message is redelivered after a crash, when no backoff delay could be
             set. By default, crashes aren't counted.
     """

@@ -420,7 +420,7 @@ class HandlerCrashed(ConsumeError):
 class CommitFailed(ConsumeError):
     """The handler's transaction couldn't be committed, for example because a write's condition failed.
 
-    To get a different error for a failed condition, pass ``if_condition_fails`` with the write.
+    To get a different error for a failed DynamoDB condition, pass ``if_condition_fails`` with the write.
     """
 
     code = ErrorCode.COMMIT_FAILED

@@ -208,7 +208,7 @@ class Permit(Room):
         """Raise `PayloadTooLarge` if ``need`` exceeds the memory or disk budget.
 
         The memory check is skipped if the ``payload_access`` setting is ``"memory"``. In that mode, memory is reserved
-        for each payload up front, based on the consumer's settings rather than on ``need``.
+        for each payload up front, based on its size and the ``expansion`` setting rather than on ``need``.
         """
         settings = self._permits.settings
         if need.memory > settings.memory_budget_bytes and settings.payload_access != "memory":

@@ -422,7 +422,8 @@ class Transaction(BaseTransaction, RacingTransaction):
     def _own_version(self, identity: object) -> TableWrite | None:
         """Return the pending put or delete of a DynamoDB item that this transaction read and then wrote, or else None.
 
-        Callers need this write to let a handler use the item a second time. If they get None, they raise an error.
+        Callers need this write to let a handler use an item that it has already written. Without it, that use raises an
+        error.
 
         The result is always None while ``tx.load`` applies a batch of several records, because combining the writes of
         different records is risky. The error makes the load retry with smaller batches.

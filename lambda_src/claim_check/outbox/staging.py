@@ -115,10 +115,10 @@ class Outbox:
             The event's IDs and the location of its payload.
 
         Raises:
-            AlreadyStaged: An earlier transaction already committed this event, so there's nothing left to do. A handler
-                that only stages events needn't catch this error. A handler that also writes its own data must catch it,
-                or the message is dead-lettered. The error isn't raised when ``claim-check inbox rerun`` repeats a
-                completed event.
+            AlreadyStaged: An earlier transaction already committed this event and the writes that went with it, so
+                there's nothing left to do. A handler that only stages events needn't catch this error. A handler that
+                also writes its own data must catch it, or the message is dead-lettered. The error isn't raised when
+                ``claim-check inbox rerun`` repeats a completed event.
             Conflict: An event with the same ID but different content was already committed.
             InvalidEvent: The event is invalid, or ``tx`` has no open transaction. Nothing was written.
             PublishError: The upload failed, or its outcome is unknown. It's safe to retry.
