@@ -577,31 +577,32 @@ def test_the_event_rule_resolves_a_bucket_name_in_the_stack_that_defines_the_buc
     assert "storage" in json.dumps(name)
 
 
+def stack_suffix(stack_id):
+    return cdk.Fn.select(2, cdk.Fn.split("/", stack_id))
+
+
 @pytest.mark.parametrize(
-    "name",
-    [cdk.Fn.join("-", [cdk.Aws.STACK_NAME, "inbox"]), cdk.Fn.sub("${AWS::StackName}-inbox")],
-    ids=["join", "sub"],
+    "name_in, warns",
+    [
+        pytest.param(lambda _: cdk.Fn.join("-", [cdk.Aws.STACK_NAME, "inbox"]), True, id="join"),
+        pytest.param(lambda _: cdk.Fn.sub("${AWS::StackName}-inbox"), True, id="sub"),
+        pytest.param(lambda _: f"inbox-{stack_suffix(cdk.Aws.STACK_ID)}", True, id="stack ID"),
+        pytest.param(lambda _: f"{cdk.Aws.STACK_NAME}-inbox", False, id="f-string"),
+        pytest.param(lambda home: cdk.Fn.join("-", [home.stack_name, "inbox"]), False, id="stack.stack_name"),
+        pytest.param(lambda home: f"inbox-{stack_suffix(home.stack_id)}", False, id="stack.stack_id"),
+        pytest.param(lambda home: f"{cdk.ScopedAws(home).stack_name}-inbox", False, id="ScopedAws"),
+    ],
 )
-def test_a_bucket_name_computed_from_another_stacks_name_is_imported_from_that_stack(name: str) -> None:
-    app = cdk.App(context=flags())
-    bucket = s3.Bucket(cdk.Stack(app, "storage"), "Inbox", bucket_name=name)
-    stack = cdk.Stack(app, "processing")
-    ingest(stack, bucket=bucket, through="eventbridge")
+@pytest.mark.parametrize("in_one_stack", [False, True])
+def test_synthesis_warns_if_a_bucket_name_has_a_different_value_in_the_ingest_stack(name_in, warns, in_one_stack):
+    app = cdk.App(context={**flags(), "claim-check:strict-template": True})
+    home = cdk.Stack(app, "storage")
+    bucket = s3.Bucket(home, "Inbox", bucket_name=name_in(home))
+    ingest(home if in_one_stack else cdk.Stack(app, "processing"), bucket=bucket, through="eventbridge")
 
-    template = Template.from_stack(stack)
-    (watched,) = only(template, "AWS::Events::Rule")["EventPattern"]["detail"]["bucket"]["name"]
+    warnings = warnings_of(home, "event-source")
 
-    assert "storage" in json.dumps(watched)
-    assert "AWS::StackName" not in json.dumps(watched)
-    assert "-inbox" not in json.dumps(template.to_json()), "a grant or setting computes the name in the wrong stack"
-
-
-def test_s3_ingest_rejects_a_cross_stack_bucket_whose_name_is_built_with_fn_sub() -> None:
-    app = cdk.App(context=flags())
-    bucket = s3.Bucket(cdk.Stack(app, "storage"), "Inbox", bucket_name=cdk.Fn.sub("${AWS::StackName}-inbox"))
-
-    with pytest.raises(InvalidSettingsError, match="give the bucket a literal bucket_name"):
-        ingest(cdk.Stack(app, "processing"), bucket=bucket)
+    assert ["would use the wrong bucket" in warning for warning in warnings] == [True] * (warns and not in_one_stack)
 
 
 def test_a_bucket_that_already_has_a_notification_configuration_is_rejected() -> None:

@@ -22,6 +22,7 @@ from claim_check.limits import KIB
 from claim_check_cdk.ingest.filters import KeyFilter, encoded, key_patterns, overlapping
 from claim_check_cdk.pipeline.parts import PipelineQueue
 from claim_check_cdk.rules.bucket_events import (
+    check_name_in_other_stack,
     check_notification_count,
     check_notifies_event_bridge,
     check_notifies_queue,
@@ -61,7 +62,7 @@ class SourceBucket:
         seen: The bucket object that the ingest's stack should refer to. A named bucket in another stack is imported by
             its name, so that the ingest's stack doesn't depend on the bucket's stack.
         arn_pattern: The bucket's ARN, or a pattern that matches it. It contains no reference to the bucket.
-        unnamed_elsewhere: Whether the bucket is in another stack of this app, and only that stack can compute its name.
+        unnamed_elsewhere: Whether the bucket is in another stack of this app and has a generated name.
     """
 
     bucket: s3.IBucket
@@ -85,11 +86,10 @@ def source_bucket(scope: Construct, bucket: s3.IBucket) -> SourceBucket:
     if named:
         pattern = bucket.bucket_name if cfn is None else str(cfn.bucket_name)
         if foreign:
-            name = _name_in(stack, pattern, home=home)
-            pattern = name or "*"
-            if name is not None:
-                key = bucket.encryption_key
-                seen = s3.Bucket.from_bucket_attributes(scope, "Source", bucket_name=name, encryption_key=key)
+            # In this stack, the pseudo parameter would resolve to the wrong stack's name.
+            pattern = pattern.replace(Aws.STACK_NAME, home.stack_name)
+            key = bucket.encryption_key
+            seen = s3.Bucket.from_bucket_attributes(scope, "Source", bucket_name=pattern, encryption_key=key)
     elif Token.is_unresolved(home.stack_name):
         pattern = "*"
     else:
@@ -102,18 +102,8 @@ def source_bucket(scope: Construct, bucket: s3.IBucket) -> SourceBucket:
             service="s3", region="", account="", resource=pattern, arn_format=ArnFormat.NO_RESOURCE_NAME
         ),
         account=known(bucket.env.account) or stack.account,
-        unnamed_elsewhere=foreign and seen is bucket,
+        unnamed_elsewhere=foreign and not named,
     )
-
-
-def _name_in(stack: Stack, name: str, *, home: Stack) -> str | None:
-    """Rewrite the name of a bucket in ``home`` so that it has the same value in ``stack``.
-
-    ``AWS::StackName`` has a different value in each stack, so it's replaced with the name of ``home``. Return None if
-    it can't be replaced, because it's inside a function such as ``Fn::Sub``.
-    """
-    name = name.replace(Aws.STACK_NAME, home.stack_name)
-    return None if "AWS::StackName" in json.dumps(stack.resolve(name)) else name
 
 
 def default_bucket_name(scope: Construct) -> str:
@@ -239,10 +229,9 @@ def check_source(
     mistakes.require(
         not source.unnamed_elsewhere,
         "bucket",
-        f"{where}, in another stack and without a bucket_name that this stack can compute",
+        f"{where}, in another stack and without a bucket_name",
         "must have a name, because its stack is deployed after the queue's stack, which therefore can't reference it",
-        "give the bucket a literal bucket_name, create the S3Ingest in the bucket's stack, or set "
-        "through='eventbridge'",
+        "give the bucket a bucket_name, create the S3Ingest in the bucket's stack, or set through='eventbridge'",
     )
     configured = _queue_configurations(source.cfn)
     others = [KeyFilter(**_rules(entry)) for entry in configured]
@@ -255,6 +244,23 @@ def check_source(
                 f"overlaps a filter of another S3Ingest on this bucket ({others[first]}), which S3 rejects",
                 "separate them by prefix or suffix, or set through='eventbridge' on one of the two",
             )
+
+
+def warn_of_wrong_name(ingest: Construct, source: SourceBucket) -> None:
+    """Warn at synthesis if the bucket is in another stack, and the ingest's stack would compute a different name.
+
+    The check waits until synthesis, because only then has the CDK replaced cross-stack references with imports.
+    """
+    if source.seen is source.bucket:
+        return
+
+    def check(templates: Templates) -> Iterator[Finding]:
+        bucket = templates.resource_of(source.bucket)
+        if bucket is not None and source.cfn is not None:
+            at_home = source.cfn.stack.resolve(source.cfn.bucket_name)
+            yield from check_name_in_other_stack(bucket, at_home, Stack.of(ingest).resolve(source.seen.bucket_name))
+
+    check_final_template(ingest, check)
 
 
 def check_queue(

@@ -37,6 +37,7 @@ from claim_check_cdk.ingest.notifications import (
     default_bucket_name,
     notification_configuration,
     source_bucket,
+    warn_of_wrong_name,
 )
 from claim_check_cdk.ingest.object_rules import ObjectRules
 from claim_check_cdk.monitoring.alarm_set import (
@@ -348,6 +349,7 @@ class S3Ingest(Construct):
         )
         if manage_notifications:
             self._configure_bucket()
+        warn_of_wrong_name(self, self._source)
         self.alarms: Mapping[str, cloudwatch.Alarm] = self._make_alarms()
 
     # --- Creating ---------------------------------------------------------------------------------------------------

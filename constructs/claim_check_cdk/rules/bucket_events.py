@@ -18,6 +18,12 @@ from claim_check_cdk.rules.findings import Finding, Severity, rule
 from claim_check_cdk.rules.template import Resource, Templates, parse_json
 
 _NOTIFICATIONS: Final = "NotificationConfiguration"
+_KEEP_NOTIFICATIONS: Final = (
+    f"add to the bucket's {_NOTIFICATIONS} instead of replacing it, for example with "
+    f"add_property_override('{_NOTIFICATIONS}.TopicConfigurations', [...]) on its CfnBucket"
+)
+_STACK_PARAMETERS: Final = ("AWS::StackName", "AWS::StackId")
+"""The pseudo parameters whose values differ between the stacks of one account and Region."""
 
 
 @rule
@@ -32,8 +38,7 @@ def check_notifies_event_bridge(templates: Templates, bucket: Resource) -> Itera
     is_enabled = bucket.raw(name) is not None and bucket.get(f"{name}.EventBridgeEnabled", default=True)
     if not is_enabled and not any(custom):
         limit = "must be on, or its files never reach the queue"
-        fix = f"add to the bucket's {_NOTIFICATIONS} instead of replacing it"
-        yield Finding("event-source", bucket, "EventBridge notifications = off", limit, fix)
+        yield Finding("event-source", bucket, "EventBridge notifications = off", limit, _KEEP_NOTIFICATIONS)
 
 
 @rule
@@ -42,8 +47,7 @@ def check_notifies_queue(bucket: Resource, queue_arn: object) -> Iterator[Findin
     if all(entry.get("Queue") != queue_arn for entry in bucket.objects(f"{_NOTIFICATIONS}.QueueConfigurations")):
         value = f"{_NOTIFICATIONS} has no entry for an S3Ingest's queue"
         limit = "needs one, or its files never reach the queue"
-        fix = f"add to the bucket's {_NOTIFICATIONS} instead of replacing it"
-        yield Finding("event-source", bucket, value, limit, fix, severity=Severity.WARNING)
+        yield Finding("event-source", bucket, value, limit, _KEEP_NOTIFICATIONS, severity=Severity.WARNING)
 
 
 def check_name(bucket: Resource, expected: object) -> Iterator[Finding]:
@@ -51,6 +55,22 @@ def check_name(bucket: Resource, expected: object) -> Iterator[Finding]:
     if bucket.raw("BucketName") != expected:
         limit = "must be the name that its construct was given, or its files never reach the queue"
         yield Finding("event-source", bucket, f"BucketName = {bucket.raw('BucketName')}", limit, "pass bucket_name")
+
+
+def check_name_in_other_stack(bucket: Resource, name_at_home: object, name_elsewhere: object) -> Iterator[Finding]:
+    """Check that an ingest's stack doesn't compute a bucket's name from its own stack name or stack ID.
+
+    ``name_at_home`` is the name as the bucket's stack resolves it, and ``name_elsewhere`` as the ingest's stack does.
+    """
+    for parameter in _STACK_PARAMETERS:
+        if parameter in json.dumps(name_at_home) and parameter in json.dumps(name_elsewhere):
+            limit = "has a different value in the stack of its S3Ingest, which would use the wrong bucket"
+            fix = (
+                "create the S3Ingest in the bucket's stack, or build the name from that stack's stack_name or stack_id "
+                "attribute. With stack_id, also set through='eventbridge'"
+            )
+            value = f"BucketName uses {parameter}"
+            yield Finding("event-source", bucket, value, limit, fix, severity=Severity.WARNING)
 
 
 @rule
