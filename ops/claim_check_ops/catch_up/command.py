@@ -41,7 +41,8 @@ def catch_up(
             parser=moment,
             metavar="TIME",
             help="When load_from was first deployed for these files. If the inbox's records go back that far, "
-            "files of any age are enqueued. Once any of them has been received, select one location.",
+            "files of any age are enqueued. If the consumer has already received files, use --prefix to select "
+            "one load_from location at a time.",
         ),
     ] = None,
     reveal: Annotated[bool, typer.Option("--reveal", help="Print each file's state, ID, and key.")] = False,

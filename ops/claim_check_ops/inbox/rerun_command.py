@@ -56,13 +56,17 @@ def rerun(
         typer.Option(
             parser=moment,
             metavar="TIME",
-            help="Only events completed before this time: when the corrected handler was deployed. 2026-07-06T10:00Z. "
-            "Not needed for skipped or dead-lettered events, or with --from.",
+            help="Only events completed before this time. Pass the time when you deployed the corrected handler, "
+            "such as 2026-07-06T10:00Z. Not needed for skipped or dead-lettered events, or with --from.",
         ),
     ] = None,
     since: Annotated[
         float | None,
-        typer.Option(parser=age_or_time, metavar="TIME", help="Only events completed since: 2h, 2026-07-06T10:00Z."),
+        typer.Option(
+            parser=age_or_time,
+            metavar="TIME",
+            help="Only events completed since this age or time, such as 2h or 2026-07-06T10:00Z.",
+        ),
     ] = None,
     tenant: Tenants = None,
     event_type: Types = None,
