@@ -55,8 +55,7 @@ def pydantic_model(model: Any) -> Model:
     ]
     if by_alias:
         by_name = bool(config.get("validate_by_name") or config.get("populate_by_name"))
-        plain_fields = [field for field in fields if not _has_only_paths(declared[field.attribute])]
-        column_keys = {match_key(alias) for field in plain_fields for alias in field.aliases}
+        column_keys = {key for field in fields for key in _column_keys(field, declared[field.attribute])}
         for name, info in declared.items():
             for other in _other_inputs(name, info, by_name=by_name, raw=bool(raw_fields & {name, "*"})):
                 is_path_start = not other.attribute
@@ -115,6 +114,16 @@ def _choices(info: FieldInfo) -> Sequence[object]:
 
 def _has_only_paths(info: FieldInfo) -> bool:
     return all(isinstance(choice, pydantic.AliasPath) for choice in _choices(info))
+
+
+def _column_keys(field: Field, info: FieldInfo) -> set[str]:
+    """Return the normalized names of the columns that can fill a field.
+
+    An optional field that has only paths takes just its first path's column, because `_other_inputs` covers the rest.
+    """
+    if not field.required and _has_only_paths(info):
+        return {match_key(field.name)}
+    return {match_key(alias) for alias in field.aliases}
 
 
 def _other_inputs(name: str, info: FieldInfo, *, by_name: bool, raw: bool) -> list[Field]:

@@ -37,3 +37,21 @@ def test_csv_column_fills_a_field_even_if_an_alias_path_starts_with_the_column_n
     seen = []
     run(lambda message, _: seen.extend(message.rows(model)), f"id,{column}\n1,5\n".encode())
     assert [row.price for row in seen] == [5]
+
+
+def test_a_required_field_reads_its_second_path_when_an_optional_field_shares_that_key():
+    cents = pydantic.Field(validation_alias=AliasChoices(NESTED, AliasPath("cost", "cents")))
+    tax = pydantic.Field(0, validation_alias=AliasChoices(AliasPath("price", "tax"), AliasPath("cost", "tax")))
+    model = pydantic.create_model("Sale", cents=(int, cents), tax=(int, tax))
+    seen = []
+    run(lambda message, _: seen.extend(message.rows(model)), b'{"cost": {"cents": 1, "tax": 2}}\n' * 2)
+    assert [(row.cents, row.tax) for row in seen] == [(1, 2), (1, 2)]
+
+
+def test_a_column_fills_its_field_when_another_path_differs_only_in_case():
+    price = pydantic.Field(0, validation_alias=AliasPath("Price"))
+    tax = pydantic.Field(0, validation_alias=AliasChoices("tax", AliasPath("price", "tax")))
+    model = pydantic.create_model("Sale", id=(int, ...), cents=(int, price), tax=(int, tax))
+    seen = []
+    run(lambda message, _: seen.extend(message.rows(model)), b"id,Price\n1,5\n")
+    assert [row.cents for row in seen] == [5]
