@@ -115,10 +115,10 @@ def add_pipeline_rules(alarms: AlarmSet, queue: PipelineQueue, *, max_age: int, 
 def heartbeat(queue: sqs.IQueue) -> dict[str, Rule]:
     """Return the alarm rule that detects when the reconciler is no longer invoked.
 
-    Every invocation emits a metric, even if no run is due. Treating missing data as breaching would page someone right
-    after the first deployment. Instead, the alarm uses the expression ``invocations + 0 * polls``, where ``polls`` is
-    the queue's count of empty receives. The ``polls`` term doesn't change the value, but gives the expression a data
-    point for every minute since the deployment.
+    Every invocation emits a metric, even if it has no work to do. The alarm can't simply fire when that metric is
+    missing, because the metric is also missing right after the first deployment. So the alarm uses the expression
+    ``invocations + 0 * polls``, where ``polls`` is the queue's count of empty receives. The ``polls`` term doesn't
+    change the value, but gives the expression a data point for every minute since the deployment.
     """
     return {
         "ReconciliationStopped": Rule(

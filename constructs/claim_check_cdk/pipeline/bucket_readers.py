@@ -84,14 +84,15 @@ class BucketReaders:
     def _must_be_listed(self, queue: PlannedQueue) -> bool:
         """Return whether it's an error to omit this queue's consumer from the reconciler's list of consumers.
 
-        The omission is only a warning if all of these are true:
+        It's an error in any of these cases:
 
-        - The consumer's pipeline was given an imported bucket, or another construct's ``bucket`` attribute.
-        - The pipeline shares no topic with any listed consumer.
-        - The queue doesn't deliver webhooks for any listed consumer.
+        - The consumer's pipeline uses this bucket construct itself, or was given the same plain ``s3.Bucket``.
+        - The pipeline shares a topic with a listed consumer.
+        - The queue delivers webhooks for a listed consumer.
 
-        Earlier releases allowed the omission in that case. It's safe unless the pipeline receives the same event as a
-        listed consumer.
+        Otherwise it's a warning, because earlier releases allowed it. The omission is safe unless the pipeline receives
+        the
+        same event as a listed consumer.
         """
         if queue in queues_retained_by(self.bucket, all_wrappers=False):
             return True
@@ -102,9 +103,10 @@ class BucketReaders:
         return any(is_same_resource(one.topic, topic) for one in self._subscriptions_of(queue) for topic in topics)
 
     def _forgotten_queues(self) -> list[PlannedQueue]:
-        """Return the queues that use this bucket's payloads and are missing from the reconciler's list of consumers.
+        """Return the queues that use this bucket's payloads, but whose consumers weren't passed to the reconciler.
 
-        The list can give a consumer by name only, without its queue. Such a consumer is matched to a queue as follows:
+        A consumer may have been passed as just a name, without its queue. Such a consumer is matched to a queue as
+        follows:
 
         - If a pipeline has the same consumer name, the consumer is assumed to read that pipeline's queue.
         - Otherwise, the consumer is assumed to read one of the queues that have no pipeline in this app.

@@ -35,8 +35,8 @@ class RetentionTerms:
     """The parts of a retention plan that don't come from the queue's settings.
 
     Attributes:
-        before_send: The longest time from the start of an upload until its message is sent, including any wait in an
-            outbox or for a direct upload. Defaults to one day.
+        before_send: The longest time from the start of an upload until its message is sent. This includes the time that
+            the message waits in an outbox, or that a client takes to upload the payload. Defaults to one day.
         delivery: How long SNS or EventBridge can retry delivery to the queue, plus the retention of the subscription's
             or rule's DLQ. Defaults to zero, for producers that send directly to the queue.
         redrive_rounds: How many times a dead-lettered message can be redriven.

@@ -84,8 +84,8 @@ def accept(value: object, annotation: Any, *, token_unit: str | None = None) -> 
     Args:
         value: The value that the caller passed.
         annotation: A type, or a union of types.
-        token_unit: The unit that a duration must have if it's a CDK token. If this is None, tokens are accepted only
-            for plain strings.
+        token_unit: The unit in which a duration can be given as a CDK token. If this is None, only an argument of type
+            ``str`` can be a token.
 
     Raises:
         Refused: The value doesn't match the annotation.

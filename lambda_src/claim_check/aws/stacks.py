@@ -57,7 +57,7 @@ def state_variables(stack: str, pipeline: str | None) -> dict[str, str]:
 
 
 def select_pipeline(stack: str, pipelines: Sequence[dict[str, str]], name: str | None) -> dict[str, str]:
-    """Return the variables of the named pipeline or, if ``name`` is None, of the only pipeline.
+    """Return the environment variables of the named pipeline or, if ``name`` is None, of the only pipeline.
 
     Raises:
         InvalidSetting: No pipeline matches, or several do.

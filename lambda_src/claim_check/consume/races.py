@@ -39,7 +39,10 @@ class LostRace(Exception):
 
 
 class NoTimeAfterRace(CommitFailed):
-    """The handler lost a race, and there's no time to call it again. The attempt doesn't count."""
+    """Another writer may have changed the handler's data first, and there's no time to call the handler again.
+
+    The attempt doesn't count toward ``max_attempts``.
+    """
 
     refunded = True
 

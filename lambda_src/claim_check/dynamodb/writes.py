@@ -120,7 +120,7 @@ def checked_write(
     names: Mapping[str, str] | None = None,
     values: Mapping[str, Any] | None = None,
 ) -> TableWrite:
-    """Build a write, and validate it as far as possible without the table. ``attributes`` is the item or its key."""
+    """Build a write, and check everything that needs no call to DynamoDB. ``attributes`` is the item or its key."""
     if not isinstance(table, Table):
         raise TransactionLimit(f"table: of type {type(table).__name__}. Fix: pass Table(name, partition_key=...)")
     if not isinstance(condition, Condition | None):

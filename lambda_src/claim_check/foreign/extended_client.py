@@ -352,9 +352,9 @@ def encode(envelope: Envelope, *, legacy: bool = False) -> tuple[str, dict[str, 
 def fits_inline(text: str) -> bool:
     """Return whether a payload can be sent unchanged as the message body.
 
-    SQS rejects some characters that JSON allows. A payload also can't look like an envelope, an S3 pointer, or an SNS
-    notification. A consumer that ignores the ``claimCheck`` message attribute could mistake the payload for one of
-    those.
+    The payload must not contain characters that SQS rejects, even if JSON allows them. It also must not look like an
+    envelope, an S3 pointer, or an SNS notification, because a consumer that ignores the ``claimCheck`` message
+    attribute could mistake it for one.
     """
     if not text or NOT_XML.search(text):
         return False

@@ -42,7 +42,7 @@ _CONSTRAINTS: Final = frozenset(
 
 
 def pydantic_model(model: Any) -> Model:
-    """Describe a class that pydantic validates."""
+    """Return the `Model` that builds instances of a pydantic model or pydantic dataclass from rows."""
     is_model = issubclass(model, pydantic.BaseModel)
     if is_model:
         model.model_rebuild()  # resolves forward references

@@ -15,11 +15,10 @@ if TYPE_CHECKING:
 
 
 class Batch:
-    """Tracks the messages from one receive call, to detect when an outage has failed all of them.
+    """Tracks the messages from one receive call, to detect whether they all failed because of an outage.
 
     Attributes:
-        failures_before: How many batches in a row had failed entirely because of an outage when this batch was
-            received.
+        failures_before: The number of consecutive batches that had already failed that way before this one arrived.
     """
 
     def __init__(self, size: int, *, failures_before: int) -> None:

@@ -1,1 +1,1 @@
-"""``claim-check catch-up``, which enqueues the files in a drop location whose S3 notifications never arrived."""
+"""``claim-check catch-up``, which enqueues uploaded files that a consumer was never notified about."""

@@ -54,7 +54,7 @@ class NotExported(ClaimCheckError):
 
 
 class _NotOneChange(PermanentError):
-    """An S3 notification can't be exported, because an export must hold exactly one change to one object.
+    """An S3 notification can't be exported.
 
     Either the notification isn't about exactly one object, or the object has since been replaced or removed.
     """

@@ -67,7 +67,7 @@ def receive_sample(dlq: DeadLetterQueue, limit: int | None, **options: Any) -> S
 
 
 def exit_if_incomplete(sample: Sample, *, failed: bool = False) -> None:
-    """Exit with 1 if the command failed or left messages hidden."""
+    """Exit with 1 if the command failed, or couldn't end the visibility timeout of some messages that it received."""
     if failed or sample.hidden:
         raise typer.Exit(terminal.FAILED)
 

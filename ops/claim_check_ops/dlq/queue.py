@@ -92,7 +92,7 @@ class ArchiveSource:
         return [message.delivery for message in messages]
 
     def dated(self, message: DeadLetteredMessage) -> DeadLetteredMessage:
-        """Return a message from this source with its ``archived_at`` time filled in."""
+        """Return a copy of an archived message, with its ``archived_at`` time filled in."""
         return replace(message, archived_at=self._taken[message.id].archived_at or None)
 
     def keep(self) -> None:

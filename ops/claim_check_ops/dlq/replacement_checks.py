@@ -33,9 +33,9 @@ def cannot(problem: str, fix: str) -> InvalidSetting:
 
 
 def messages_of_one_event(named: Sequence[DeadLetteredMessage]) -> list[DeadLetteredMessage]:
-    """Return the messages that a replacement supersedes. The new message takes its metadata from the first of them.
+    """Return the dead-lettered messages that ``dlq replace`` will replace. The first one supplies the metadata.
 
-    A message that was rejected as a conflict is left out, because it may be a different event with the same ID.
+    A message that was rejected with `Conflict` is left out, because it may be a different event with the same ID.
     """
     if len({message.inbox_key or message.id for message in named}) > 1:
         choices = ", ".join(f"{message.id} (tenant {message.tenant_id}, {message.reason})" for message in named)

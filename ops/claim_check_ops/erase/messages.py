@@ -121,7 +121,10 @@ def _read(dlqs: Sequence[DeadLetterQueue], window: Sequence[Delivery], source: s
 def _note_payloads(
     messages: Sequence[DeadLetteredMessage], dlqs: Sequence[DeadLetterQueue], report: ErasureReport
 ) -> None:
-    """Record the messages' payloads, except for untrusted claims, which could point to another tenant's data."""
+    """Add the S3 location of each message's payload to the report.
+
+    A message with an untrusted claim is skipped, because the claim could point to another tenant's data.
+    """
     consumers = [dlq.settings for dlq in dlqs]
     for message in messages:
         if not isinstance(message.refusal, UntrustedReference):

@@ -67,7 +67,7 @@ class EventIds:
         ]
 
     def rows_by_key(self, reader: InboxReader, consumers: Collection[str], tenants: Collection[str]) -> list[InboxRow]:
-        """Read the inbox rows for the operator's IDs by primary key, without scanning the table.
+        """Look up the IDs from the command line by primary key, and return their inbox rows. The table isn't scanned.
 
         The result can include rows outside ``consumers`` and ``tenants``, because each ID is also tried as a complete
         row key and as an SQS message ID. Those two lookups ignore both arguments.

@@ -192,8 +192,7 @@ class QueueFacts:
         signs shows that a worker is busy:
 
         - The worker holds a lease.
-        - SQS reports more in-flight messages than are waiting for a retry. A message that is waiting for a retry counts
-          as in flight, so any additional in-flight messages are presumably being processed.
+        - Some in-flight messages aren't waiting for a retry, so they're presumably being processed.
         """
         if self.queue is None or not self.queue.visible or self.leased or self.queue.in_flight > len(self.rows):
             return 0

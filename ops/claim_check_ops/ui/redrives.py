@@ -1,4 +1,4 @@
-"""Runs a redrive for the console in a background thread."""
+"""Runs a redrive in a background thread for the ``claim-check ui`` web console."""
 
 from __future__ import annotations
 

@@ -116,8 +116,8 @@ class HeldLease:
     def advance(self, writes: Any, position: Position, *, receive_count: int = 0) -> int | None:
         """Commit one batch of a load. The result and errors are the same as for `Inbox.complete`.
 
-        Heartbeats wait until the commit has finished. After a transaction conflict, the caller may have stopped the
-        heartbeats with `close`. A successful commit lets them extend the lease again.
+        Heartbeats wait until the commit has finished. A successful commit also resumes them if the caller had stopped
+        them with `close`, as it may after a transaction conflict.
         """
         with self._lock:
             answer = self._inbox.advance(self._lease, writes, position, receive_count=receive_count)
