@@ -130,7 +130,7 @@ def test_reading_a_missing_or_outdated_inbox_table_raises_an_error_that_says_to_
             PostgresInbox(database).rows(["a"])
 
 
-def test_aurora_dsql_gets_the_same_tables(empty: Connect) -> None:
+def test_aurora_dsql_gets_the_same_tables_as_postgresql(empty: Connect) -> None:
     """As far as PostgreSQL can show it: it has no ASYNC, which is an index that is built in the background."""
     database = empty()
     migrate(database)

@@ -122,7 +122,7 @@ def two_outboxes_in_one_database(app: cdk.App) -> None:
         (two_samplers, r"'Two/Two' .*\n.* queue = .*First/DeadLetterQueue': 'Two/One' already receives"),
     ],
 )
-def test_sharing_an_exclusive_resource_raises_an_error_naming_both_constructs(
+def test_the_error_names_both_constructs_when_they_share_a_resource_that_only_one_may_use(
     make: Callable[[cdk.App], None], says: str
 ) -> None:
     with pytest.raises(InvalidSettingsError, match=says):

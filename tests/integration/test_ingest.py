@@ -183,7 +183,7 @@ def empty(where: IngestDeployment) -> bool:
     return all(int(number) == 0 for number in answer["Attributes"].values())
 
 
-def test_every_notification_format_is_applied(direct: IngestDeployment) -> None:
+def test_objects_are_ingested_from_every_notification_format(direct: IngestDeployment) -> None:
     keys, bodies = [], []
     for number in range(4):
         key, facts = written(direct, b"hello")

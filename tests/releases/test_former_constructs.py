@@ -286,7 +286,7 @@ def destination_of(stack, outbox):
 
 
 @pytest.mark.parametrize("value", ["park", "continue"])
-def test_deprecated_on_poison_values_mean_dead_letter(value):
+def test_deprecated_poison_policy_names_are_treated_as_dead_letter(value):
     with deprecated("'dead-letter'"):
         assert FifoOptions(on_poison=value) == FifoOptions(on_poison="dead-letter")
 

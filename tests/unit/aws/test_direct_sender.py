@@ -73,6 +73,6 @@ def test_no_request_is_sent_when_botocore_is_mocked(server: Server) -> None:
     assert server.requests == []
 
 
-def test_has_encoded_json_is_false_once_the_payload_is_replaced() -> None:
+def test_a_replaced_payload_is_no_longer_assumed_to_be_valid_json() -> None:
     assert has_encoded_json(EVENT)
     assert not has_encoded_json(dataclasses.replace(EVENT, payload=b"{"))

@@ -265,7 +265,7 @@ def test_a_handler_never_keeps_an_sql_transaction_open_while_waiting_for_memory(
     assert calls == ["transaction", "memory is released", "transaction"]
 
 
-def test_a_message_that_times_out_waiting_for_memory_uses_no_attempt(world, monkeypatch):
+def test_a_timeout_while_waiting_for_memory_does_not_count_as_an_attempt(world, monkeypatch):
     monkeypatch.setattr("claim_check.consume.permits._MAX_WAIT_SECONDS", 0)
     sent = world.send(world.envelope(LARGE))
     permits = Permits(settings(memory_budget_bytes=5 * MIB))

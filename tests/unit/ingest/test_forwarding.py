@@ -62,7 +62,7 @@ def test_the_same_key_in_two_buckets_gets_different_groups() -> None:
     assert to_message(event(bucket="one")).group_id != to_message(event(bucket="other")).group_id
 
 
-def test_the_body_is_ascii_so_that_sqs_accepts_any_key() -> None:
+def test_the_message_body_is_ascii_even_if_the_object_key_is_not() -> None:
     assert to_message(event("in/\ufffe\x00ü😀")).body.isascii()
 
 

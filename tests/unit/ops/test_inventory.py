@@ -100,7 +100,7 @@ def test_status_watch_rereads_the_inventory_on_each_refresh(command, reads, monk
     assert reads == dict.fromkeys(ONCE, 2)
 
 
-def test_console_reads_the_inventory_once_per_request(command, reads):
+def test_the_web_console_reads_a_function_configuration_once_per_request(command, reads):
     without_dlq = {name: value for name, value in VARIABLES.items() if name != "CLAIM_CHECK_DLQ_URL"}
     command.services.functions.functions = {"function": without_dlq}
     app = Flask(pages.__name__)
