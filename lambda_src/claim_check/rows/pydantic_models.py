@@ -55,13 +55,13 @@ def pydantic_model(model: Any) -> Model:
     ]
     if by_alias:
         by_name = bool(config.get("validate_by_name") or config.get("populate_by_name"))
-        column_keys = {key for field in fields for key in _column_keys(field, declared[field.attribute])}
+        columns = {field.attribute: _column_keys(field, declared[field.attribute]) for field in fields}
         for name, info in declared.items():
             for other in _other_inputs(name, info, by_name=by_name, raw=bool(raw_fields & {name, "*"})):
-                is_path_start = not other.attribute
-                if is_path_start and match_key(other.name) in column_keys:  # that column already fills a field
-                    continue
-                if all(field.name != other.name for field in fields):
+                # The start of a path has no attribute, so even its own field's columns take precedence over it.
+                key = match_key(other.name)
+                fills_another_field = any(key in keys for owner, keys in columns.items() if owner != other.attribute)
+                if not fills_another_field and all(field.name != other.name for field in fields):
                     fields.append(other)
     names = {field.name for field in fields}
     validate = pydantic.TypeAdapter(model).validator.validate_python

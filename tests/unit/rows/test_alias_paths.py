@@ -55,3 +55,13 @@ def test_a_column_fills_its_field_when_another_path_differs_only_in_case():
     seen = []
     run(lambda message, _: seen.extend(message.rows(model)), b"id,Price\n1,5\n")
     assert [row.cents for row in seen] == [5]
+
+
+def test_a_column_fills_the_field_with_that_alias_rather_than_a_field_with_a_similar_name():
+    city = pydantic.Field("", validation_alias=AliasPath("address", "city"))
+    birthplace = pydantic.Field("", validation_alias=AliasChoices("birthplace", "City"))
+    fields = {"id": (int, ...), "city": (str, city), "birthplace": (str, birthplace)}
+    model = pydantic.create_model("Person", __config__={"populate_by_name": True}, **fields)
+    seen = []
+    run(lambda message, _: seen.extend(message.rows(model)), b"id,City\n1,Rome\n")
+    assert seen == [model.model_validate({"id": 1, "City": "Rome"})]
