@@ -20,7 +20,8 @@ from claim_check_cdk.rules.template import Resource, Templates, parse_json
 _NOTIFICATIONS: Final = "NotificationConfiguration"
 _KEEP_NOTIFICATIONS: Final = (
     f"add to the bucket's {_NOTIFICATIONS} instead of replacing it, for example with "
-    f"add_property_override('{_NOTIFICATIONS}.TopicConfigurations', [...]) on its CfnBucket"
+    f"add_property_override('{_NOTIFICATIONS}.TopicConfigurations', [...]) on its CfnBucket. Overriding "
+    "QueueConfigurations removes an ingest's entries"
 )
 _STACK_PARAMETERS: Final = ("AWS::StackName", "AWS::StackId")
 """The pseudo parameters whose values differ between the stacks of one account and Region."""
@@ -67,7 +68,7 @@ def check_name_in_other_stack(bucket: Resource, name_at_home: object, name_elsew
             limit = "has a different value in the stack of its S3Ingest, which would use the wrong bucket"
             fix = (
                 "create the S3Ingest in the bucket's stack, or build the name from that stack's stack_name or stack_id "
-                "attribute. With stack_id, also set through='eventbridge'"
+                "attribute. With stack_id, or if the bucket is in a nested stack, also set through='eventbridge'"
             )
             value = f"BucketName uses {parameter}"
             yield Finding("event-source", bucket, value, limit, fix, severity=Severity.WARNING)
