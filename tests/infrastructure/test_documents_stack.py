@@ -75,9 +75,7 @@ def sample(production: Path) -> Sample:
 # --- The whole ------------------------------------------------------------------------------------------------------
 
 
-def test_the_ids_and_properties_of_stateful_resources_match_the_snapshot(
-    sample: Sample, snapshot: SnapshotAssertion
-) -> None:
+def test_nothing_that_holds_data_is_replaced(sample: Sample, snapshot: SnapshotAssertion) -> None:
     """A changed logical id or property replaces the resource: its data would stay behind, or be lost.
 
     Intended? `pytest tests/infrastructure --snapshot-update`, and read the difference.
