@@ -327,7 +327,7 @@ def test_a_relay_that_lost_its_lease_cannot_advance_or_release_the_group(items: 
 
 
 @pytest.mark.parametrize("state, dropped", [("SENT", True), ("DISCARDED", True), ("PENDING", False)])
-def test_a_pending_row_cannot_be_removed_from_the_head_of_a_fifo_group(items: Case, state: Any, dropped: bool) -> None:  # noqa: FBT001
+def test_a_pending_row_cannot_be_removed_from_the_head_of_a_fifo_group(items: Case, state: Any, dropped: bool) -> None:  # noqa: FBT001 - a pytest parameter
     group = group_name()
     row = row_of(group, state=state)
     key = leased(items, row)

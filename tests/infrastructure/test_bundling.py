@@ -418,7 +418,7 @@ def test_the_handler_check_finds_a_function_only_if_the_lambda_asset_will_contai
     tmp_path: Path,
     module: str,
     body: str,
-    found: bool,  # noqa: FBT001
+    found: bool,  # noqa: FBT001 - a pytest parameter
 ) -> None:
     assert bundling.has_function(module, "handle", make_package(tmp_path, body=body), None) is found
 

@@ -41,7 +41,7 @@ def event(payload: bytes, content_type: str = "text/plain", **fields: Any) -> Ev
 def test_we_read_an_offloaded_message_from_the_sqs_extended_client(
     content: str,
     always: bool,  # noqa: FBT001 - parameters of the test
-    legacy: bool,  # noqa: FBT001
+    legacy: bool,  # noqa: FBT001 - a pytest parameter
     shaped: str,
     pipeline: Pipeline,
 ) -> None:

@@ -67,7 +67,7 @@ def test_a_retried_fifo_row_keeps_its_place_only_when_the_failure_blocked_its_gr
 
 
 @pytest.mark.parametrize("fifo", [False, True], ids=["standard", "fifo"])
-def test_a_discarded_row_is_never_sent_and_its_group_continues(fifo: bool) -> None:  # noqa: FBT001
+def test_a_discarded_row_is_never_sent_and_its_group_continues(fifo: bool) -> None:  # noqa: FBT001 - a pytest parameter
     world = OutboxWorld(fifo=fifo)
     for number in range(3):
         world.stage(f"o-{number}", group=GROUP if fifo else None)

@@ -434,7 +434,7 @@ def test_an_interrupted_reconciliation_resumes_where_it_left_off() -> None:
 
 
 @pytest.mark.parametrize("restart", [False, True])
-def test_reconciliation_starts_over_when_the_prefix_changes_or_a_restart_is_requested(restart: bool) -> None:  # noqa: FBT001
+def test_reconciliation_starts_over_when_the_prefix_changes_or_a_restart_is_requested(restart: bool) -> None:  # noqa: FBT001 - a pytest parameter
     world = interrupted()
     prefix = SETTINGS.payload_prefix if restart else f"payloads/tenants/{TENANT}/"
     assert world.reconciliation(payload_prefix=prefix).run(restart=restart).counts["unknown"] == 150
