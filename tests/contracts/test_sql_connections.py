@@ -91,6 +91,17 @@ def test_the_host_name_is_verified_however_it_is_typed(behind_tls, host):
         behind_tls(host, certified=CLUSTER)[0].execute(b"SELECT 1")
 
 
+@pytest.mark.usefixtures("authority_of_rds")
+@pytest.mark.parametrize("listed", [f"{INSTANCE}.", INSTANCE])
+def test_the_password_file_is_used_for_a_host_with_a_final_dot(behind_tls, tmp_path, listed):
+    passwords = tmp_path / "pgpass"
+    passwords.write_text(f"{CLUSTER}:*:*:postgres:wrong\n{listed}:*:*:postgres:right\n")
+    passwords.chmod(0o600)
+    database, _ = behind_tls(f"{INSTANCE}.", f"passfile={passwords}", certified=INSTANCE)
+    with database.connection() as connection:
+        assert connection.info.password == "right"
+
+
 def test_a_non_rds_servers_certificate_is_not_verified(behind_tls):
     database, _ = behind_tls(OWN, certified="another.example.test")
     assert database.execute(b"SELECT 1") == [(1,)]

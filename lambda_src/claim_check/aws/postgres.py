@@ -81,14 +81,28 @@ def _connect(url: DatabaseUrl) -> Connection:
     lacking = _lacking_in_secret(url, options)
     if lacking and not _names_a_server(options):  # libpq would fall back to a local socket
         raise Connection.OperationalError(f"{lacking}. {_SECRET_FIX}")
+    verifying = verification(options)
     try:
-        return Connection.connect(**options | verification(options))
+        if "host" in verifying:  # the host lost its final dot, which its line in .pgpass may have
+            options |= _password_for(options)
+        return Connection.connect(**options | verifying)
     except Connection.OperationalError as error:
         reason = str(error).partition("\n")[0]
     if lacking:
         raise Connection.OperationalError(f"{reason}; {lacking}. {_SECRET_FIX}")
     fix = next((fix for part, fix in _FIXES.items() if part in reason), _FIX)
     raise Connection.OperationalError(f"{reason}. {fix}")
+
+
+def _password_for(options: dict[str, Any]) -> dict[str, str]:
+    """Return the password that libpq would use, which it looks up before the invalid ``sslmode`` stops it."""
+    from psycopg import conninfo, pq  # `claim_check.sql` must load first, to explain a missing psycopg
+
+    libpq_options = {name: value for name, value in options.items() if name != "autocommit"}
+    unconnected = pq.PGconn.connect_start(conninfo.make_conninfo(**libpq_options | {"sslmode": "invalid"}).encode())
+    password = unconnected.password.decode()
+    unconnected.finish()
+    return {"password": password} if password else {}
 
 
 def _credentials(url: DatabaseUrl) -> dict[str, Any]:
