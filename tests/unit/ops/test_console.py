@@ -362,7 +362,9 @@ def test_user_supplied_markup_is_escaped(console):
     assert boxes(console.get(values(listed, r'href="([^"]*)">Read again')[0])) == boxes(listed)
 
 
-def test_an_outbox_retries_and_discards_only_what_is_selected(console, monkeypatch):
+@pytest.fixture
+def outbox_table(console, monkeypatch):
+    """Replaces the console's functions with a relay, and returns its table."""
     for name in VARIABLES:
         monkeypatch.delenv(name)
     producer = {"queue_url": status_world.QUEUE, "bucket": "bucket", "before_send_seconds": "3600"}
@@ -372,6 +374,22 @@ def test_an_outbox_retries_and_discards_only_what_is_selected(console, monkeypat
     table = FakeOutboxTable()
     monkeypatch.setattr(wiring, "outbox_table", lambda *_: table)
     monkeypatch.setattr(outbox_pages, "shared", lambda: SimpleNamespace(s3=None))
+    return table
+
+
+def test_an_outbox_retries_rows_in_the_order_in_which_they_failed(console, outbox_table):
+    for number in range(3):  # the transaction that staged its row first committed last
+        times = {"staged_at": FUTURE - number, "updated_at": FUTURE + number}
+        outbox_table.items[f"k{number}"] = row_of(
+            key=f"k{number}", message_id=f"event-{number}", state="FAILED", payload_key=None, **times
+        )
+    shown = boxes(console.get("/outbox", function="relay"))
+    result = console.client.post("/retry?function=relay", data={"key": shown}).text
+    assert (shown, re.findall(r"event-\d", result)) == (["k2", "k1", "k0"], ["event-0", "event-1", "event-2"])
+
+
+def test_an_outbox_retries_and_discards_only_what_is_selected(console, outbox_table):
+    table = outbox_table
     assert "Everything is sent" in console.get("/outbox", function="relay")
     for number, state in enumerate(("PENDING", "FAILED", "FAILED", "FAILED")):
         staged = row_of(key=f"k{number}", state=state, staged_at=FUTURE + number, payload_key=None, last_message=MARKUP)
