@@ -10,6 +10,7 @@ from claim_check.aws.inbox_table import DynamoDbInbox
 from claim_check.aws.outbox_table import DynamoDbOutbox
 from claim_check.errors import ReadRefused
 from claim_check.reconciliation import PayloadReconciliation
+from claim_check.runtime import Runtime
 from claim_check.sql import PostgresInbox, PostgresOutbox
 from tests.support.reconciliation_world import SETTINGS, ReconciliationFakes
 from tests.support.tables import create_table
@@ -67,15 +68,13 @@ def test_each_row_is_checked_once_even_if_checked_rows_disappear_between_invocat
     assert sorted(finding.message_id for finding in world.findings) == sorted(deletions)
 
 
-@pytest.mark.parametrize("stores", ["postgres"], indirect=True)
-def test_rows_that_keep_failing_are_each_checked_once(stores, monkeypatch):
-    monkeypatch.setattr("claim_check.sql.inbox._SORTED_KEYS", 2)
+def test_rows_that_keep_failing_are_each_checked_once(stores):
     inbox, outbox = stores
     world = ReconciliationFakes()
-    rows = [world.received(f"e{number}", "FAILED") for number in range(10)]
+    rows = [world.received(f"e{number:02}", "FAILED") for number in range(40)]
     reconciliation = slow_reconciliation(world, inbox, outbox)
 
-    for _ in range(4):
+    for _ in range(14):
         for row in rows:
             inbox.delete(row.key)
             inbox.replace(replace(row, updated_at=world.clock.now()), guard=None)
@@ -83,3 +82,28 @@ def test_rows_that_keep_failing_are_each_checked_once(stores, monkeypatch):
 
     assert report.status == "finished"
     assert sorted(finding.message_id for finding in world.findings) == [row.message_id for row in rows]
+
+
+def test_rows_that_are_given_up_between_invocations_are_still_checked(stores):
+    inbox, outbox = stores
+    world = ReconciliationFakes()
+    received = [world.received(f"received-{number:02}", "FAILED") for number in range(40)]
+    staged = [world.staged(f"staged-{number:02}", "PENDING") for number in range(40)]
+
+    def store(inbox_state, outbox_state):
+        for row in received:
+            inbox.delete(row.key)
+            inbox.replace(replace(row, state=inbox_state, updated_at=world.clock.now()), guard=None)
+        for row in staged:
+            outbox.delete(row.key)
+            with outbox.transaction(Runtime()) as tx:
+                outbox.stage(replace(row, state=outbox_state), tx)
+
+    reconciliation = slow_reconciliation(world, inbox, outbox)
+    for states, checks in [(("FAILED", "PENDING"), 2), (("DEAD_LETTERED", "PENDING"), 40)]:
+        store(*states)
+        assert reconciliation.run_if_due(remaining_seconds=100 * checks + 50).status == "unfinished"
+    store("DEAD_LETTERED", "FAILED")
+
+    assert reconciliation.run_if_due(remaining_seconds=9000).status == "finished"
+    assert sorted(finding.message_id for finding in world.findings) == [row.message_id for row in received + staged]

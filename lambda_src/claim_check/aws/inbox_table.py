@@ -211,12 +211,9 @@ class DynamoDbInbox:
             by_name = [self._indexed(condition, {":shard": shard, ":state": f"{name}#"}) for name in names]
             yield from heapq.merge(*by_name, key=lambda row: row.updated_at)
 
-    def _open_rows_after(self, consumer: str, position: str) -> Iterator[tuple[str, InboxRow]]:
+    def _open_shards(self, consumer: str) -> list[Iterator[InboxRow]]:
         """See `claim_check.reconciliation.sources.Source`."""
-        from claim_check.aws.reconciliation import open_items_after  # consumers don't need this import
-
-        items = open_items_after(self._client, self._table, tables.inbox_open_shards(consumer), position)
-        return ((reached, inbox_row(item)) for reached, item in items)
+        return [self._indexed("openShard = :shard", {":shard": shard}) for shard in tables.inbox_open_shards(consumer)]
 
     def _indexed(self, condition: str, values: Mapping[str, str]) -> Iterator[InboxRow]:
         return map(inbox_row, query(self._client, self._table, condition, values, IndexName=OPEN_INDEX))

@@ -12,7 +12,6 @@ from typing import TYPE_CHECKING, Any, Final
 from claim_check import tables
 from claim_check._former import former
 from claim_check.aws.dynamodb import ConditionFailed, get_items, query, scan, scan_changed, transact, update, write
-from claim_check.aws.reconciliation import open_items_after
 from claim_check.dynamodb.transaction import TableWrite
 from claim_check.outbox.items import Group, OutboxItems, outbox_group, outbox_item, outbox_row
 from claim_check.outbox.leases import ItemLeases
@@ -57,10 +56,12 @@ class DynamoDbOutbox(OutboxItems):
                 if destinations is None or row.destination in destinations:
                     yield row
 
-    def _open_rows_after(self, _destination: str, position: str) -> Iterator[tuple[str, OutboxRow]]:
+    def _open_shards(self, _destination: str) -> list[Iterator[OutboxRow]]:
         """See `claim_check.reconciliation.sources.Source`."""
-        items = open_items_after(self._client, self.name, tables.outbox_open_shards(), position)
-        return ((reached, outbox_row(item)) for reached, item in items)
+        return [
+            map(outbox_row, query(self._client, self.name, "openShard = :shard", {":shard": one}, IndexName=OPEN_INDEX))
+            for one in tables.outbox_open_shards()
+        ]
 
     def _indexed(self, shard: str, condition: str, bound: str) -> Iterator[OutboxRow]:
         condition = f"openShard = :shard AND {condition}"

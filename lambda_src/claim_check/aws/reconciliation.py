@@ -1,14 +1,13 @@
-"""Stores a reconciliation's checkpoint in DynamoDB, and resumes its reading of unfinished rows."""
+"""Stores a reconciliation's checkpoint in DynamoDB."""
 
 from __future__ import annotations
 
-import json
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any
 
-from claim_check.aws.dynamodb import query, update
+from claim_check.aws.dynamodb import update
 from claim_check.errors import ReadRefused
-from claim_check.tables import FORMER_LEDGER_ATTRIBUTES, OPEN_INDEX, OPEN_SHARD, OPEN_SINCE, PARTITION_KEY
+from claim_check.tables import FORMER_LEDGER_ATTRIBUTES
 
 if TYPE_CHECKING:
     from mypy_boto3_dynamodb import DynamoDBClient
@@ -45,15 +44,3 @@ class DynamoDbCheckpoint:
         if item is None:
             return None
         return str(item.get("state") or item.get(FORMER_LEDGER_ATTRIBUTES["state"], ""))
-
-
-def open_items_after(
-    client: DynamoDBClient, table: str, shards: Sequence[str], position: str
-) -> Iterator[tuple[str, dict[str, Any]]]:
-    """Yield the items that follow a position in the index of unfinished rows, each with its own position."""
-    start = json.loads(position) if position else None
-    first = shards.index(start[OPEN_SHARD]) if start else 0
-    for shard in shards[first:]:
-        for item in query(client, table, "openShard = :shard", {":shard": shard}, start=start, IndexName=OPEN_INDEX):
-            yield json.dumps({name: item[name] for name in (OPEN_SHARD, OPEN_SINCE, PARTITION_KEY)}), item
-        start = None

@@ -19,7 +19,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from fnmatch import fnmatchcase
 from functools import partial
-from itertools import chain, islice
+from itertools import chain
 from typing import Final, Literal, get_args
 
 from claim_check._former import former
@@ -276,23 +276,35 @@ class PayloadReconciliation(Reconciliation):
 
     def _check_pointers(self, source: Source, run: Run, reserve: float) -> bool:
         """Check the unfinished rows that the run hasn't reached yet. Return False if time runs out first."""
+        shards = {f"{source.checkpoint_id}/{number}": rows for number, rows in enumerate(source.open_shards())}
+        return all(self._check_shard(name, rows, source, run, reserve) for name, rows in shards.items())
+
+    def _check_shard(self, shard: str, open_rows: Iterable[Row], source: Source, run: Run, reserve: float) -> bool:
+        """Check one shard's rows in the order of their keys, after the last key that the run has checked.
+
+        The stores list rows by state and time. That order changes between invocations, so resuming in it would skip
+        some rows and repeat others.
+        """
         positions = run.progress.positions
-        start = positions.get(source.checkpoint_id, "")
-        if start == _ALL_CHECKED:
+        last_checked = positions.get(shard, "")
+        if last_checked == _ALL_CHECKED:
             return True
-        rows = source.open_rows_after(start)
-        while batch := list(islice(rows, _ROWS_AT_ONCE)):
-            for index, (position, row) in enumerate(batch):
-                if run.seconds_left() < reserve:
-                    # These counts are only reported, not saved, because the next call reads the same rows again.
-                    unchecked = sum(self._points_here(left, source) for _, left in batch[index:])
-                    run.counts["pointers"] += unchecked
-                    run.counts["unchecked_pointers"] += unchecked
-                    return False
-                self._check_pointer(row, source, run)
-                positions[source.checkpoint_id] = position
-                run.done(after="")
-        positions[source.checkpoint_id] = _ALL_CHECKED
+        keys = set()
+        for row in open_rows:
+            if row.key > last_checked and self._points_here(row, source):
+                keys.add(row.key)
+            if run.seconds_left() < reserve:
+                _report_unchecked(len(keys), run)
+                return False
+        for checked, (key, current) in enumerate(_rows_in_order(keys, source)):
+            if run.seconds_left() < reserve:
+                _report_unchecked(len(keys) - checked, run)
+                return False
+            if current is not None:
+                self._check_pointer(current, source, run)
+            positions[shard] = key
+            run.done(after="")
+        positions[shard] = _ALL_CHECKED
         return True
 
     def _check_pointer(self, row: Row, source: Source, run: Run) -> None:
@@ -364,6 +376,21 @@ def unknown_percent(counts: Mapping[str, int]) -> float:
     compared = sum(counts.get(name, 0) for name in ("open", "completed", "unknown"))
     unknown = counts.get("unknown", 0) - counts.get(_SPARE_COPIES, 0)
     return 100 * unknown / compared if compared else 0.0
+
+
+def _rows_in_order(keys: Iterable[str], source: Source) -> Iterator[tuple[str, Row | None]]:
+    """Yield each key with its current row. Rows are read in batches, because all of them might not fit in memory."""
+    ordered = sorted(keys)
+    for start in range(0, len(ordered), _ROWS_AT_ONCE):
+        batch = ordered[start : start + _ROWS_AT_ONCE]
+        rows = source.rows(batch)
+        yield from ((key, rows.get(key)) for key in batch)
+
+
+def _report_unchecked(pointers: int, run: Run) -> None:
+    """Add to counts that are reported but not saved, because the next call finds the same rows again."""
+    run.counts["pointers"] += pointers
+    run.counts["unchecked_pointers"] += pointers
 
 
 def _class_of(rows: Iterable[Row]) -> Literal["open", "completed", "unknown"]:

@@ -26,7 +26,7 @@ class Progress:
         scope: The bucket or prefix that the run covers. If it changes, the run starts from the beginning.
         started_at: When the current run started, or 0 if no run is in progress.
         after: The last key that the current run has finished.
-        positions: How far the current run has checked the unfinished rows of each inbox and outbox.
+        positions: For each shard of an inbox or outbox, the key of the last unfinished row that the run has checked.
         counts: The current run's counters.
         first_at: When the first run started.
         last_started_at: When the last finished run started.

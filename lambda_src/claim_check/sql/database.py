@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 import os
 import re
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
@@ -195,24 +194,6 @@ class Database:
         """
         start = {"key": ""} if by is None else {by: "-infinity", "key": ""}
         return self._pages(kind, table, repeat(condition), start, values)
-
-    def _pages_after(
-        self,
-        kind: type[DataclassInstance],
-        table: str,
-        condition: str,
-        position: str,
-        start: Mapping[str, str],
-        **values: object,
-    ) -> Iterator[tuple[str, tuple[Any, ...]]]:
-        """Yield the matching rows that follow a position, each with its own position.
-
-        ``start`` maps the columns to sort by to their lowest values, which are used if ``position`` is empty.
-        """
-        indexes = [columns(kind).index(name) for name in start]
-        after = dict(zip(start, json.loads(position), strict=True)) if position else start
-        for record in self._pages(kind, table, repeat(condition), after, values):
-            yield json.dumps([str(record[index]) for index in indexes]), record
 
     def scan(
         self, kind: type[DataclassInstance], table: str, condition: str, **values: object

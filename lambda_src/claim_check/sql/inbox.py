@@ -102,15 +102,6 @@ _SWEEP_EVERY_SECONDS: Final = 300
 _SWEEP_SECONDS: Final = 0.5
 """The time limit for a periodic sweep of expired rows. A quiet inbox needs one, because it has too few gate calls."""
 
-_OPEN_KEYS: Final = b"""
-    SELECT key FROM claim_check.inbox
-    WHERE consumer = %(name)s AND state <> 'COMPLETED' AND key || '' > %(after)s ORDER BY key || '' LIMIT %(most)s
-"""
-"""Sorts the keys in ``inbox_open``. The ``|| ''`` rules out the primary key, which has every completed row too."""
-
-_SORTED_KEYS: Final = 50_000
-_ROWS_AT_ONCE: Final = 100
-
 
 class PostgresInbox:
     """The PostgreSQL implementation of `claim_check.consume.inbox.InboxStore`."""
@@ -182,22 +173,6 @@ class PostgresInbox:
         condition = "consumer = %(name)s AND state <> 'COMPLETED' AND (%(state)s::text IS NULL OR state = %(state)s)"
         records = self._database.pages(InboxRow, "inbox", condition, by="updated_at", name=consumer, state=state)
         return (from_values(InboxRow, record) for record in records)
-
-    def _open_rows_after(self, consumer: str, position: str) -> Iterator[tuple[str, InboxRow]]:
-        """See `claim_check.reconciliation.sources.Source`.
-
-        Rows are sorted by key. In the order of the index, each retry would put a checked row ahead of the reader again.
-        """
-        while True:
-            values = {"name": consumer, "after": position, "most": _SORTED_KEYS}
-            keys = [key for (key,) in self._database.execute(_OPEN_KEYS, values, refused=ReadRefused)]
-            for start in range(0, len(keys), _ROWS_AT_ONCE):
-                batch = keys[start : start + _ROWS_AT_ONCE]
-                rows = self.rows(batch)
-                yield from ((key, rows[key]) for key in batch if key in rows)
-            if len(keys) < _SORTED_KEYS:
-                return
-            position = keys[-1]
 
     def completed_rows(self, consumer: str, *, after: float, before: float) -> Iterator[InboxRow]:
         condition = "consumer = %(name)s AND state = 'COMPLETED' AND updated_at >= %(since)s AND updated_at < %(end)s"

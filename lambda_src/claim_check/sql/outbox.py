@@ -264,13 +264,6 @@ class PostgresOutbox:
         names = list(destinations or ())
         return map(_row, self._database.pages(OutboxRow, "outbox", condition, by="staged_at", state=state, names=names))
 
-    def _open_rows_after(self, destination: str, position: str) -> Iterator[tuple[str, OutboxRow]]:
-        """See `claim_check.reconciliation.sources.Source`."""
-        condition = "state IN ('PENDING', 'FAILED') AND destination = %(name)s"
-        start = {"state": "", "staged_at": "-infinity", "key": ""}
-        records = self._database._pages_after(OutboxRow, "outbox", condition, position, start, name=destination)  # noqa: SLF001 - internal API
-        return ((reached, _row(record)) for reached, record in records)
-
     def changed_rows(
         self,
         *,

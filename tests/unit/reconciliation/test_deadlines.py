@@ -24,6 +24,12 @@ def test_a_run_is_finished_only_when_every_row_is_checked(world):
     assert sum("out of time" in line.event for line in world.telemetry.lines) == 4
 
 
+def test_no_row_is_skipped_when_checked_rows_complete_between_invocations(world):
+    while world.tick(seconds=450).status == "unfinished":
+        world.received(world.findings[-1].message_id, "COMPLETED")
+    assert sorted(finding.message_id for finding in world.findings) == [f"e{number}" for number in range(10)]
+
+
 def test_dead_pointers_reach_the_alarm_before_the_run_is_finished(world):
     assert world.tick(seconds=450).status == "unfinished"
     assert world.telemetry.flushed[-1][Metric.DEAD_POINTERS] == 4
