@@ -187,18 +187,15 @@ def test_an_event_whose_transaction_was_undone_is_named_and_can_be_repeated(ware
     assert warehouse.tables() == {"booked a": ["1"], "shipped a": ["1"], "booked b": ["2"], "shipped b": ["2"]}
 
 
-def test_a_group_keeps_its_order_if_only_some_of_its_events_get_new_ids(warehouse):
+def test_groups_keep_their_order_if_only_some_of_their_events_get_new_ids(warehouse):
     operator = Operator(warehouse)
-    for name in ("1", "2?", "3"):
-        warehouse.publish("a", name)
-    repair_upstream(operator)
+    orders = {"a": ["a1", "a2?", "a3"], "b": ["b1?", "b2"]}
+    for group, names in orders.items():
+        for name in names:
+            warehouse.publish(group, name)
 
-    preview = operator.rerun("shipping")
-    assert (preview.exit_code, "then start the relay" in preview.stderr) == (1, True)
-    before = preview.stderr.partition("--before ")[2].partition(",")[0]
-    assert operator.rerun("shipping", "--before", before, "--go").exit_code == 0
-    operator.take_steps(8, 9)
-    assert warehouse.tables()["shipped a"] == ["1", "2?", "3"]
+    operator.take_steps(1, len(STEPS))
+    assert {group: warehouse.tables()[f"shipped {group}"] for group in orders} == orders
 
 
 on_dynamodb = pytest.mark.parametrize("store_url", ["dynamodb"], indirect=True)
@@ -221,6 +218,76 @@ def test_an_event_that_is_staged_again_with_other_content_does_not_block_its_gro
     operator.take_steps(8, 8)
     warehouse.publish("a", "2")
     assert warehouse.tables()["shipped a"] == ["1", "2"]
+
+
+@on_dynamodb
+def test_a_named_event_does_not_overtake_one_that_waits_for_the_relay(warehouse):
+    operator = Operator(warehouse)
+    warehouse.publish("a", "1!?")
+    warehouse.publish("a", "2")
+    repair_upstream(operator)
+    assert "1 event not in the live outbox" in operator.rerun("shipping").stderr
+
+    assert "must wait for the relay" in operator.rerun("shipping", "--id", "2", "--go").stderr
+    operator.take_steps(8, 8)
+    assert warehouse.tables()["shipped a"] == ["1!?", "2"]
+
+
+@on_dynamodb
+def test_a_directly_published_event_is_sent_after_the_relay_has_sent_earlier_ones(warehouse):
+    operator = Operator(warehouse)
+    warehouse.publish("a", "1?")
+    warehouse.ship_directly("a", "2")
+    repair_upstream(operator)
+
+    result = operator.rerun("shipping", "--go")
+    assert (result.exit_code, "then run this command again" in result.stderr) == (1, True)
+    operator.take_steps(8, 8)
+    assert "loses its order" not in operator.rerun("shipping", "--go").stderr
+    assert warehouse.tables()["shipped a"] == ["1?", "2"]
+
+
+@on_dynamodb
+def test_a_group_that_waits_for_the_relay_is_named_if_a_newer_event_has_run(warehouse):
+    operator = Operator(warehouse)
+    warehouse.publish("a", "1?")
+    warehouse.publish("a", "2")
+    repair_upstream(operator)
+    warehouse.ship_directly("a", "3")
+
+    preview = operator.rerun("shipping")
+    assert (preview.exit_code, "runs after 3" in preview.stderr) == (1, True)
+
+
+@on_dynamodb
+def test_a_skipped_event_that_is_staged_again_stays_skipped_even_if_it_is_not_selected(account, warehouse):
+    operator = Operator(warehouse)
+    warehouse.publish("a", "1")
+    warehouse.rejects_shipments = True
+    warehouse.publish("b", "canceled")
+    account.cli("inbox skip --consumer shipping --note obsolete --go canceled")
+    account.wait(minutes=20)
+    warehouse.rejects_shipments = False
+    repair_upstream(operator)
+
+    assert "Copied 1 record" in operator.rerun("shipping", "--id", "1", "--go").stderr
+    operator.take_steps(8, 9)
+    assert (warehouse.tables()["shipped a"], warehouse.tables()["shipped b"]) == (["1"], [])
+
+
+@on_dynamodb
+def test_an_event_is_not_left_to_an_outbox_row_that_has_failed_or_was_discarded(account, warehouse):
+    operator = Operator(warehouse)
+    warehouse.publish("a", "1?")
+    repair_upstream(operator)
+    account.wait(hours=30)
+    operator.take_steps(8, 8)
+
+    preview = operator.rerun("shipping")
+    assert (preview.exit_code, "outbox retry --all" in preview.stderr) == (1, True)
+    assert account.cli("outbox discard --all --yes").exit_code == 0
+    assert "1 event not in the live outbox" in operator.rerun("shipping", "--go").stderr
+    assert warehouse.tables()["shipped a"] == ["1?"]
 
 
 @on_dynamodb

@@ -29,6 +29,7 @@ from claim_check.messages.delivery import is_fifo
 from claim_check.messages.envelope import PINNED_FINGERPRINT
 from claim_check_ops.inbox.copies import has_message
 from claim_check_ops.inbox.lookup import is_given_up, tenant_of
+from claim_check_ops.inbox.scans import changed_rows
 from claim_check_ops.inbox.skip import can_be_skipped
 
 if TYPE_CHECKING:
@@ -63,26 +64,30 @@ class MissingEvents:
         rows: The events to send, in the order in which they were completed.
         left_out: The events that must not be sent, each with the reason.
         records: The rows to copy to the live inbox, for erased, skipped, and deleted events that have no row there.
+        other_records: Such rows for the events that the filters exclude.
         unknown_ids: IDs that the operator named, and that the former inbox doesn't have.
         replaced: The live inbox's rows that still refer to an outdated payload, by key. An operator ran ``dlq replace``
             on these events after the backup was taken.
         undone: Every completion that the backup lacks, even if it isn't selected or has been repeated since.
         unstaged: The events in ``rows`` that the outbox in front of the consumer doesn't have.
-        overtaken: For each FIFO group that loses its order, its first event in ``rows``, and the live row of a newer
-            event.
-        restaged: The events in ``left_out`` that the outbox sends under a new ID, or with other content.
+        waiting: The events in ``left_out`` that must wait until the relay has sent earlier events of their groups.
+        renamed: The events in ``left_out`` whose content the outbox sends under a new ID, by that ID.
+        overtaken: For each FIFO group that loses its order, its first event in ``rows`` or ``waiting``, and the live
+            row of a newer event.
         falls_short: Whether an event may be lost or doubled even if all ``rows`` are processed.
     """
 
     rows: list[InboxRow] = field(default_factory=list)
     left_out: list[tuple[InboxRow, str]] = field(default_factory=list)
     records: list[InboxRow] = field(default_factory=list)
+    other_records: list[InboxRow] = field(default_factory=list)
     unknown_ids: list[str] = field(default_factory=list)
     replaced: dict[str, InboxRow] = field(default_factory=dict)
     undone: list[InboxRow] = field(default_factory=list)
     unstaged: list[InboxRow] = field(default_factory=list)
+    waiting: list[InboxRow] = field(default_factory=list)
+    renamed: dict[str, InboxRow] = field(default_factory=dict)
     overtaken: list[tuple[InboxRow, InboxRow]] = field(default_factory=list)
-    restaged: list[InboxRow] = field(default_factory=list)
     falls_short: bool = False
 
 
@@ -115,7 +120,8 @@ class InboxComparison:
         ids = self._selection.event_ids
         seen: set[str] = set()
         differing = []
-        records = []
+        records: list[InboxRow] = []
+        other_records: list[InboxRow] = []
         undone = []
         for row, present in self._pairs(former, live):
             self._note_erasure(row, present)
@@ -123,15 +129,15 @@ class InboxComparison:
                 undone.append(row)
             if self._selection.has_row(row):
                 seen |= ids.of(row)
-                if not self._wanted.is_in_range(row):
-                    continue
-                if self._differs(row, present):
-                    differing.append((row, present))
-                if present is None and row.ttl > self._now and (is_given_up(row) or is_deleted(row)):
-                    records.append(row)
+            is_selected = self._selection.has_row(row) and self._wanted.is_in_range(row)
+            if is_selected and self._differs(row, present):
+                differing.append((row, present))
+            if present is None and row.ttl > self._now and (is_given_up(row) or is_deleted(row)):
+                (records if is_selected else other_records).append(row)
         self._selection.refuse_ambiguous((tenant_of(row), ids.of(row)) for row, _ in differing)
         missing = MissingEvents(unknown_ids=self._selection.ids_not_among(seen), undone=undone)
-        missing.records = [_without_position(row) for row in records if is_erased(row) or not self._seems_erased(row)]
+        missing.records = self._to_copy(records)
+        missing.other_records = self._to_copy(other_records)
         for row, present in sorted(differing, key=lambda pair: (pair[0].updated_at, pair[0].first_seen_at)):
             if reason := _why_never(row, present) or self._why_not_unless_named(row, present):
                 name = row.message_id or min(ids.of(row), default=None)  # an erased row has no ID
@@ -143,36 +149,29 @@ class InboxComparison:
                 missing.replaced[row.key] = present
         return missing
 
+    def _to_copy(self, records: list[InboxRow]) -> list[InboxRow]:
+        return [_without_position(row) for row in records if is_erased(row) or not self._seems_erased(row)]
+
     def overtaken(self, missing: MissingEvents, live: InboxStore) -> list[tuple[InboxRow, InboxRow]]:
         """Find the FIFO groups in which the live inbox has completed an event that's newer than a missing one."""
-        if not missing.rows or not is_fifo(self._settings.queue_url):
+        to_come = sorted([*missing.rows, *missing.waiting], key=lambda row: row.updated_at)
+        if not to_come or not is_fifo(self._settings.queue_url):
             return []
-        first_missing = {row.group_id: row for row in reversed(missing.rows)}
+        first_missing = {row.group_id: row for row in reversed(to_come)}
         first_completed_at = {(row.key, row.event_fingerprint): row.updated_at for row in missing.undone}
         pairs = {}
-        for row in self._scan(live, "live", after=missing.rows[0].updated_at):
+        for row in self._scan(live, "live", after=to_come[0].updated_at):
             first = first_missing.get(row.group_id)
             if first is None or row.state != "COMPLETED" or was_skipped(row) or is_rejection(row):
                 continue
-            if first_completed_at.get((row.key, row.event_fingerprint), row.updated_at) > first.updated_at:
+            original = missing.renamed.get(row.message_id or "", row)
+            if first_completed_at.get((row.key, row.event_fingerprint), original.updated_at) > first.updated_at:
                 pairs[row.group_id] = (first, row)
         return list(pairs.values())
 
     def _scan(self, inbox: InboxStore, name: str, *, after: float) -> Iterator[InboxRow]:
-        """Yield the consumer's rows that changed after a time, and report the progress."""
-        read = 0
-
-        def count(rows: int) -> None:
-            nonlocal read
-            before = read
-            read += rows
-            if read // _ROWS_AT_ONCE > before // _ROWS_AT_ONCE:
-                self._on_progress(f"Read {read:,} rows of the {name} inbox")
-
-        for row in inbox.changed_rows(after=after, tenants=(), on_skipped=count):
-            count(1)
-            if row.consumer == self._settings.consumer:
-                yield row
+        rows = changed_rows(inbox, f"{name} inbox", after=after, on_progress=self._on_progress)
+        return (row for row in rows if row.consumer == self._settings.consumer)
 
     def _pairs(self, former: InboxStore, live: InboxReader) -> Iterator[tuple[InboxRow, InboxRow | None]]:
         rows = self._event_rows(former)

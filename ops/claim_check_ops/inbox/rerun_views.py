@@ -91,19 +91,13 @@ def name_unfinished(report: Report, events: KeptMessages) -> bool:
     return any(copy.outcome != "completed" for copy in report.moved)
 
 
-def warn_of_gaps(
-    rows: Sequence[InboxRow],
-    unsent: Sequence[InboxRow],
-    settings: ConsumerSettings,
-    *,
-    remedy: str = "publish that event again",
-) -> bool:
-    """Warn, and return True, if an event is sent while an earlier event of the same FIFO group stays unsent.
+def warn_of_gaps(rows: Sequence[InboxRow], unsent: Sequence[InboxRow], settings: ConsumerSettings) -> None:
+    """Warn if an event is sent while an earlier event of the same FIFO group stays unsent.
 
     ``rows`` must be in sending order.
     """
     if not is_fifo(settings.queue_url):
-        return False
+        return
     keys = {row.key for row in unsent}
     gaps: dict[str | None, InboxRow] = {}
     for row in rows:
@@ -112,12 +106,11 @@ def warn_of_gaps(
         elif gap := gaps.get(row.group_id):
             terminal.echo(
                 f"Warning: Later events of the FIFO group {gap.group_id} overtake {gap.message_id}. To keep the order, "
-                f"first add --before {datetime.fromtimestamp(gap.updated_at, UTC).isoformat()}, then {remedy}, "
-                "and then send the rest.",
+                f"first add --before {datetime.fromtimestamp(gap.updated_at, UTC).isoformat()}, then publish that "
+                "event again, and then send the rest.",
                 err=True,
             )
-            return True
-    return False
+            return
 
 
 def preview(planned: Sequence[Planned], events: KeptMessages) -> Iterator[Table | str]:

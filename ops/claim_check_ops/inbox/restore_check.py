@@ -8,22 +8,19 @@ from typing import TYPE_CHECKING, Final
 from rich.console import Console
 
 from claim_check.aws import wiring
-from claim_check.consume.inbox.rows import unknown_state_of
-from claim_check.errors import InvalidSetting, ReadRefused, Unavailable
+from claim_check.errors import InvalidSetting
 from claim_check.tables import is_database_url
 from claim_check_ops import terminal
 from claim_check_ops.inbox.copies import has_message
-from claim_check_ops.inbox.former import ID_REUSED, InboxComparison, was_processed
+from claim_check_ops.inbox.former import InboxComparison
+from claim_check_ops.inbox.outbox_check import compare_with_outboxes
 from claim_check_ops.inbox.recovery import copy_records
-from claim_check_ops.inbox.rerun_views import name_events, warn_of_gaps
+from claim_check_ops.inbox.rerun_views import name_events
 from claim_check_ops.inbox.same_inbox import sameness
-from claim_check_ops.inbox.unstaged import find_unstaged
-from claim_check_ops.inventory import DeploymentNotFound
 from claim_check_ops.terminal import counted
 
 if TYPE_CHECKING:
     from claim_check.consume.inbox import InboxRow
-    from claim_check.settings import ConsumerSettings
     from claim_check_ops.inbox.former import MissingEvents
     from claim_check_ops.inbox.rerun import CompletedEvents, KeptMessages
 
@@ -52,11 +49,6 @@ _STAGES_EVENTS: Final = (
     "the relay stopped, and repair this consumer before those that it sends to. An event that's staged without an ID "
     "gets a new one, so a consumer that wasn't restored applies it twice."
 )
-_RENAMED: Final = "the outbox sends its content under the new ID {}. If that's another event, name this one with --id"
-_RENAMED_UNPROCESSED: Final = (
-    "it was never processed, but the outbox sends its content under the new ID {}. Fix: delete or skip its old message "
-    "instead of redriving it. If you had given up on it, undo the new event's effects"
-)
 _NOT_IN_OUTBOX: Final = (
     "not in the live outbox. If a handler staged them, repair that consumer first. If they're still listed, they now "
     "have other IDs, or the restore undid your application's transaction. Fix: unless they were published without the "
@@ -80,35 +72,12 @@ def find_missing(former: str, wanted: CompletedEvents, events: KeptMessages) -> 
         missing = comparison.missing(wiring.inbox_table(former), events.inbox)
         if relation == "unknown" and not (missing.undone or missing.rows or missing.left_out):
             raise InvalidSetting(_MAY_BE_LIVE)
-        if not wanted.selection.ids:
-            _compare_with_outboxes(missing, events)
+        compare_with_outboxes(missing, events, is_named=bool(wanted.selection.ids), on_progress=show)
         missing.overtaken = comparison.overtaken(missing, events.inbox)
     return missing
 
 
-def _compare_with_outboxes(missing: MissingEvents, events: KeptMessages) -> None:
-    """Leave out the events that the relay sends in another form, and note those that the outbox doesn't have."""
-    unprocessed = [row for row, _ in missing.left_out if not was_processed(row) and not unknown_state_of(row)]
-    try:
-        unstaged = find_unstaged([*missing.rows, *unprocessed], missing.undone, events.settings)
-    except (DeploymentNotFound, ReadRefused, Unavailable) as error:
-        terminal.echo(f"Warning: An event that an outbox has staged again may be applied twice. {error}", err=True)
-        missing.falls_short |= not isinstance(error, DeploymentNotFound)  # in that case, there may be no outbox
-        return
-    for index, (row, _) in enumerate(missing.left_out):
-        if row.key in unstaged.renamed:
-            missing.left_out[index] = (row, _RENAMED_UNPROCESSED.format(unstaged.renamed[row.key]))
-            missing.falls_short = True
-    reasons = {key: _RENAMED.format(new_id) for key, new_id in unstaged.renamed.items()}
-    reasons |= dict.fromkeys(unstaged.changed, ID_REUSED)
-    missing.restaged = [row for row in missing.rows if row.key in reasons]
-    missing.left_out += [(row, reasons[row.key]) for row in missing.restaged]
-    missing.falls_short |= any(row.key in unstaged.changed for row in missing.restaged)
-    missing.rows = [row for row in missing.rows if row.key not in reasons]
-    missing.unstaged = [row for row in missing.rows if row.key in unstaged.absent]
-
-
-def warn_of_risks(missing: MissingEvents, settings: ConsumerSettings, *, stages_events: bool) -> bool:
+def warn_of_risks(missing: MissingEvents, *, stages_events: bool) -> bool:
     """Print what can go wrong if the missing events are sent. Return whether particular events are at risk."""
     if not missing.undone:
         terminal.echo(_NOTHING_UNDONE, err=True)
@@ -124,10 +93,7 @@ def warn_of_risks(missing: MissingEvents, settings: ConsumerSettings, *, stages_
             "selecting the others with --tenant or --id.",
             err=True,
         )
-    in_order = sorted([*missing.rows, *missing.restaged], key=lambda row: row.updated_at)
-    remedy = "send the events of groups without such a gap with --id, then start the relay"
-    has_gaps = warn_of_gaps(in_order, missing.restaged, settings, remedy=remedy)
-    return has_gaps or bool(missing.unstaged or missing.overtaken)
+    return bool(missing.unstaged or missing.overtaken)
 
 
 def restore_records(records: Sequence[InboxRow], events: KeptMessages, *, dry_run: bool) -> bool:

@@ -8,20 +8,13 @@ from __future__ import annotations
 
 import re
 from collections import defaultdict
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Collection, Iterator, Sequence
 from typing import TYPE_CHECKING, Final, NamedTuple
-
-from claim_check import tables
-from claim_check.aws import wiring
-from claim_check.messages.delivery import is_fifo
-from claim_check.settings import RelaySettings
-from claim_check_ops.deployments import every_function, settings_of
-from claim_check_ops.inventory import current_inventory
 
 if TYPE_CHECKING:
     from claim_check.consume.inbox import InboxRow
     from claim_check.outbox.rows import OutboxRow
-    from claim_check.settings import ConsumerSettings, ProducerSettings
+    from claim_check_ops.inbox.outbox_routes import Route
 
 _GENERATED_ID: Final = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}")
 
@@ -40,35 +33,20 @@ class UnstagedEvents(NamedTuple):
     absent: set[str]
 
 
-class _Route(NamedTuple):
-    """An outbox's table, and the name that the outbox has for the consumer's queue or topic."""
-
-    table: str
-    destination: str
-
-    def key_of(self, row: InboxRow) -> str:
-        _, tenant_id, id_hash = row.key.split("#")
-        return tables.outbox_key(destination=self.destination, tenant_id=tenant_id, id_hash=id_hash)
-
-    def counterparts(self, rows: Sequence[InboxRow]) -> Iterator[tuple[InboxRow, OutboxRow]]:
-        by_key = {self.key_of(row): row for row in rows}
-        return ((by_key[key], staged) for key, staged in wiring.outbox_table(self.table).rows([*by_key]).items())
-
-    def new_rows(self, known: Sequence[InboxRow], *, since: float) -> Iterator[OutboxRow]:
-        known_keys = set(map(self.key_of, known))
-        for row in wiring.outbox_table(self.table).changed_rows(after=since, tenants=(), on_skipped=lambda _: None):
-            if row.destination == self.destination and row.staged_at > since and row.key not in known_keys:
-                yield row
-
-
-def find_unstaged(missing: Sequence[InboxRow], known: Sequence[InboxRow], settings: ConsumerSettings) -> UnstagedEvents:
+def find_unstaged(
+    missing: Sequence[InboxRow],
+    known: Sequence[InboxRow],
+    routes: Collection[Route],
+    *,
+    fifo: bool,
+    on_progress: Callable[[str], object],
+) -> UnstagedEvents:
     """Look for the ``missing`` events in the outboxes that send to a consumer.
 
     ``known`` has the former inbox's rows of all events that the restore has undone, whose IDs therefore aren't new.
     """
     unstaged = UnstagedEvents({}, set(), set())
-    routes = _routes_to(settings) if missing else set()
-    if not routes:
+    if not (missing and routes):
         return unstaged
     known = [*known, *missing]
     last_used_at = max(row.updated_at for row in known)
@@ -80,8 +58,10 @@ def find_unstaged(missing: Sequence[InboxRow], known: Sequence[InboxRow], settin
                 unstaged.changed.add(row.key)
     without_id = [row for row in missing if row.key in unstaged.absent and _has_generated_id(row)]
     if without_id:
-        new_rows = [row for route in routes for row in route.new_rows(known, since=last_used_at)]
-        unstaged.renamed.update(_new_ids(without_id, new_rows, fifo=is_fifo(settings.queue_url)))
+        new_rows = [
+            row for route in routes for row in route.new_rows(known, since=last_used_at, on_progress=on_progress)
+        ]
+        unstaged.renamed.update(_new_ids(without_id, new_rows, fifo=fifo))
         unstaged.absent.difference_update(unstaged.renamed)
     return unstaged
 
@@ -98,18 +78,3 @@ def _new_ids(rows: Sequence[InboxRow], new_rows: Sequence[OutboxRow], *, fifo: b
 
 def _has_generated_id(row: InboxRow | OutboxRow) -> bool:
     return _GENERATED_ID.fullmatch(row.message_id or "") is not None
-
-
-def _routes_to(consumer: ConsumerSettings) -> set[_Route]:
-    return {
-        _Route(relay.table, name)
-        for relay in settings_of(RelaySettings, every_function(current_inventory(), {}))
-        for name, destination in relay.destinations.items()
-        if _reaches(destination.producer, consumer)
-    }
-
-
-def _reaches(producer: ProducerSettings, consumer: ConsumerSettings) -> bool:
-    if producer.queue_url.startswith("arn:"):  # a topic's subscribers share its publisher's bucket
-        return producer.bucket == consumer.bucket
-    return producer.queue_url == consumer.queue_url

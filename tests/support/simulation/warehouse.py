@@ -61,7 +61,8 @@ class Warehouse:
 
     Attributes:
         good_rows: How many rows of a file can be loaded before the handler fails, or None for all.
-        has_timestamps: Whether a shipment's content differs each time that it's staged.
+        has_timestamps: Whether a shipment's content differs each time that it's staged. It always does if its order's
+            name ends in ``!?``.
         rejects_shipments: Whether the second handler fails.
     """
 
@@ -96,9 +97,17 @@ class Warehouse:
 
     def publish(self, group, name, payload=b"{}"):
         """Publish an order or a file. An order whose name ends in ``?`` is shipped without an event ID."""
-        variables = self.consumer("bookings").variables | ProducerSettings.to_environment(before_send_seconds=3600)
+        self._publish("bookings", event(name, payload, group_id=group, domain_ref={"group": group}))
+
+    def ship_directly(self, group, name):
+        """Publish a shipment without the outbox."""
+        fields = {"event_type": "Shipped", "tenant_id": TENANT, "group_id": group, "message_id": name}
+        self._publish("shipping", Event.json([group, name, None], **fields))
+
+    def _publish(self, consumer, published):
+        variables = self.consumer(consumer).variables | ProducerSettings.to_environment(before_send_seconds=3600)
         with self.account.process(variables):
-            Producer.from_environment().publish(event(name, payload, group_id=group, domain_ref={"group": group}))
+            Producer.from_environment().publish(published)
         self.account.wait(minutes=1)
 
     def book_in_application(self, group, name):
@@ -163,7 +172,8 @@ class Warehouse:
 
     def _book(self, tx, group, name, *, event_type):
         message_id = None if name.endswith("?") else name
-        content = [group, name, self.account.clock.now() if self.has_timestamps else None]
+        has_timestamp = self.has_timestamps or name.endswith("!?")
+        content = [group, name, self.account.clock.now() if has_timestamp else None]
         shipment = Event.json(content, event_type=event_type, tenant_id=TENANT, group_id=group, message_id=message_id)
         with suppress(AlreadyStaged):  # as the outbox guide advises
             StagingOutbox.from_environment().stage(shipment, tx)
