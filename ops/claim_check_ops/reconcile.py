@@ -286,6 +286,11 @@ def _scope_notes(consumer: str | None, settings: ReconcilerSettings, *, found: b
 def _hints(counts: Mapping[str, int], *, reveal: bool) -> Iterator[str]:
     if reveal and counts["young"]:
         yield f"To check {counted(counts['young'], 'young payload')} as well, add --grace 0."
+    if reveal and counts["open"]:
+        yield (
+            "This leaves out dead-lettered events, even if you have redriven them. If `inbox list --state "
+            "DEAD_LETTERED` shows one that isn't in the DLQ, process it with `inbox rerun --id ID --go`."
+        )
     if not reveal and counts["unknown"]:
         yield "To list the events that may have been lost, add --reveal."
 

@@ -70,6 +70,20 @@ def test_events_that_had_failed_once_before_a_purge_are_found_and_repeated(accou
     assert (shop.applied(), lost(account)) == ({"in-s3": 1, "small": 1}, [])
 
 
+def test_a_redriven_event_that_was_purged_is_found_in_the_inbox_and_rerun(account, shop):
+    shop.deploy()
+    shop.dead_letter("order")
+    account.function("consumer").enabled = False
+    account.cli("dlq redrive --go --no-canary")
+    shop.queue.purge()
+    account.function("consumer").enabled = True
+
+    assert "`inbox list --state DEAD_LETTERED`" in " ".join(account.cli(CHECK).output.split())
+    assert "order" in account.cli("inbox list --state DEAD_LETTERED").output
+    assert account.cli("inbox rerun --id order --go").exit_code == 0
+    assert shop.applied() == {"order": 1}
+
+
 def with_outbox(stack, **options):
     orders = pipeline(stack, fifo=FifoOptions(on_poison="dead-letter"), **options)
     store = orders.inbox.table if options.get("postgres") else None
