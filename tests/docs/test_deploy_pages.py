@@ -1,5 +1,6 @@
 """The examples in docs/deploy do what their pages say."""
 
+import re
 from pathlib import Path
 
 from tests.support.pages import EXAMPLES, template_of
@@ -17,3 +18,11 @@ def test_the_cloudformation_override_example_tags_only_the_source_queue(tmp_path
     queues = [one["Properties"] for one in resources if one["Type"] == "AWS::SQS::Queue"]
     tags = {"RedrivePolicy" in queue: queue.get("Tags") for queue in queues}
     assert tags == {True: [{"Key": "team", "Value": "billing"}], False: None}
+
+
+def test_each_bar_of_the_scaling_chart_has_its_limits_name():
+    chart = (EXAMPLES.parent / "images" / "scaling.svg").read_text()
+    page = (EXAMPLES.parent / "deploy" / "cost-and-scale.md").read_text()
+    bars = re.findall(r">([^<]*)</text>\n<rect class=\"limit\".*\n<text.*>(.*)</text>", chart)
+    assert len(bars) > 3
+    assert [name for name, rate in bars if not re.search(rf"\n {re.escape(name)} +{rate} ", page)] == []

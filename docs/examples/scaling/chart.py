@@ -26,7 +26,8 @@ def width(rate: float) -> int:
 answer = CliRunner().invoke(app, ["plan", "--rate", "1000", "--json"])
 limits = json.loads(answer.stdout)["limits"]
 printed = CliRunner().invoke(app, ["plan", "--rate", "1000"], env={"COLUMNS": "100"}).stdout
-labels = [row.strip().partition("  ")[0] for row in printed.strip().splitlines()[-len(limits) :]]
+rows_of_last_table = printed.rpartition("─")[2].strip().splitlines()[: len(limits)]
+labels = [row.strip().partition("  ")[0] for row in rows_of_last_table]
 height = TOP + ROW * len(limits)
 print(f'<svg xmlns="http://www.w3.org/2000/svg" width="720" height="{height}"><style>{STYLE}</style>')
 print(f'<rect class="page" width="720" height="{height}" rx="6"/>')
