@@ -171,7 +171,7 @@ def list_(
             summary = f"{counted(selected, 'message matches', 'messages match')}. {summary}"
         hints = ["To see the names of files, add --reveal."] if by_cause.has_files and not reveal else []
         terminal.show(document, *lines, *tables, summary, *hints, as_json=as_json)
-        report_unmatched(selection, seen_ids)
+        report_unmatched(selection, seen_ids, is_partial=sample.is_partial)
         warn_of_unseen(sample, as_json=as_json)
         exit_if_incomplete(sample, failed=sample.at_limit)
 

@@ -85,7 +85,8 @@ def messages_with_id(context: typer.Context, sample: Sample, identity: str) -> l
         return named
     why = views.why_unseen(at_limit=sample.at_limit)
     unseen = f" About {sample.unseen:,} more could not be received: {why}." if sample.unseen else ""
-    fix = f" Fix: take an ID from `{command_for_same_queue(context, 'list', '--messages')}`" if sample.seen else ""
+    listing = command_for_same_queue(context, "list", "--messages")
+    fix = f" Fix: take an ID from `{listing}`" if sample.seen and not sample.at_limit else ""
     terminal.echo(
         f"{identity} is not among the dead-lettered messages ({sample.seen:,} searched).{unseen} {IF_EXPIRED}{fix}",
         err=True,
@@ -93,14 +94,14 @@ def messages_with_id(context: typer.Context, sample: Sample, identity: str) -> l
     raise typer.Exit(terminal.FAILED)
 
 
-def report_unmatched(selection: Selection, seen_ids: Collection[str]) -> list[str]:
-    """Print and return the values of --id that selected nothing."""
+def report_unmatched(selection: Selection, seen_ids: Collection[str], *, is_partial: bool) -> list[str]:
+    """Print and return the values of --id that selected nothing. After a partial read, they may still be right."""
     unmatched = selection.ids_not_among(seen_ids)
+    problem = f"no selected message has this ID. {IF_EXPIRED} Fix: check the ID and the other options"
+    if is_partial:
+        problem = "is not among the messages that were read."
     for identity in unmatched:
-        terminal.echo(
-            f"--id {identity}: no selected message has this ID. {IF_EXPIRED} Fix: check the ID and the other options",
-            err=True,
-        )
+        terminal.echo(f"--id {identity}: {problem}", err=True)
     return unmatched
 
 

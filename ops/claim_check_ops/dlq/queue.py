@@ -161,6 +161,11 @@ class Sample:
         """The approximate number of messages that weren't read."""
         return max(int(self.at_limit), sum(self.totals.values()) - self.received)
 
+    @property
+    def is_partial(self) -> bool:
+        """Whether the caller's limit or SQS's ended the read before the last message."""
+        return self.at_limit or (self.unseen > 0 and not self.complete)
+
 
 @dataclass(frozen=True, kw_only=True)
 class DeadLetterQueue:

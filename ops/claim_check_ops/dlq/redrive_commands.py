@@ -174,7 +174,7 @@ def redrive(
             if report.not_selected and report.did_nothing:
                 raise no_match(selection, report.not_selected, unseen=report.unseen, at_limit=report.at_limit)
             read_all = report.stopped is None and len(report.moved) != limit
-            unmatched = report_unmatched(selection, planner.seen_ids) if read_all else []
+            unmatched = report_unmatched(selection, planner.seen_ids, is_partial=report.at_limit) if read_all else []
             show_report(report, as_json=as_json, unmatchedIds=unmatched)
             if unmatched:
                 raise typer.Exit(terminal.FAILED)
@@ -228,7 +228,7 @@ def _plan(dlq: DeadLetterQueue, planner: RedrivePlanner, options: RedriveOptions
     role = [str(dlq.role)] if any(message.claim for message in selected) else []
     summary = views.summary(sample, to_read_all="to preview them too, leave out --limit")
     lines = summary, *role, *filter(None, [order_warning(ahead)]), views.dry_run(document)
-    unmatched = report_unmatched(options.selection, ids_of(selected))
+    unmatched = report_unmatched(options.selection, ids_of(selected), is_partial=sample.is_partial)
     result = {"dryRun": True, **document, "unmatchedIds": unmatched, "outOfOrder": ahead}
     tables = [views.plan_table(document)] if planned else []
     terminal.show(result, *tables, *lines, as_json=as_json)

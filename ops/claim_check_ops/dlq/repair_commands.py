@@ -233,7 +233,7 @@ def delete(
         selected = checked_selection(dlq, sample, exact) if dry_run else selected_messages(sample, exact, deletion.now)
         rows = [(*kind, count) for kind, count in Counter(message.kind for message in selected).most_common()]
         table = terminal.table(None, ("reason", "tenant", "type", ">messages"), rows)
-        unmatched = report_unmatched(selection, ids_of(selected))
+        unmatched = report_unmatched(selection, ids_of(selected), is_partial=sample.is_partial)
         document = {
             "dryRun": dry_run,
             "unmatchedIds": unmatched,

@@ -50,6 +50,14 @@ def test_a_command_that_ends_at_the_limit_says_so_and_fails(full, line):
     printed = full.run(*line.replace("ID", full.world.dead_ids()[-1]).split(), code=1)
     assert "About 10 more could not be received" in printed
     assert LIMIT in printed
+    assert "Fix: check the ID" not in printed
+    assert "Fix: take an ID" not in printed
+
+
+def test_an_id_beyond_a_partial_list_is_not_called_wrong(full):
+    printed = full.run("list", "--limit", "10", "--id", full.world.dead_ids()[-1])
+    assert "is not among the messages that were read" in printed
+    assert "use --all" in printed
 
 
 def test_the_messages_before_the_limit_can_be_listed_and_previewed(full):
