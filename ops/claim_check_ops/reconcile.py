@@ -143,6 +143,7 @@ def reconcile(
         *_unreceived_parts(recent, old),
         *(_scope_notes(consumer, settings, found=bool(recent or old)) if reveal else ()),
         *_hints(counts, reveal=reveal),
+        f"This covers only the bucket {settings.bucket}. To check another one, pass --bucket.",
         _summary(counts),
         as_json=as_json,
     )

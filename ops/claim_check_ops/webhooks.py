@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 from dataclasses import asdict
 from itertools import product
-from typing import Annotated, Any
+from typing import Annotated, Any, Final
 
 import typer
 
@@ -29,6 +29,11 @@ from claim_check_ops.terminal import WRONG_USE, AsJson, exit_codes
 
 app = typer.Typer(no_args_is_help=True, help="List, add, and remove the HTTPS endpoints that receive events.")
 
+_NO_DELIVERY: Final = (
+    "No delivery has been attempted for this ID. If the event isn't still in the queue, check the ID: a CloudEvent's "
+    "is source#id."
+)
+
 _Tenant = Annotated[str, typer.Argument(help="Tenant that the endpoint belongs to.")]
 _Consumer = Annotated[
     str | None,
@@ -41,7 +46,12 @@ _Function = Annotated[str | None, typer.Option(help="Select the consumer by its 
 @app.command("list")
 def list_endpoints(
     *,
-    failing: Annotated[bool, typer.Option("--failing", help="Only endpoints whose last delivery failed.")] = False,
+    failing: Annotated[
+        bool,
+        typer.Option(
+            "--failing", help="Only endpoints that seem to be down. One that rejects events with a 4xx status isn't."
+        ),
+    ] = False,
     consumer: _Consumer = None,
     table: _Table = None,
     function: _Function = None,
@@ -94,7 +104,7 @@ def show(
     text = terminal.table(None, ("id", "url", "state", ">attempts", "responses"), lines)
     # A table would wrap these IDs, and they couldn't be copied or searched for.
     ids = [f"webhook-id for {one['id']}: {one['webhookId']}" for one in deliveries if one["webhookId"]]
-    terminal.show({"deliveries": deliveries}, text, *ids, as_json=as_json)
+    terminal.show({"deliveries": deliveries}, text, *ids, *([] if rows else [_NO_DELIVERY]), as_json=as_json)
 
 
 @app.command()

@@ -96,6 +96,7 @@ def test_working_endpoint_gets_the_event_and_failing_endpoint_records_attempts(
         assert [entry["status"] for entry in shown["down"]["history"]] == [503, 503, 503]
         assert shown[works["id"]]["history"] == []
         assert run_command(embedded_aws, "webhooks", "show", f"history#{TENANT}#down", "a", **variables).returncode == 2
+        assert "No delivery has" in run_command(embedded_aws, "webhooks", "show", TENANT, "typo", **variables).stdout
         (one,) = run("webhooks", "list", "--failing")["endpoints"]
         assert (one["id"], one["failures"], one["lastAnswer"]) == ("down", 3, "503")
         assert run_command(embedded_aws, "webhooks", "remove", TENANT, "down", **variables).returncode == 0

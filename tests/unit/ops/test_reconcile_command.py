@@ -79,6 +79,10 @@ def test_the_table_shows_every_payload_class_and_hides_object_keys(command: Comm
     assert key_of("e")[:60] in command.run("--reveal-keys").output
 
 
+def test_a_clean_report_names_the_only_bucket_that_it_covers(command: Command) -> None:
+    assert f"only the bucket {BUCKET}" in " ".join(command.run().stdout.split())
+
+
 def test_a_missing_payload_is_listed_and_exits_with_1(command: Command) -> None:
     command.world.received("lost", "DEAD_LETTERED")
     result = command.run("--json")
