@@ -50,7 +50,7 @@ class PayloadStore:
             objects: The storage backend. Defaults to S3 with your current AWS credentials and Region. Pass
                 ``claim_check.testing.InMemoryObjects()`` in tests, or ``claim_check.aws.s3.S3ObjectStore(client)`` to
                 use your own client.
-            compression: Set to ``gzip`` to have `put` compress payloads whenever that makes them smaller. `open` reads
+            compression: Set to ``gzip`` to have `put` compress payloads that shrink by at least 10%. `open` reads
                 compressed payloads regardless of this setting.
 
         Raises:
