@@ -260,6 +260,20 @@ def test_a_group_that_waits_for_the_relay_is_named_if_a_newer_event_has_run(ware
 
 
 @on_dynamodb
+def test_each_group_in_which_a_filter_passes_over_an_earlier_event_is_named(warehouse):
+    operator = Operator(warehouse)
+    for group in "abc":
+        warehouse.publish(group, f"{group}1")
+        warehouse.publish(group, f"{group}2")
+    operator.take_steps(1, 6)
+
+    warnings = operator.rerun("bookings", "--id", "a2", "--id", "b2", "--id", "c1").stderr
+    assert [group for group in "abc" if f"run before {group}" in warnings] == ["a", "b"]
+    operator.rerun("bookings", "--id", "a1", "--go")
+    assert "run before" not in operator.rerun("bookings", "--id", "a2").stderr
+
+
+@on_dynamodb
 def test_a_skipped_event_that_is_staged_again_stays_skipped_even_if_it_is_not_selected(account, warehouse):
     operator = Operator(warehouse)
     warehouse.publish("a", "1")

@@ -65,6 +65,7 @@ class MissingEvents:
         left_out: The events that must not be sent, each with the reason.
         records: The rows to copy to the live inbox, for erased, skipped, and deleted events that have no row there.
         other_records: Such rows for the events that the filters exclude.
+        first_excluded: For each FIFO group, the oldest missing event that the filters exclude.
         unknown_ids: IDs that the operator named, and that the former inbox doesn't have.
         replaced: The live inbox's rows that still refer to an outdated payload, by key. An operator ran ``dlq replace``
             on these events after the backup was taken.
@@ -81,6 +82,7 @@ class MissingEvents:
     left_out: list[tuple[InboxRow, str]] = field(default_factory=list)
     records: list[InboxRow] = field(default_factory=list)
     other_records: list[InboxRow] = field(default_factory=list)
+    first_excluded: dict[str | None, InboxRow] = field(default_factory=dict)
     unknown_ids: list[str] = field(default_factory=list)
     replaced: dict[str, InboxRow] = field(default_factory=dict)
     undone: list[InboxRow] = field(default_factory=list)
@@ -123,6 +125,7 @@ class InboxComparison:
         records: list[InboxRow] = []
         other_records: list[InboxRow] = []
         undone = []
+        excluded = []
         for row, present in self._pairs(former, live):
             self._note_erasure(row, present)
             if can_be_rerun(row) and (present is None or (present.owner, present.state) != (row.owner, row.state)):
@@ -132,10 +135,13 @@ class InboxComparison:
             is_selected = self._selection.has_row(row) and self._wanted.is_in_range(row)
             if is_selected and self._differs(row, present):
                 differing.append((row, present))
+            if not is_selected and self._is_missing_from_group(row, present):
+                excluded.append(row)
             if present is None and row.ttl > self._now and (is_given_up(row) or is_deleted(row)):
                 (records if is_selected else other_records).append(row)
         self._selection.refuse_ambiguous((tenant_of(row), ids.of(row)) for row, _ in differing)
         missing = MissingEvents(unknown_ids=self._selection.ids_not_among(seen), undone=undone)
+        missing.first_excluded = {row.group_id: row for row in sorted(excluded, key=lambda row: -row.updated_at)}
         missing.records = self._to_copy(records)
         missing.other_records = self._to_copy(other_records)
         for row, present in sorted(differing, key=lambda pair: (pair[0].updated_at, pair[0].first_seen_at)):
@@ -148,6 +154,11 @@ class InboxComparison:
             if present is not None and replaced_key(row.key, present.event_fingerprint) in self._markers:
                 missing.replaced[row.key] = present
         return missing
+
+    def _is_missing_from_group(self, row: InboxRow, present: InboxRow | None) -> bool:
+        if not is_fifo(self._settings.queue_url) or not was_processed(row):
+            return False
+        return row.ttl > self._now if present is None else present.state != "COMPLETED"
 
     def _to_copy(self, records: list[InboxRow]) -> list[InboxRow]:
         return [_without_position(row) for row in records if is_erased(row) or not self._seems_erased(row)]

@@ -50,9 +50,9 @@ _STAGES_EVENTS: Final = (
     "gets a new one, so a consumer that wasn't restored applies it twice."
 )
 _NOT_IN_OUTBOX: Final = (
-    "not in the live outbox. If a handler staged them, repair that consumer first. If they're still listed, they now "
-    "have other IDs, or the restore undid your application's transaction. Fix: unless they were published without the "
-    "outbox, leave them out by selecting the other events with --type or --id"
+    "not in the live outbox. If a handler staged them, repair that consumer first, and leave out any that are still "
+    "listed, or they may be applied twice. Send those that were published without the outbox, or that your application "
+    "will stage again with the same IDs. Fix: to leave events out, select the others with --type or --id"
 )
 
 
@@ -93,7 +93,20 @@ def warn_of_risks(missing: MissingEvents, *, stages_events: bool) -> bool:
             "selecting the others with --tenant or --id.",
             err=True,
         )
+    _warn_of_excluded(missing)
     return bool(missing.unstaged or missing.overtaken)
+
+
+def _warn_of_excluded(missing: MissingEvents) -> None:
+    """Name each FIFO group in which the filters pass over an earlier event. That's safe if it's never sent."""
+    for group_id, last in {row.group_id: row for row in missing.rows}.items():
+        earlier = missing.first_excluded.get(group_id)
+        if earlier is not None and earlier.updated_at < last.updated_at:
+            terminal.echo(
+                f"Warning: In the FIFO group {group_id}, {last.message_id} would run before {earlier.message_id}, "
+                "which is older and isn't selected. Fix: select that event too, unless it's never to be processed.",
+                err=True,
+            )
 
 
 def restore_records(records: Sequence[InboxRow], events: KeptMessages, *, dry_run: bool) -> bool:
