@@ -207,13 +207,14 @@ def repair_upstream(operator):
 
 
 @on_dynamodb
-def test_an_event_that_is_staged_again_with_other_content_does_not_block_its_group(warehouse):
+@pytest.mark.parametrize("filters", [[], ["--id", "1"]])
+def test_an_event_that_is_staged_again_with_other_content_does_not_block_its_group(warehouse, filters):
     warehouse.has_timestamps = True
     operator = Operator(warehouse)
     warehouse.publish("a", "1")
     repair_upstream(operator)
 
-    result = operator.rerun("shipping", "--go")
+    result = operator.rerun("shipping", "--go", *filters)
     assert (result.exit_code, "used for other content" in result.stderr) == (1, True)
     operator.take_steps(8, 8)
     warehouse.publish("a", "2")
@@ -234,13 +235,14 @@ def test_a_named_event_does_not_overtake_one_that_waits_for_the_relay(warehouse)
 
 
 @on_dynamodb
-def test_a_directly_published_event_is_sent_after_the_relay_has_sent_earlier_ones(warehouse):
+@pytest.mark.parametrize("filters", [[], ["--id", "2"]])
+def test_a_directly_published_event_is_sent_after_the_relay_has_sent_earlier_ones(warehouse, filters):
     operator = Operator(warehouse)
     warehouse.publish("a", "1?")
     warehouse.ship_directly("a", "2")
     repair_upstream(operator)
 
-    result = operator.rerun("shipping", "--go")
+    result = operator.rerun("shipping", "--go", *filters)
     assert (result.exit_code, "then run this command again" in result.stderr) == (1, True)
     operator.take_steps(8, 8)
     assert "loses its order" not in operator.rerun("shipping", "--go").stderr
@@ -248,10 +250,11 @@ def test_a_directly_published_event_is_sent_after_the_relay_has_sent_earlier_one
 
 
 @on_dynamodb
-def test_a_group_that_waits_for_the_relay_is_named_if_a_newer_event_has_run(warehouse):
+@pytest.mark.parametrize("names", [["1?"], ["1?", "2"]])
+def test_a_group_that_waits_for_the_relay_is_named_if_a_newer_event_has_run(warehouse, names):
     operator = Operator(warehouse)
-    warehouse.publish("a", "1?")
-    warehouse.publish("a", "2")
+    for name in names:
+        warehouse.publish("a", name)
     repair_upstream(operator)
     warehouse.ship_directly("a", "3")
 
@@ -290,9 +293,11 @@ def test_a_skipped_event_that_is_staged_again_stays_skipped_even_if_it_is_not_se
 
 
 @on_dynamodb
-def test_an_event_is_not_left_to_an_outbox_row_that_has_failed_or_was_discarded(account, warehouse):
+@pytest.mark.parametrize("name", ["1?", "1"])
+def test_an_event_is_not_left_to_an_outbox_row_that_has_failed_or_was_discarded(account, warehouse, name):
+    warehouse.has_timestamps = name == "1"
     operator = Operator(warehouse)
-    warehouse.publish("a", "1?")
+    warehouse.publish("a", name)
     repair_upstream(operator)
     account.wait(hours=30)
     operator.take_steps(8, 8)
@@ -301,7 +306,7 @@ def test_an_event_is_not_left_to_an_outbox_row_that_has_failed_or_was_discarded(
     assert (preview.exit_code, "outbox retry --all" in preview.stderr) == (1, True)
     assert account.cli("outbox discard --all --yes").exit_code == 0
     assert "1 event not in the live outbox" in operator.rerun("shipping", "--go").stderr
-    assert warehouse.tables()["shipped a"] == ["1?"]
+    assert warehouse.tables()["shipped a"] == [name]
 
 
 @on_dynamodb
@@ -321,9 +326,10 @@ def test_a_skipped_event_that_comes_back_under_a_new_id_is_named(account, wareho
 
 
 @on_dynamodb
-def test_an_outbox_that_cannot_be_read_is_not_a_success(account, warehouse):
+@pytest.mark.parametrize("denied, to_send", [("BatchGetItem", 1), ("Query", 0)])
+def test_an_outbox_that_cannot_be_read_is_not_a_success(account, warehouse, denied, to_send):
     def deny(_service, operation, request):
-        if "restored-outbox" in request.get("RequestItems", ()):
+        if operation == denied and "restored-outbox" in [request.get("TableName"), *request.get("RequestItems", ())]:
             response = {"Error": {"Code": "AccessDeniedException"}, "ResponseMetadata": {"HTTPStatusCode": 400}}
             raise ClientError(response, operation)
 
@@ -332,5 +338,6 @@ def test_an_outbox_that_cannot_be_read_is_not_a_success(account, warehouse):
     repair_upstream(operator)
     account.before_call.append(deny)
 
-    preview = operator.rerun("shipping")
+    preview = operator.rerun("shipping", "--json")
     assert (preview.exit_code, "may be applied twice" in preview.stderr) == (1, True)
+    assert json.loads(preview.stdout)["messages"] == to_send

@@ -71,7 +71,7 @@ class MissingEvents:
             on these events after the backup was taken.
         undone: Every completion that the backup lacks, even if it isn't selected or has been repeated since.
         unstaged: The events in ``rows`` that the outbox in front of the consumer doesn't have.
-        waiting: The events in ``left_out`` that must wait until the relay has sent earlier events of their groups.
+        waiting: The events in ``left_out`` that the relay has yet to send, or that must wait for it.
         renamed: The events in ``left_out`` whose content the outbox sends under a new ID, by that ID.
         overtaken: For each FIFO group that loses its order, its first event in ``rows`` or ``waiting``, and the live
             row of a newer event.

@@ -8,7 +8,7 @@ a FIFO queue, the rest of their groups must wait for it.
 from __future__ import annotations
 
 import math
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping
 from typing import TYPE_CHECKING, Final
 
 from claim_check.consume.inbox.rows import unknown_state_of
@@ -23,7 +23,6 @@ from claim_check_ops.inventory import DeploymentNotFound
 from claim_check_ops.terminal import counted
 
 if TYPE_CHECKING:
-    from claim_check.consume.inbox import InboxRow
     from claim_check.outbox.rows import OutboxRow
     from claim_check_ops.inbox.former import MissingEvents
     from claim_check_ops.inbox.outbox_routes import Route
@@ -36,7 +35,9 @@ _RENAMED_UNPROCESSED: Final = (
 )
 _WAITS: Final = "it must wait for the relay, which sends an earlier event of its FIFO group"
 _SENT_BY_RELAY: Final = f"{_WAITS}, and then this one"
-_SEND_LATER: Final = f"{_WAITS}. Fix: start the relay, and then run this command again"
+_SEND_LATER: Final = (
+    f"{_WAITS}. Any later ones in the outbox will overtake it. Fix: start the relay, and then run this command again"
+)
 _FAILED_ROWS: Final = (
     "Warning: The outbox has given up on {} for this consumer. Fix: run `claim-check outbox retry --all`"
 )
@@ -45,34 +46,33 @@ _FAILED_ROWS: Final = (
 def compare_with_outboxes(
     missing: MissingEvents, events: KeptMessages, *, is_named: bool, on_progress: Callable[[str], object]
 ) -> None:
-    """Leave out the events that the relay sends in another form or that must wait for it, and note absent ones.
-
-    If the operator named the events, they're taken for events of their own, whatever else the outbox has.
-    """
+    """Leave out the events that the relay sends in another form or that must wait for it, and note absent ones."""
     if not (missing.rows or missing.left_out or missing.other_records):
         return
     fifo = is_fifo(events.settings.queue_url)
     unprocessed = [row for row, _ in missing.left_out if not was_processed(row) and not unknown_state_of(row)]
-    sought = [] if is_named else [*missing.rows, *unprocessed]
+    sought = [*missing.rows, *unprocessed]
+    unstaged = UnstagedEvents({}, set(), set())
+    unsent: dict[str, OutboxRow] = {}
     try:
         routes = routes_to(events.settings)
-        unstaged = find_unstaged(sought, missing.undone, routes, fifo=fifo, on_progress=on_progress)
+        unstaged = find_unstaged(sought, missing.undone, routes, fifo=fifo, is_named=is_named, on_progress=on_progress)
         unsent = _still_to_send(routes, events)
     except (DeploymentNotFound, ReadRefused, Unavailable) as error:
         terminal.echo(f"Warning: An event that an outbox has staged again may be applied twice. {error}", err=True)
         # If the functions can't be listed, there may be no outbox.
-        missing.falls_short |= bool(sought) and not isinstance(error, DeploymentNotFound)
-        return
+        missing.falls_short |= bool(sought) and not (is_named or isinstance(error, DeploymentNotFound))
     missing.records += [row for row in missing.other_records if row.key in unsent]  # or the relay would revive them
     _note_renamed_unprocessed(missing, unstaged)
     reasons = {key: _RENAMED.format(new_id) for key, new_id in unstaged.renamed.items()}
     reasons |= dict.fromkeys(unstaged.changed, ID_REUSED)
     if fifo:
-        reasons |= _waiting_for_relay(missing.rows, set(reasons), unsent)
+        reasons |= _waiting_for_relay(missing, set(reasons), unsent)
     left_out = [(row, reasons[row.key]) for row in missing.rows if row.key in reasons]
     missing.left_out += left_out
-    missing.waiting = [row for row, reason in left_out if reason in {_SENT_BY_RELAY, _SEND_LATER}]
     missing.renamed = {unstaged.renamed[row.key]: row for row, _ in left_out if row.key in unstaged.renamed}
+    missing.waiting = [row for row, reason in left_out if reason == _SEND_LATER or row.key in unsent]
+    missing.waiting += [missing.renamed[row.message_id] for row in unsent.values() if row.message_id in missing.renamed]
     missing.falls_short |= any(reason in {ID_REUSED, _SEND_LATER} for _, reason in left_out)
     missing.rows = [row for row in missing.rows if row.key not in reasons]
     missing.unstaged = [row for row in missing.rows if row.key in unstaged.absent]
@@ -96,21 +96,24 @@ def _note_renamed_unprocessed(missing: MissingEvents, unstaged: UnstagedEvents) 
 
 
 def _waiting_for_relay(
-    rows: Sequence[InboxRow], restaged: Collection[str], unsent: Mapping[str, OutboxRow]
+    missing: MissingEvents, restaged: Collection[str], unsent: Mapping[str, OutboxRow]
 ) -> dict[str, str]:
-    """Return the reason, by key, for each of ``rows`` that would overtake an event that only the relay sends."""
-    to_send = {row.key for row in rows if row.key not in restaged and has_message(row)}
+    """Return the reason, by key, for each missing event that would overtake an event that only the relay sends."""
+    to_send = {row.key for row in missing.rows if row.key not in restaged and has_message(row)}
     first_staged_at: dict[str | None, float] = {}
     for key, staged in unsent.items():
         if key not in to_send:
             first_staged_at[staged.group_id] = min(staged.staged_at, first_staged_at.get(staged.group_id, math.inf))
     waiting_groups = set()
     reasons = {}
-    for row in rows:
+    for row in missing.rows:
         if row.group_id not in first_staged_at:
             continue
-        is_staged_later = row.key in unsent and unsent[row.key].staged_at >= first_staged_at[row.group_id]
-        if row.key in restaged or is_staged_later:
+        if row.key in unsent:
+            is_later = unsent[row.key].staged_at >= first_staged_at[row.group_id]
+        else:  # an earlier event that isn't selected may be the one that the relay sends
+            is_later = missing.first_excluded.get(row.group_id, row).updated_at < row.updated_at
+        if is_later or row.key in restaged:
             waiting_groups.add(row.group_id)
         if row.group_id in waiting_groups and row.key in to_send:
             reasons[row.key] = _SENT_BY_RELAY if row.key in unsent else _SEND_LATER

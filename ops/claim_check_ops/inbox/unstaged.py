@@ -39,20 +39,25 @@ def find_unstaged(
     routes: Collection[Route],
     *,
     fifo: bool,
+    is_named: bool,
     on_progress: Callable[[str], object],
 ) -> UnstagedEvents:
     """Look for the ``missing`` events in the outboxes that send to a consumer.
 
     ``known`` has the former inbox's rows of all events that the restore has undone, whose IDs therefore aren't new.
+    If the operator has named the events, they're known to be events of their own, so only a reused ID matters.
     """
     unstaged = UnstagedEvents({}, set(), set())
     if not (missing and routes):
         return unstaged
     known = [*known, *missing]
     last_used_at = max(row.updated_at for row in known)
-    unstaged.absent.update(row.key for row in missing)
+    if not is_named:
+        unstaged.absent.update(row.key for row in missing)
     for route in routes:
         for row, staged in route.counterparts(missing):
+            if staged.state == "DISCARDED":
+                continue
             unstaged.absent.discard(row.key)
             if staged.staged_at > last_used_at and staged.fingerprint != row.event_fingerprint:
                 unstaged.changed.add(row.key)
