@@ -20,7 +20,9 @@ COMMITS = {
     "0.6": "35f81bb",
     "0.7": "288e5b5",
     "0.8": "6dc6354",
+    "0.9": "5249c75",
 }
+NEWEST = list(COMMITS)[-1]
 
 CONSUME = """
 import json, os, sys
