@@ -7,6 +7,7 @@ from dataclasses import dataclass, replace
 from itertools import accumulate
 
 from tests.changes.app import FIRST, SECOND, Version
+from tests.releases.released_code import NEWEST
 
 JUST_DEPLOY = "Just deploy"
 
@@ -92,8 +93,8 @@ CASES = {
     "handler": Case("Change the handler", Version(), [Step(handler="shop.consumer:handle_differently")]),
     "timeout": Case("`timeout`", Version(), [Step(timeout_seconds=600)], and_back=True),
     "retention": Case("`retention`", Version(), [Step(retention_days=7)], and_back=True),
-    "upgrade": Case("Upgrade from 0.5", replace(FAN_OUT, release="0.5"), [Step(release=None)], and_back=True),
-    "upgrade-from-0.6": Case("or 0.6", replace(FAN_OUT, release="0.6"), [Step(release=None)], and_back=True),
+    "upgrade": Case("or later", replace(FAN_OUT, release=NEWEST), [Step(release=None)], and_back=True),
+    "upgrade-from-0.5": Case("Upgrade from 0.5", replace(FAN_OUT, release="0.5"), [Step(release=None)], and_back=True),
     "upgrade-with-10-partners": Case(
         "Upgrade from 0.5", Version(release="0.5", partners=10), [Step(release=None)], and_back=True
     ),
