@@ -361,7 +361,9 @@ class ConsumerSettings(TelemetrySettings):
         temp_budget_bytes: The temporary storage available for payloads.
         direct_calls: Whether to bypass the boto3 clients for frequent DynamoDB and SQS calls, which saves CPU time.
         expansion: With ``memory`` or ``file`` access, how many bytes the handler needs per byte of payload.
-        concurrency: How many messages to process at once.
+        concurrency: How many messages to process at once, on threads.
+        one_message: Whether each handler call has the process to itself, which overrides ``concurrency``. In Lambda,
+            the handler runs on the thread that Lambda calls. Use this with a batch size of 1.
         max_attempts: The number of attempts before a message is dead-lettered.
         visibility_seconds: The queue's visibility timeout, or 0 if unknown.
         max_payload_bytes: The largest payload to accept.
@@ -398,6 +400,7 @@ class ConsumerSettings(TelemetrySettings):
     direct_calls: bool = True
     expansion: float = 1.0
     concurrency: AtLeastOne = SQS_MAX_BATCH_ENTRIES
+    one_message: bool = False
     max_attempts: AtLeastOne = DEFAULT_MAX_ATTEMPTS
     visibility_seconds: int = 0
     max_payload_bytes: int = DEFAULT_MAX_PAYLOAD_BYTES
@@ -633,7 +636,9 @@ class IngestSettings(LedgerSettings):
             and 320 MiB elsewhere.
         temp_budget_bytes: The temporary storage available for objects.
         expansion: With ``memory`` or ``file`` access, how many bytes the handler needs per byte of an object.
-        concurrency: How many messages to process at once.
+        concurrency: How many messages to process at once, on threads.
+        one_message: Whether each handler call has the process to itself, which overrides ``concurrency``. In Lambda,
+            the handler runs on the thread that Lambda calls. Use this with a batch size of 1.
         max_attempts: The number of attempts before a message is dead-lettered.
         visibility_seconds: The queue's visibility timeout, or 0 if unknown.
         max_object_bytes: The largest object to accept.
@@ -649,6 +654,7 @@ class IngestSettings(LedgerSettings):
     temp_budget_bytes: int = LAMBDA_MIN_TEMP_MIB * MIB
     expansion: float = 1.0
     concurrency: AtLeastOne = SQS_MAX_BATCH_ENTRIES
+    one_message: bool = False
     max_attempts: AtLeastOne = DEFAULT_MAX_ATTEMPTS
     visibility_seconds: int = 0
     max_object_bytes: int = DEFAULT_MAX_PAYLOAD_BYTES
