@@ -104,7 +104,7 @@ def test_each_python_type_is_stored_as_the_expected_dynamodb_type(value, stored)
         (int("4711" * 10), "is of type int with 40 digits"),
         (4711e300, "is of type float with a magnitude outside"),
         (pd.NaT, "is NaT"),
-        (np.datetime64("NaT"), "is NaT"),
+        (np.datetime64("NaT", "ns"), "is NaT"),
         (pd.NA, "is of type NAType"),
         (timedelta(4711), "is of type timedelta"),
         (np.timedelta64(4711, "ns"), "is of type timedelta64"),
