@@ -17,7 +17,7 @@ from claim_check_cdk.base.durations import format_seconds
 from claim_check_cdk.base.tokens import known, known_seconds
 
 _CONTEXT_PREFIX: Final = "claim-check:"
-_CONTEXT_FLAGS: Final = ("extended-alarms", "local", "strict-template")
+_CONTEXT_FLAGS: Final = ("extended-alarms", "local", "one-message", "strict-template")
 _CONTEXT_NAMES: Final = (
     *_CONTEXT_FLAGS,
     "build-dir",

@@ -16,7 +16,12 @@ from aws_cdk import aws_sqs as sqs
 from constructs import Construct
 
 from claim_check.backoff import DEFAULT_BACKOFF
-from claim_check.limits import SQS_MAX_RECEIVE_COUNT, SQS_MAX_RETENTION_SECONDS, WORKER_RECEIVED_SECONDS
+from claim_check.limits import (
+    SQS_MAX_BATCH_ENTRIES,
+    SQS_MAX_RECEIVE_COUNT,
+    SQS_MAX_RETENTION_SECONDS,
+    WORKER_RECEIVED_SECONDS,
+)
 from claim_check.settings import PayloadAccess
 from claim_check_cdk.base.durations import HOUR
 from claim_check_cdk.base.tokens import known_seconds
@@ -53,6 +58,7 @@ class ConsumerOptions:
         handlers: The handlers, keyed by argument name.
         largest: The size of the largest payload or object.
         largest_argument: The argument name to use for ``largest`` in error messages.
+        one_message: Whether each message has the process to itself. See `decide_one_message`.
     """
 
     handlers: Mapping[str, str | None]
@@ -71,8 +77,9 @@ class ConsumerOptions:
     memory_size_mib: int | None
     ephemeral_storage: Size | None
     timeout: Duration
-    batch_size: int
+    batch_size: int | None
     max_batching_window: Duration | None
+    one_message: bool = False
     max_concurrency: int | None
     provisioned_pollers: lambda_.ProvisionedPollerConfig | None
     max_attempts: int
@@ -85,6 +92,13 @@ class ConsumerOptions:
     log_retention: logs.RetentionDays
     function_options: Mapping[str, Any] | None
     event_source_options: Mapping[str, Any] | None = None
+
+    @property
+    def effective_batch_size(self) -> int:
+        """``batch_size``, or its default."""
+        if self.batch_size is not None:
+            return self.batch_size
+        return 1 if self.one_message else SQS_MAX_BATCH_ENTRIES
 
     @property
     def retry_seconds(self) -> int | None:
@@ -168,14 +182,14 @@ class ConsumerOptions:
             largest=self.largest,
             expansion=self.expansion_factor,
             concurrent_records=self.concurrent_records,
-            batch_size=self.batch_size,
+            batch_size=self.effective_batch_size,
             memory_mib=self.memory_size_mib,
             storage=self.ephemeral_storage,
             argument=self.largest_argument,
             in_lambda=any(self.handlers.values()),
         )
         fifo = queue.queue.fifo
-        check_batch(mistakes, self.batch_size, self.max_batching_window, timeout=self.timeout, fifo=fifo)
+        check_batch(mistakes, self.effective_batch_size, self.max_batching_window, timeout=self.timeout, fifo=fifo)
         check_attempts(mistakes, self.max_attempts, max_receive_count=queue.max_receive_count, fifo=fifo)
         return size
 
@@ -225,11 +239,12 @@ class ConsumerOptions:
             scope,
             queue.queue,
             function,
-            batch_size=self.batch_size,
+            batch_size=self.effective_batch_size,
             window=self.max_batching_window,
             max_concurrency=self.max_concurrency,
             pollers=self.provisioned_pollers,
             store=store,
             records=records,
+            one_message=self.one_message,
             options=self.event_source_options,
         )

@@ -84,7 +84,8 @@ class FargateWorker:
         self._time_limit = known_seconds(time_limit)
         self._grace = MAX_GRACE_SECONDS if grace is None else known_seconds(grace) or 0
         self._min_tasks = min_tasks
-        self._max_tasks = max(min_tasks, default_concurrency(self._store)) if max_tasks is None else max_tasks
+        default_tasks = default_concurrency(store, one_message=options.one_message)
+        self._max_tasks = max(min_tasks, default_tasks) if max_tasks is None else max_tasks
         self._wanted = WantedSize(
             sizing=sizing,
             concurrent_records=options.concurrent_records,

@@ -25,7 +25,7 @@ from claim_check_cdk.base import compatibility
 from claim_check_cdk.base.acknowledgements import acknowledge
 from claim_check_cdk.base.tokens import known, known_bytes, known_seconds
 from claim_check_cdk.base.validation import Mistakes, describe, validate_at_synth
-from claim_check_cdk.functions.sizing import Sizing
+from claim_check_cdk.functions.sizing import Sizing, ways_to_need_less
 from claim_check_cdk.routes.route_order import deploy_before_routes
 from claim_check_cdk.rules import mappings
 from claim_check_cdk.stores.exclusive import consume_alone
@@ -37,7 +37,7 @@ _HIGHEST_ALLOWED_CONCURRENCY: Final = 1000
 
 _MAX_CONCURRENCY: Final = 10
 _MAX_CONCURRENCY_OF_STORE: Final = 4
-"""The default concurrency with PostgreSQL.
+"""The default concurrency with PostgreSQL, for a consumer that runs messages on threads.
 
 It's lower because each message uses a connection, and old and new functions overlap for a few minutes in a deployment.
 """
@@ -137,16 +137,16 @@ def check_lambda_limits(
 
 
 def _check_memory_and_storage(mistakes: Mistakes, size: FunctionSize, argument: str, *, in_lambda: bool) -> None:
-    fix = f"raise it, lower {argument}, concurrent_records, or expansion_factor, or use payload_access='stream'"
+    fix = f"raise it, {ways_to_need_less(size.sizing, argument)}"
     for name, value, limit in size.sizing.refusals(
         memory_mib=size.memory_mib, temp_mib=size.temp_mib, in_lambda=in_lambda
     ):
         mistakes.add(name, value, limit, fix)
 
 
-def default_concurrency(store: PostgresStore | None) -> int:
+def default_concurrency(store: PostgresStore | None, *, one_message: bool = False) -> int:
     """Return the default limit for a function's concurrent invocations, or for a worker's tasks."""
-    return _MAX_CONCURRENCY_OF_STORE if store else _MAX_CONCURRENCY
+    return _MAX_CONCURRENCY_OF_STORE if store and not one_message else _MAX_CONCURRENCY
 
 
 def connect_queue(
@@ -160,6 +160,7 @@ def connect_queue(
     pollers: lambda_.ProvisionedPollerConfig | None = None,
     store: PostgresStore | None = None,
     records: int = 1,
+    one_message: bool = False,
     options: Mapping[str, Any] | None = None,
 ) -> lambda_.EventSourceMapping:
     """Create the event source mapping from the queue to the function, with partial batch responses.
@@ -187,7 +188,7 @@ def connect_queue(
         fix="to process one message at a time, use a FIFO queue with one group; for more, pass provisioned_pollers",
     )
     if max_concurrency is None and pollers is None:
-        max_concurrency = default_concurrency(store)
+        max_concurrency = default_concurrency(store, one_message=one_message)
     most = known(max_concurrency) if pollers is None else _invocations_of(pollers)
     if isinstance(cfn_function, lambda_.CfnFunction):
         reserved = known(cfn_function.reserved_concurrent_executions)

@@ -9,7 +9,7 @@ from typing import Final
 from claim_check.limits import GIB, MIB
 from claim_check_cdk.base.validation import Mistakes
 from claim_check_cdk.consumers.queue_consumer import FunctionSize
-from claim_check_cdk.functions.sizing import Sizing
+from claim_check_cdk.functions.sizing import Sizing, ways_to_need_less
 
 DEFAULT_STORAGE_GIB: Final = 20
 MAX_STORAGE_GIB: Final = 200
@@ -59,8 +59,7 @@ class WantedSize:
             "memory_limit_mib",
             memory_mib,
             f"must be at least {least_memory} MiB ({'memory_size_mib' if self.memory_mib else least.memory_sum()})",
-            "give the task definition more memory, lower max_payload, concurrent_records, or expansion_factor, or "
-            "use payload_access='stream'",
+            f"give the task definition more memory, {ways_to_need_less(least)}",
         )
         least_gib = math.ceil((self.temp_bytes or least.payload_temp) / GIB) + IMAGE_GIB
         mistakes.require(
@@ -69,8 +68,7 @@ class WantedSize:
             storage_gib,
             f"must be at least {least_gib} GiB ({IMAGE_GIB} GiB for the image + "
             f"{'ephemeral_storage' if self.temp_bytes else least.temp_sum()}), and Fargate has {MAX_STORAGE_GIB}",
-            "leave it out of the task definition, lower max_payload or concurrent_records, or use "
-            "payload_access='stream'",
+            f"leave it out of the task definition, {ways_to_need_less(least)}",
         )
         memory = self.memory_mib or memory_mib
         temp = (self.temp_bytes or (storage_gib - IMAGE_GIB) * GIB) // MIB

@@ -23,7 +23,6 @@ from claim_check.limits import (
     DEFAULT_MAX_ATTEMPTS,
     INGEST_GRACE_SECONDS,
     INGEST_RECONCILE_RATE,
-    SQS_MAX_BATCH_ENTRIES,
 )
 from claim_check.settings import ForwarderSettings, IngestSettings, PayloadAccess, ReconciliationSettings, SequencerPad
 from claim_check_cdk.base.argument_types import as_path
@@ -34,6 +33,7 @@ from claim_check_cdk.base.tokens import number_text
 from claim_check_cdk.base.validation import Mistakes, describe, validate_at_synth
 from claim_check_cdk.buckets.buckets import grant_listing, grant_objects, make_bucket
 from claim_check_cdk.consumers.consumer_options import CONSUMER_TOKENS, DEFAULT_TIMEOUT_MINUTES, ConsumerOptions
+from claim_check_cdk.consumers.one_message import decide_one_message
 from claim_check_cdk.consumers.queue_consumer import FunctionSize
 from claim_check_cdk.extensions.ledger_table import LedgerTable
 from claim_check_cdk.functions.claim_check_function import ClaimCheckFunction
@@ -163,7 +163,7 @@ class S3Ingest(Construct):
         memory_size_mib: int | None = None,
         ephemeral_storage: Size | None = None,
         timeout: Duration | None = None,
-        batch_size: int = SQS_MAX_BATCH_ENTRIES,
+        batch_size: int | None = None,
         max_batching_window: Duration | None = None,
         max_concurrency: int | None = None,
         provisioned_pollers: lambda_.ProvisionedPollerConfig | None = None,
@@ -241,7 +241,9 @@ class S3Ingest(Construct):
                 calculation. Defaults to what ``payload_access`` needs.
             timeout: The timeout of the function that runs your handlers. Defaults to 3 minutes.
             batch_size: The maximum number of messages per invocation. The limit is 10, or 10,000 on a standard queue
-                with ``max_batching_window``.
+                with ``max_batching_window``. Defaults to 10. With the ``claim-check:one-message`` feature flag, it
+                defaults to 1, unless you pass a batching window or ``concurrent_records`` over 1. The messages in a
+                batch run on threads, so your code must be thread-safe.
             max_batching_window: How long Lambda waits to fill a batch, up to 5 minutes. For standard queues only. By
                 default, Lambda doesn't wait.
             max_concurrency: The maximum number of concurrent invocations, from 2 to 1,000. Defaults to 10.
@@ -303,6 +305,9 @@ class S3Ingest(Construct):
             timeout=timeout or Duration.minutes(DEFAULT_TIMEOUT_MINUTES),
             batch_size=batch_size,
             max_batching_window=max_batching_window,
+            one_message=decide_one_message(
+                self, batch_size=batch_size, window=max_batching_window, concurrent_records=concurrent_records
+            ),
             max_concurrency=max_concurrency,
             provisioned_pollers=provisioned_pollers,
             max_attempts=max_attempts,
@@ -452,6 +457,7 @@ class S3Ingest(Construct):
             dlq_url=dead_letter_queue.queue_url if dead_letter_queue else None,
             max_object_bytes=size.sizing.max_payload,
             **size.settings(),
+            one_message=options.one_message or None,
             visibility_seconds=number_text(self.queue.visibility_timeout.to_seconds()),
         )
         return ClaimCheckFunction(

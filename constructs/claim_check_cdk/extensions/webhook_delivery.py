@@ -17,7 +17,7 @@ from aws_cdk import aws_secretsmanager as secretsmanager
 from aws_cdk import aws_sns as sns
 from constructs import Construct
 
-from claim_check.limits import WEBHOOK_DELAYS, WEBHOOK_RETRY_AFTER_SECONDS
+from claim_check.limits import SQS_MAX_BATCH_ENTRIES, WEBHOOK_DELAYS, WEBHOOK_RETRY_AFTER_SECONDS
 from claim_check.settings import InlineMode, ProducerSettings, WebhookSettings
 from claim_check.tables import PARTITION_KEY, SORT_KEY, TTL
 from claim_check.wire_format import Compression
@@ -145,7 +145,8 @@ class WebhookDelivery(Construct):
             allow_private: Whether to allow endpoints with private IP addresses.
             pipeline: Additional arguments for `ClaimCheckPipeline`, such as ``bucket`` or ``alarm_topic``. You can't
                 pass ``handler``, ``timeout``, ``max_attempts``, ``retry_for``, ``payload_access``, ``isolate_tenants``,
-                or arguments that configure the queue. Here, ``max_concurrency`` defaults to 20.
+                or arguments that configure the queue. Here, ``max_concurrency`` defaults to 20, and ``batch_size``
+                defaults to 10 even with the ``claim-check:one-message`` feature flag.
 
         Raises:
             InvalidSettingsError: One or more arguments are invalid. The message lists each one with its fix.
@@ -247,6 +248,7 @@ def _pipeline_options(construct_id: str, given: WebhookPipelineOptions) -> Webho
     """Return the pipeline's arguments, with the defaults and additions that webhooks need."""
     options = cast("WebhookPipelineOptions", {name: value for name, value in given.items() if name not in _FIXES})
     options.setdefault("consumer_name", construct_id)
+    options.setdefault("batch_size", SQS_MAX_BATCH_ENTRIES)  # the handler is thread-safe, and mostly waits
     terms = given.get("retention_terms") or RetentionTerms()
     options["retention_terms"] = replace(terms, delivery=terms.delivery.plus(_BEFORE_DISPATCH))
     if content_types := given.get("content_types"):

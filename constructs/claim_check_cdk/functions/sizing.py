@@ -124,5 +124,11 @@ class Sizing:
         return refusals
 
 
+def ways_to_need_less(sizing: Sizing, argument: str = "max_payload") -> str:
+    """Return the fix for a size that doesn't fit. ``argument`` is the name to use for the largest payload."""
+    factors = f"{argument}, concurrent_records," if sizing.concurrent_records > 1 else argument
+    return f"lower {factors} or expansion_factor, or use payload_access='stream'"
+
+
 def _mib(size: int) -> int:
     return math.ceil(size / MIB)

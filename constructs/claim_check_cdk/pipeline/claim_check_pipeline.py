@@ -20,7 +20,6 @@ from constructs import Construct
 from claim_check.limits import (
     DEFAULT_INLINE_LIMIT_BYTES,
     DEFAULT_MAX_ATTEMPTS,
-    SQS_MAX_BATCH_ENTRIES,
 )
 from claim_check.settings import (
     PRODUCER_OUTPUT,
@@ -50,6 +49,7 @@ from claim_check_cdk.consumers.consumer_checks import (
     check_function,
 )
 from claim_check_cdk.consumers.consumer_options import CONSUMER_TOKENS, DEFAULT_TIMEOUT_MINUTES, ConsumerOptions
+from claim_check_cdk.consumers.one_message import decide_one_message
 from claim_check_cdk.consumers.queue_consumer import check_lambda_limits, set_environment
 from claim_check_cdk.consumers.recursive_loop import allow_loop_if_granted
 from claim_check_cdk.functions.claim_check_function import ClaimCheckFunction
@@ -151,7 +151,7 @@ class ClaimCheckPipeline(PipelineMetrics):
         memory_size_mib: int | None = None,
         ephemeral_storage: Size | None = None,
         timeout: Duration | None = None,
-        batch_size: int = SQS_MAX_BATCH_ENTRIES,
+        batch_size: int | None = None,
         max_batching_window: Duration | None = None,
         max_concurrency: int | None = None,
         provisioned_pollers: lambda_.ProvisionedPollerConfig | None = None,
@@ -235,11 +235,13 @@ class ClaimCheckPipeline(PipelineMetrics):
             timeout: The function's timeout, 3 minutes by default. With `add_worker`, it's the time limit for one
                 message, 12 hours by default.
             batch_size: The maximum number of messages per invocation. The limit is 10, or 10,000 on a standard queue
-                with ``max_batching_window``.
+                with ``max_batching_window``. Defaults to 10. With the ``claim-check:one-message`` feature flag, it
+                defaults to 1, unless you pass a batching window or ``concurrent_records`` over 1. The messages in a
+                batch run on threads, so your code must be thread-safe.
             max_batching_window: How long Lambda waits to fill a batch, up to 5 minutes. For standard queues only. By
                 default, Lambda doesn't wait.
             max_concurrency: The maximum number of concurrent invocations, from 2 to 1,000. Defaults to 10, or 4 with
-                ``store``.
+                ``store``, unless the ``claim-check:one-message`` feature flag applies.
             provisioned_pollers: Provisioned pollers for the event source mapping, for high message rates. Can't be
                 combined with ``max_concurrency``. By default, there are none. Removing this argument doesn't turn off
                 pollers that are already deployed; the upgrade page has the steps.
@@ -322,6 +324,9 @@ class ClaimCheckPipeline(PipelineMetrics):
             timeout=timeout or Duration.minutes(DEFAULT_TIMEOUT_MINUTES),
             batch_size=batch_size,
             max_batching_window=max_batching_window,
+            one_message=decide_one_message(
+                self, batch_size=batch_size, window=max_batching_window, concurrent_records=concurrent_records
+            ),
             max_concurrency=max_concurrency,
             provisioned_pollers=provisioned_pollers,
             max_attempts=max_attempts,
@@ -581,7 +586,7 @@ class ClaimCheckPipeline(PipelineMetrics):
         unqualified = getattr(function, "lambda_", function)  # an alias or a version exposes its function as lambda_
         store = store_of(self.inbox.table)
         mistakes = Mistakes(f"{describe(self)} add_consumer()")
-        check_lambda_limits(mistakes, self._size, batch_size=self._options.batch_size)
+        check_lambda_limits(mistakes, self._size, batch_size=self._options.effective_batch_size)
         mistakes.raise_all()
         check_function(mistakes, self, unqualified, self._size, timeout=self._options.timeout, store=store)
         if library_layer:
@@ -631,7 +636,8 @@ class ClaimCheckPipeline(PipelineMetrics):
             image: A container image that includes the ``claim-check`` CLI and your handler.
             handler: The function to call for each event, as ``package.module:function``.
             min_tasks: How many tasks keep running while the queue is empty.
-            max_tasks: The maximum number of tasks to start for a backlog. Defaults to 10, or 4 with ``store``.
+            max_tasks: The maximum number of tasks to start for a backlog. Defaults to 10, or 4 with ``store``, unless
+                the ``claim-check:one-message`` feature flag applies.
             grace: How long running handlers get to finish when their task is stopped. Defaults to 110 seconds, the
                 maximum.
 
@@ -698,6 +704,7 @@ class ClaimCheckPipeline(PipelineMetrics):
             handler=self._options.handlers["handler"],
             dlq_url=dead_letter_queue.queue_url if dead_letter_queue else None,
             **self._size.settings(),
+            one_message=self._options.one_message or None,
             max_attempts=self._options.max_attempts,
             retry_for_seconds=self._options.retry_seconds,
             visibility_seconds=number_text(self.queue.visibility_timeout.to_seconds()),

@@ -1,0 +1,179 @@
+"""The ``claim-check:one-message`` feature flag, and the arguments that choose threads instead."""
+
+import json
+import re
+
+import pytest
+from aws_cdk import App, CfnParameter, Duration, Size
+from aws_cdk import aws_secretsmanager as secretsmanager
+from aws_cdk.assertions import Annotations, Match, Template
+
+from claim_check.settings import WORKER_OUTPUT
+from claim_check_cdk import (
+    ClaimCheckPipeline,
+    FifoOptions,
+    InvalidSettingsError,
+    PostgresStore,
+    S3Ingest,
+    WebhookDelivery,
+)
+from tests.support.fargate import add_worker, make_service
+from tests.support.templates import imported_vpc, make_function, make_stack, only, resources
+
+FLAG = "claim-check:one-message"
+HANDLER = "claim_check.handlers:none"
+MAPPING = "AWS::Lambda::EventSourceMapping"
+ONE_MESSAGE = {"CLAIM_CHECK_CONCURRENCY": "1", "CLAIM_CHECK_ONE_MESSAGE": "true"}
+THREADS = {"CLAIM_CHECK_CONCURRENCY": "10"}
+
+
+def stack_with(*, flag):
+    context = {} if flag is None else {FLAG: flag}
+    return make_stack(app=App(context={**context, "aws:cdk:bundling-stacks": []}))
+
+
+def pipeline(stack, **arguments):
+    ClaimCheckPipeline(stack, "Pipeline", handler=HANDLER, alarms=False, **arguments)
+
+
+def own_function(stack, **arguments):
+    function = make_function(stack, memory_size=512, timeout=Duration.minutes(3))
+    ClaimCheckPipeline(stack, "Pipeline", alarms=False, **arguments).add_consumer(function)
+
+
+def ingest(stack, **arguments):
+    S3Ingest(stack, "Ingest", apply_put=HANDLER, apply_delete=HANDLER, reconcile=False, **arguments)
+
+
+def worker(stack, **arguments):
+    service = make_service(stack, vpc=imported_vpc(stack))
+    add_worker(ClaimCheckPipeline(stack, "Pipeline", alarms=False, **arguments), service)
+
+
+def webhooks(stack):
+    WebhookDelivery(stack, "Webhooks")
+
+
+def pipeline_with_size_token(stack):
+    pipeline(stack, batch_size=CfnParameter(stack, "Size", type="Number").value_as_number)
+
+
+def pipeline_with_window_token(stack):
+    pipeline(stack, max_batching_window=Duration.seconds(CfnParameter(stack, "Window", type="Number").value_as_number))
+
+
+def template_of(create, *, flag, **arguments):
+    stack = stack_with(flag=flag)
+    create(stack, **arguments)
+    return Template.from_stack(stack)
+
+
+def mode_in(variables):
+    settings = {name.replace("_INGEST_", "_"): value for name, value in variables.items()}
+    return {name: value for name, value in settings.items() if name in ONE_MESSAGE}
+
+
+def notes_in(stack):
+    return Annotations.from_stack(stack).find_info("*", Match.string_like_regexp(FLAG))
+
+
+def store_in(stack):
+    return PostgresStore(secretsmanager.Secret.from_secret_name_v2(stack, "Database", "shop"))
+
+
+@pytest.mark.parametrize("create", [pipeline, own_function, ingest])
+@pytest.mark.parametrize("flag, batch_size, mode, notes", [(True, 1, ONE_MESSAGE, 0), (None, 10, THREADS, 1)])
+def test_the_flag_sets_the_batch_size_and_the_functions_mode(create, flag, batch_size, mode, notes):
+    stack = stack_with(flag=flag)
+    create(stack)
+    template = Template.from_stack(stack)
+    assert only(template, MAPPING)["BatchSize"] == batch_size
+    assert mode_in(only(template, "AWS::Lambda::Function")["Environment"]["Variables"]) == mode
+    assert len(notes_in(stack)) == notes
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    "create, arguments",
+    [
+        (pipeline, {"batch_size": 10}),
+        (pipeline, {"batch_size": 2, "concurrent_records": 1}),
+        (pipeline, {"concurrent_records": 2}),
+        (pipeline, {"max_batching_window": Duration.seconds(1)}),
+        (pipeline_with_size_token, {}),
+        (pipeline_with_window_token, {}),
+        (ingest, {"batch_size": 10}),
+        (worker, {"concurrent_records": 20}),
+        (webhooks, {}),
+    ],
+)
+def test_a_consumer_that_chose_threads_ignores_the_flag_and_gets_no_note(create, arguments):
+    stack = stack_with(flag=None)
+    create(stack, **arguments)
+    assert template_of(create, flag=True, **arguments).to_json() == Template.from_stack(stack).to_json()
+    assert notes_in(stack) == []
+
+
+@pytest.mark.parametrize(
+    "arguments",
+    [{"batch_size": 1}, {"batch_size": None}, {"concurrent_records": 1}, {"max_batching_window": Duration.seconds(0)}],
+)
+def test_arguments_that_fit_one_message_leave_the_mode_to_the_flag(arguments):
+    flagged = ClaimCheckPipeline(stack_with(flag="true"), "Pipeline", alarms=False, **arguments)
+    unflagged = ClaimCheckPipeline(stack_with(flag=None), "Pipeline", alarms=False, **arguments)
+    assert mode_in(flagged.consumer_environment()) == ONE_MESSAGE
+    assert "CLAIM_CHECK_ONE_MESSAGE" not in unflagged.consumer_environment()
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("create", [pipeline, worker])
+@pytest.mark.parametrize("flag, arguments", [(False, {}), (None, {"batch_size": 10})])
+def test_the_notes_advice_for_keeping_threads_hides_it_and_changes_nothing(create, flag, arguments):
+    stack = stack_with(flag=flag)
+    create(stack, **arguments)
+    assert notes_in(stack) == []
+    assert Template.from_stack(stack).to_json() == template_of(create, flag=None).to_json()
+
+
+@pytest.mark.slow
+def test_a_worker_gets_the_mode_in_its_container_and_its_stack_output():
+    template = template_of(worker, flag=True)
+    (container,) = only(template, "AWS::ECS::TaskDefinition")["ContainerDefinitions"]
+    assert mode_in({entry["Name"]: entry["Value"] for entry in container["Environment"]}) == ONE_MESSAGE
+    (output,) = (output for name, output in template.to_json()["Outputs"].items() if WORKER_OUTPUT in name)
+    _, parts = output["Value"]["Fn::Join"]
+    assert mode_in(json.loads("".join(part for part in parts if isinstance(part, str)))) == ONE_MESSAGE
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("flag, processes", [(True, 10), (False, 4)])
+def test_postgresql_lowers_the_default_concurrency_only_for_threads(flag, processes):
+    stack = stack_with(flag=flag)
+    pipeline(stack, store=store_in(stack))
+    assert only(Template.from_stack(stack), MAPPING)["ScalingConfig"] == {"MaximumConcurrency": processes}
+    stack = stack_with(flag=flag)
+    worker(stack, store=store_in(stack))
+    assert only(Template.from_stack(stack), "AWS::ApplicationAutoScaling::ScalableTarget")["MaxCapacity"] == processes
+
+
+def test_each_invocation_counts_as_one_connection():
+    stack = stack_with(flag=True)
+    with pytest.raises(InvalidSettingsError, match="101 connections"):
+        pipeline(stack, store=store_in(stack), max_concurrency=101)
+
+
+def test_the_function_is_sized_for_one_payload():
+    template = template_of(pipeline, flag=True, payload_access="memory", max_payload=Size.gibibytes(1))
+    assert only(template, "AWS::Lambda::Function")["MemorySize"] == 192 + 1024
+
+
+def test_the_fix_for_too_little_memory_does_not_suggest_fewer_than_one_record():
+    with pytest.raises(InvalidSettingsError, match=re.escape("lower max_payload or expansion_factor, or use")):
+        pipeline(stack_with(flag=True), payload_access="memory", memory_size_mib=512)
+
+
+def test_the_flag_does_not_change_the_queues():
+    """Messages keep the receives that they used in batches, so a lower maxReceiveCount could dead-letter them."""
+    arguments = {"fifo": FifoOptions(on_poison="dead-letter"), "retry_for": Duration.hours(1)}
+    before, after = (template_of(pipeline, flag=flag, **arguments) for flag in (None, True))
+    assert resources(after, "AWS::SQS::Queue") == resources(before, "AWS::SQS::Queue")
