@@ -1,6 +1,7 @@
 # `make` or `make help` lists the targets. Each is safe to repeat, and skips any setup that's already done.
 
 SHELL := bash
+# macOS has GNU Make 3.81, which ignores these flags, so don't rely on them to stop a recipe.
 .SHELLFLAGS := -eu -o pipefail -c
 .DEFAULT_GOAL := help
 .DELETE_ON_ERROR:
@@ -206,13 +207,13 @@ clean: ## Remove all generated files, including the virtual environments
 check-tools:
 	@$(PYTHON) -c 'import sys; sys.exit(sys.version_info < (3, 11))' 2>/dev/null || { \
 	  echo "Python 3.11 or newer is needed; '$(PYTHON)' is $$($(PYTHON) --version 2>&1 || true)." >&2; \
-	  echo "Install it (e.g. 'apt-get install python3 python3-venv'), or name one: make PYTHON=python3.12 setup" >&2; exit 1; }
+	  echo "Install it (e.g. 'apt-get install python3 python3-venv', or 'brew install python' with Homebrew), or name one: make PYTHON=python3.12 setup" >&2; exit 1; }
 	@$(PYTHON) -c 'import ensurepip, venv' 2>/dev/null || { \
 	  echo "'$(PYTHON)' cannot create virtual environments. Install its venv module (e.g. 'apt-get install python3-venv')." >&2; exit 1; }
 	@node -e 'process.exit(Number(process.versions.node.split(".")[0]) < 20 ? 1 : 0)' 2>/dev/null || { \
 	  echo "Node.js 20 or newer is needed; found: $$(node --version 2>&1 || true)." >&2; \
-	  echo "Install Node.js with npm (e.g. 'apt-get install nodejs npm')." >&2; exit 1; }
-	@command -v npm >/dev/null || { echo "npm is needed. Install it with Node.js (e.g. 'apt-get install npm')." >&2; exit 1; }
+	  echo "Install Node.js with npm (e.g. 'apt-get install nodejs npm', or 'brew install node' with Homebrew)." >&2; exit 1; }
+	@command -v npm >/dev/null || { echo "npm is needed. Install it with Node.js (e.g. 'apt-get install npm', or 'brew install node' with Homebrew)." >&2; exit 1; }
 
 $(VENV)/.created: | check-tools
 	@echo "Creating $(VENV)"
@@ -238,12 +239,16 @@ $(VENV_BENCH)/.installed: benchmarks/requirements.txt $(VENV)/.created
 	@touch $@
 
 # An environment like Lambda's default runtime. uv finds or downloads that Python version, and conda-forge is the fallback.
-$(VENV_LAMBDA)/.installed: requirements-dev.txt | $(VENV)/.installed
-	@echo "Installing Python $(LAMBDA_PYTHON) and Lambda's runtime interface client"
+$(VENV_LAMBDA)/.created: requirements-dev.txt | $(VENV)/.installed
+	@echo "Installing Python $(LAMBDA_PYTHON)"
 	@$(BIN)/uv venv --quiet --clear --no-project --python $(LAMBDA_PYTHON) $(VENV_LAMBDA) || { \
 	  command -v micromamba >/dev/null || { echo "Python $(LAMBDA_PYTHON) is needed. Install it, or micromamba." >&2; exit 1; }; \
 	  micromamba create --quiet --yes --prefix $(CURDIR)/.build/python-lambda --override-channels --channel conda-forge python=$(LAMBDA_PYTHON); \
 	  $(BIN)/uv venv --quiet --clear --no-project --python .build/python-lambda/bin/python $(VENV_LAMBDA); }
+	@touch $@
+
+$(VENV_LAMBDA)/.installed: $(VENV_LAMBDA)/.created
+	@echo "Installing Lambda's runtime interface client"
 	@$(call install,$(VENV_LAMBDA),--constraint requirements-dev.txt awslambdaric boto3)
 	@touch $@
 

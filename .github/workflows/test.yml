@@ -14,6 +14,10 @@ concurrency:
 
 jobs:
   test:
+    strategy:
+      fail-fast: false
+      matrix:
+        python: ["3.11", "3.14"] # the oldest supported version, and that of the default Lambda runtime
     runs-on: ubuntu-latest
     timeout-minutes: 60
     steps:
@@ -23,10 +27,28 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-python@v6
         with:
-          python-version: "3.11" # the oldest supported version
+          python-version: ${{ matrix.python }}
       - uses: actions/setup-node@v6
         with:
           node-version: "22"
           package-manager-cache: false
       - run: make test
       - run: make test-slow
+
+  macos:
+    runs-on: macos-latest # Apple silicon
+    timeout-minutes: 60
+    steps:
+      - uses: actions/checkout@v6
+        with:
+          fetch-depth: 0
+          persist-credentials: false
+      - uses: actions/setup-python@v6
+        with:
+          python-version: "3.14"
+      - uses: actions/setup-node@v6
+        with:
+          node-version: "22"
+          package-manager-cache: false
+      - run: make run
+      - run: make test

@@ -55,11 +55,10 @@ def test_each_slow_folder_exists():
 @pytest.mark.parametrize(
     "script, targets",
     [
-        (".ci/run", ["test", "test-slow"]),
-        (".github/workflows/test.yml", ["test", "test-slow"]),
+        (".github/workflows/test.yml", ["test", "test-slow", "run", "test"]),
         (".github/workflows/nightly.yml", ["test-all"]),
     ],
 )
 def test_ci_runs_all_tests(script, targets):
     text = (ROOT / script).read_text(encoding="utf-8")
-    assert re.findall(r"^(?: +- run: )?make (\S+)$", text, re.MULTILINE) == targets
+    assert re.findall(r"^ +- run: make (\S+)$", text, re.MULTILINE) == targets
