@@ -18,6 +18,7 @@ def make_certificate(certificate: Path, key: Path) -> None:
     if openssl is None:
         raise BenchmarkError("The command `openssl` is needed for a certificate; install openssl.")
     command = [openssl, "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-days", "2"]
+    command += ["-pkeyopt", "ec_param_enc:named_curve"]  # not the default of LibreSSL, which macOS has
     command += ["-keyout", str(key), "-out", str(certificate), "-subj", f"/CN={_HOST}"]
     command += ["-addext", f"subjectAltName=IP:{_HOST}"]
     done = subprocess.run(command, capture_output=True, text=True, check=False)  # noqa: S603 - fixed arguments

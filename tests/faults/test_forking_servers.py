@@ -2,7 +2,6 @@
 
 import http.client
 import json
-import os
 import random
 import signal
 import socket
@@ -10,7 +9,7 @@ import subprocess
 import sys
 import uuid
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import closing, contextmanager, suppress
+from contextlib import closing, contextmanager
 from functools import partial
 from pathlib import Path
 from urllib.parse import urlsplit
@@ -20,6 +19,7 @@ import pytest
 from claim_check.aws import wiring
 from claim_check.aws.session import Clients
 from claim_check.settings import RelaySettings
+from claim_check_ops.local.server import signal_group
 from demo.waiting import wait_until
 from tests.support.effort import effort
 from tests.support.scripted_aws import scripted_aws
@@ -88,8 +88,7 @@ def running(command, **options):
         try:
             yield process
         finally:
-            with suppress(ProcessLookupError):
-                os.killpg(process.pid, signal.SIGKILL)
+            signal_group(process.pid, signal.SIGKILL)
 
 
 def in_gunicorn(calls, folder, **options):

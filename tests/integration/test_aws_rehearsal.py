@@ -7,13 +7,14 @@ import shlex
 import shutil
 import signal
 import subprocess
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 
 import pytest
 
 from claim_check_ops.aws import listed
 from claim_check_ops.local import CdkCli, EmbeddedAws
 from claim_check_ops.local.embedded_aws import ACCOUNT_ID, REGION
+from claim_check_ops.local.server import signal_group
 from demo.waiting import wait_until
 from tests.aws.checks import PHASES
 from tests.aws.deployment import is_busy
@@ -111,8 +112,7 @@ def started(aws, *variables, **environment):
         try:
             yield process
         finally:
-            with suppress(ProcessLookupError):
-                os.killpg(process.pid, signal.SIGKILL)
+            signal_group(process.pid, signal.SIGKILL)
 
 
 def finished(aws, *variables, **environment):

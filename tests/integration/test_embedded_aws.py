@@ -64,10 +64,8 @@ def send(aws: EmbeddedAws, stack: DeployedStack, body: str) -> dict[str, Any]:
 
 def alive(pid: int) -> bool:
     """Whether a process runs; one that ended and was not yet collected does not."""
-    try:
-        return Path(f"/proc/{pid}/stat").read_text(encoding="utf-8").rpartition(")")[2].split()[0] != "Z"
-    except FileNotFoundError:
-        return False
+    listed = subprocess.run(["ps", "-o", "stat=", "-p", str(pid)], capture_output=True, text=True, check=False)  # noqa: S603, S607 - any ps will do
+    return listed.returncode == 0 and "Z" not in listed.stdout
 
 
 def test_queue_triggers_a_function_whose_logs_and_metrics_can_be_read(
@@ -101,10 +99,12 @@ def test_enforce_iam_denies_calls_that_the_role_does_not_allow(enforcing: tuple[
 
 
 def test_emulator_listens_on_loopback_only(embedded_aws: EmbeddedAws) -> None:
-    port = int(embedded_aws.endpoint_url.rpartition(":")[2])
-    lines = Path("/proc/net/tcp").read_text(encoding="utf-8").splitlines()
-    listening = [line.split()[1] for line in lines if line.split()[3] == "0A" and f":{port:04X} " in line]
-    assert listening == [f"0100007F:{port:04X}"]
+    if shutil.which("lsof") is None:
+        pytest.skip("lsof is not installed")
+    port = embedded_aws.endpoint_url.rpartition(":")[2]
+    command = ["lsof", "-nP", "-a", "-p", str(embedded_aws.pid), "-iTCP", "-sTCP:LISTEN", "-Fn"]
+    fields = subprocess.check_output(command, text=True).splitlines()  # noqa: S603 - it only lists
+    assert {field[1:] for field in fields if field.startswith("n")} == {f"127.0.0.1:{port}"}
 
 
 def test_stop_removes_all_processes_and_files(assembly: Path) -> None:
@@ -126,7 +126,7 @@ def group_exists(group: int) -> bool:
     """Whether any process of a group is left."""
     try:
         os.killpg(group, 0)
-    except ProcessLookupError:
+    except (ProcessLookupError, PermissionError):  # macOS raises the second if all are zombies
         return False
     return True
 

@@ -1,12 +1,18 @@
 """A full batch of large payloads fits into the memory of a default function."""
 
+import sys
+
 import pytest
 
 from benchmarks.figures import reading
 from benchmarks.stand import Stand
 from tests.support.effort import EVERYTHING
 
-pytestmark = [pytest.mark.integration, pytest.mark.slow]
+pytestmark = [
+    pytest.mark.integration,
+    pytest.mark.slow,
+    pytest.mark.skipif(sys.platform != "linux", reason="only Linux allocates and limits memory as Lambda does"),
+]
 
 
 @pytest.mark.parametrize("method", ["json", "read", "text"])

@@ -1,8 +1,11 @@
-"""The local PostgreSQL starts even if its user, who isn't root, can't enter the temporary folder."""
+"""The local PostgreSQL starts even if the temporary folder is too long for a socket, or closed to its user."""
 
+import os
 import tempfile
+from pathlib import Path
 
 import psycopg
+import pytest
 
 from claim_check_ops.local.postgres import EmbeddedPostgres
 
@@ -12,3 +15,16 @@ def test_the_server_starts_with_a_private_temporary_folder(monkeypatch):
         monkeypatch.setattr(tempfile, "tempdir", private)
         with EmbeddedPostgres() as server, psycopg.connect(server.url) as connection:
             assert connection.execute("SELECT 1").fetchone() == (1,)
+
+
+@pytest.mark.parametrize("name", ["x" * 42, "x" * 43, "ä" * 25, "x" * 200], ids=["fits", "one more", "bytes", "long"])
+def test_the_socket_path_fits_macos_under_a_temporary_folder_of_any_length(monkeypatch, name):
+    with tempfile.TemporaryDirectory(dir="/tmp") as parent:
+        folder = Path(parent, name)
+        folder.mkdir()
+        for part in (folder.parent, folder):
+            part.chmod(0o755)
+        monkeypatch.setattr(tempfile, "tempdir", str(folder))
+        with EmbeddedPostgres() as server, psycopg.connect(server.url) as connection:
+            assert len(os.fsencode(f"{connection.info.host}/.s.PGSQL.5432")) <= 103
+        assert list(folder.iterdir()) == []

@@ -8,11 +8,14 @@ import json
 import os
 import re
 import subprocess
+import sys
 import time
 from collections.abc import Callable
 from functools import cache
 from pathlib import Path
 from typing import Any, Self
+
+import pytest
 
 from tests.support.pages import ROOT
 
@@ -44,6 +47,8 @@ def make(target: str) -> None:
 @cache
 def unpack() -> Path:
     """The browser's program; installed and unpacked by one test process at a time."""
+    if sys.platform != "linux":
+        pytest.skip("this build of Chromium runs only on Linux")
     with (ROOT / "Makefile").open() as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
         make(".build/docs-tools/.installed")
@@ -68,13 +73,14 @@ class Browser:
 
     def __init__(self, profile: Path) -> None:
         """Start it with an empty profile."""
+        program = unpack()
         commands, self._commands = os.pipe()
         self._answers, answers = os.pipe()
         places = f'exec 3<&{commands} 4>&{answers}; exec "$@"'  # where the browser expects its pipes
         environment = os.environ | {"LD_LIBRARY_PATH": str(UNPACKED / "lib"), "FONTCONFIG_PATH": str(UNPACKED)}
         flags = [*_FLAGS, *_QUIET, "--remote-debugging-pipe", f"--user-data-dir={profile}"]
         self._process = subprocess.Popen(  # noqa: S603 - ours
-            ["bash", "-c", places, "-", unpack(), *flags],  # noqa: S607 - ours
+            ["bash", "-c", places, "-", program, *flags],  # noqa: S607 - ours
             env=environment,
             pass_fds=(commands, answers),
             stderr=subprocess.DEVNULL,

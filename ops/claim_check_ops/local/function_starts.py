@@ -56,7 +56,7 @@ gc.freeze()  # a collection in a function would copy all memory that it shares w
 signal.signal(signal.SIGCHLD, signal.SIG_IGN)
 while True:
     caller, _ = server.accept()
-    message, streams, *_ = socket.recv_fds(caller, 1 << 20, 3)
+    _, streams, *_ = socket.recv_fds(caller, 1, 3)
     if os.fork() == 0:
         break
     for descriptor in (caller.detach(), *streams):
@@ -66,7 +66,8 @@ server.close()
 for number, stream in enumerate(streams):
     os.dup2(stream, number)
     os.close(stream)
-script, folder, variables = json.loads(message)
+with caller.makefile("rb") as message:
+    script, folder, variables = json.loads(message.readline())
 if "AWS_CA_BUNDLE" in variables:  # MiniStack adds all public certificates, which each connection would read
     variables["AWS_CA_BUNDLE"] = os.path.abspath("tmp/ministack-tls/server.crt")
 os.chdir(folder)
@@ -83,7 +84,8 @@ server = socket.socket(socket.AF_UNIX)
 message = json.dumps([sys.argv[2], os.getcwd(), dict(os.environ)]).encode()
 os.chdir(sys.argv[1])
 server.connect("functions")
-socket.send_fds(server, [message], [0, 1, 2])
+socket.send_fds(server, [b"."], [0, 1, 2])
+server.sendall(message + b"\\n")  # it may arrive in parts, which have only 8 KiB on macOS
 for descriptor in range(3):
     os.close(descriptor)
 server.recv(1)

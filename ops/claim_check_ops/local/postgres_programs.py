@@ -21,6 +21,8 @@ _CONDA_VERSION: Final = 18
 _WHEEL_LOCK: Final = Path(__file__).with_name("requirements-postgres.lock")
 _CACHE_OF_ROOT: Final = Path("/var/cache/claim-check-sqs")
 _SHARED_TEMPORARY: Final = Path("/tmp")  # noqa: S108 - only the parent of a randomly named folder
+_FOLDER_PREFIX: Final = "claim-check-postgres-"
+_MAX_SOCKET_PATH_BYTES: Final = 103  # on macOS; Linux allows 107
 
 
 def server_user() -> str | None:
@@ -29,10 +31,10 @@ def server_user() -> str | None:
 
 
 def new_server_folder() -> Path:
-    """Create a temporary folder that the server's user owns and can access, even if root's ``TMPDIR`` is private."""
+    """Create a temporary folder that the server's user owns, even if ``TMPDIR`` is private or too long for a socket."""
     usual = Path(tempfile.gettempdir())
-    parent = usual if _is_reachable(usual) else _SHARED_TEMPORARY
-    folder = Path(tempfile.mkdtemp(prefix="claim-check-postgres-", dir=parent))
+    parent = usual if _is_reachable(usual) and _fits_socket(usual) else _SHARED_TEMPORARY
+    folder = Path(tempfile.mkdtemp(prefix=_FOLDER_PREFIX, dir=parent))
     if user := server_user():
         shutil.chown(folder, user)
     return folder
@@ -70,6 +72,12 @@ def _is_reachable(folder: Path) -> bool:
     """Return whether the server's user can access a folder. Other users usually can't enter root's home."""
     existing = filter(Path.exists, (folder, *folder.parents))
     return server_user() is None or all(part.stat().st_mode & stat.S_IXOTH for part in existing)
+
+
+def _fits_socket(parent: Path) -> bool:
+    """Return whether the server's socket would have a short enough path in a new folder under ``parent``."""
+    socket_path = parent / f"{_FOLDER_PREFIX}XXXXXXXX" / ".s.PGSQL.5432"
+    return len(bytes(socket_path)) <= _MAX_SOCKET_PATH_BYTES
 
 
 def _from_conda_forge(cache: Path) -> Path | None:

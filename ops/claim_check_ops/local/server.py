@@ -208,6 +208,9 @@ class Server:
             "AWS_ACCESS_KEY_ID": "test",
             "AWS_SECRET_ACCESS_KEY": "test",
             "AWS_EC2_METADATA_DISABLED": "true",
+            # Without any proxy variable, Python on macOS asks the system, which crashes a forked function
+            # (python/cpython#105912). "*" or a lowercase name would override a function's own proxy settings.
+            "NO_PROXY": HOST,
             "CLAIM_CHECK_TRACEBACKS": "true",  # functions inherit these, and log the tracebacks of errors
             "CLAIM_CHECK_INGEST_TRACEBACKS": "true",
         }
@@ -235,10 +238,10 @@ class Server:
         if process is None:
             return
         # With start_new_session, the process leads its own group, so its PID identifies exactly that group.
-        _signal_group(process.pid, signal.SIGTERM)
+        signal_group(process.pid, signal.SIGTERM)
         with contextlib.suppress(subprocess.TimeoutExpired):
             process.wait(_STOP_SECONDS)
-        _signal_group(process.pid, signal.SIGKILL)
+        signal_group(process.pid, signal.SIGKILL)
         process.wait()
         if process.stdin is not None:
             process.stdin.close()
@@ -250,6 +253,7 @@ def _free_port() -> int:
         return int(probe.getsockname()[1])
 
 
-def _signal_group(group: int, number: signal.Signals) -> None:
-    with contextlib.suppress(ProcessLookupError):
+def signal_group(group: int, number: signal.Signals) -> None:
+    """Send a signal to any processes that are left in a group."""
+    with contextlib.suppress(ProcessLookupError, PermissionError):  # macOS raises the second if all are zombies
         os.killpg(group, number)
