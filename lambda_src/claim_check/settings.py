@@ -425,6 +425,7 @@ class ConsumerSettings(TelemetrySettings):
         Raises:
             InvalidSetting: Either setting names the consumer's own bucket, or a tenant or event type is malformed.
         """
+        _apply_one_message(self)
         for location in self.load_from:
             _check_names(location, "load_from")
             if location.bucket == self.bucket:
@@ -660,6 +661,15 @@ class IngestSettings(LedgerSettings):
     max_object_bytes: int = DEFAULT_MAX_PAYLOAD_BYTES
     tracebacks: bool = False
     retry_for_seconds: Annotated[int, Range(0, SQS_MAX_RETENTION_SECONDS)] = 0
+
+    def __post_init__(self) -> None:
+        """Let ``one_message`` override ``concurrency``."""
+        _apply_one_message(self)
+
+
+def _apply_one_message(settings: ConsumerSettings | IngestSettings) -> None:
+    if settings.one_message:
+        object.__setattr__(settings, "concurrency", 1)
 
 
 @former(arguments=True)

@@ -27,7 +27,11 @@ def worker(
         typer.Option(help="Deployed pipeline to read settings from, such as Shop/scans. Default: the environment."),
     ] = None,
     concurrency: Annotated[
-        int | None, typer.Option(help="Messages to handle at once (message groups on a FIFO queue). Default: 10.")
+        int | None,
+        typer.Option(
+            help="Messages to handle at once, on threads (message groups on a FIFO queue). Default: 10, or 1 with the "
+            "claim-check:one-message flag."
+        ),
     ] = None,
     processes: Annotated[int, typer.Option(min=1, help="Worker processes, each using one core. Not on Windows.")] = 1,
     queue_url: Annotated[str | None, typer.Option(help="Queue URL. Default: CLAIM_CHECK_QUEUE_URL.")] = None,
@@ -79,6 +83,8 @@ def worker(
     options = ConsumerSettings.to_environment(
         handler=handler, queue_url=queue_url, concurrency=concurrency, retry_for_seconds=retry_for
     )
+    if concurrency is not None and concurrency > 1:
+        options |= ConsumerSettings.to_environment(one_message=False)
     if isinstance(sys.stdout, io.TextIOWrapper):
         # Write JSON as UTF-8 in any locale. Flush each line, or buffered metrics would reach alarms late or never.
         sys.stdout.reconfigure(encoding="utf-8", errors="backslashreplace", line_buffering=True)

@@ -17,6 +17,10 @@ therefore raises ``MalformedBatch`` before it processes such a batch.
 Each record runs on a thread with a deadline, so one handler that hangs doesn't cost the other records their results.
 The threads use some CPU time, but Lambda time is a small part of the bill.
 
+The ``one_message`` setting swaps the threads' roles. The handler runs on the calling thread, as in a plain Lambda
+function, while another thread calls SQS and watches the time. If the mapping still delivers several messages, as it can
+during a deployment, they run one after another.
+
 See docs/internals/protocol.md#within-a-batch.
 """
 
@@ -34,13 +38,14 @@ from typing import Any, Final, TypeAlias
 
 from claim_check._former import former, forward
 from claim_check.consume.contexts import without_cache_clients
-from claim_check.consume.outcomes import MessageProcessor, Outcome, Reading
+from claim_check.consume.outcomes import MessageProcessor, Outcome, Reading, takes_one_message
+from claim_check.consume.timeouts import WatchedDeadline
 from claim_check.errors import InfrastructureUnavailable, InvalidEnvelope, MalformedBatch, PermanentError
-from claim_check.limits import LEASE_SLACK_SECONDS, SQS_MAX_BATCH_ENTRIES, STOP_SECONDS
+from claim_check.limits import LEASE_SLACK_SECONDS, SQS_MAX_BATCH_ENTRIES, START_SECONDS, STOP_SECONDS
 from claim_check.messages.delivery import Delivery, MessageQueue, VisibilityChange, from_lambda, is_fifo
 from claim_check.metrics import Metric
 from claim_check.retry import DEFAULT_BACKOFF
-from claim_check.runtime import Deadline, PerProcess, Runtime
+from claim_check.runtime import PerProcess, Runtime
 from claim_check.telemetry.gathered_metrics import emitted_at_end
 from claim_check.telemetry.spans import span
 
@@ -50,18 +55,28 @@ MUCH_LONGER: Final = 2
 QUICK_SECONDS: Final = 0.05
 """A batch that finishes within this time skips the SQS call to shorten visibility, which would take about as long."""
 
+BESIDE_OVERDUE: Final = (
+    "an overdue handler is still running, so the next message runs beside it. Fix: set timeouts on the calls that the "
+    "handler makes, or use the claim-check:one-message flag"
+)
 
 _Group: TypeAlias = Sequence[tuple[int, Reading[Any]]]
 """Messages of one ordering group, with their indexes in the batch."""
+
+_Meanwhile: TypeAlias = Callable[[Sequence[Future[_Group]]], None]
 
 
 @dataclass
 class _Batch:
     """The state of a batch that's being processed."""
 
+    deliveries: Sequence[Delivery]
+    began: float
     ends_at: float
     outcomes: dict[int, Outcome] = field(default_factory=dict)
-    deadlines: list[Deadline] = field(default_factory=list)
+    deadlines: list[WatchedDeadline] = field(default_factory=list)
+    latest: int = 0
+    """The index of the message that started last."""
 
 
 @former("lane_of", "process", arguments=True)
@@ -102,6 +117,7 @@ class Consumer:
         self._visibility = visibility_seconds
         self._runtime = runtime
         self._idle_pools = PerProcess(list[ThreadPoolExecutor])
+        self._overdue = PerProcess(list[Future[_Group]])
         self._last_batch_was_quick = False
 
     def handle_lambda(self, event: Any, *, remaining_seconds: float) -> dict[str, list[dict[str, str]]]:
@@ -141,15 +157,21 @@ class Consumer:
             An outcome for each message, in the same order.
         """
         began = self._runtime.monotonic()
-        batch = _Batch(ends_at=began + remaining_seconds)
-        readings = [self.read(delivery) for delivery in deliveries]
+        batch = _Batch(deliveries, began=began, ends_at=began + remaining_seconds)
+        groups = self._groups([self.read(delivery) for delivery in deliveries])
         shorten = partial(self._shorten_visibility, deliveries, remaining_seconds)
+        if groups and takes_one_message(self.processor):
+            return self._handle_on_this_thread(groups, batch, meanwhile=shorten)
         with emitted_at_end():
-            for group in self._run_groups(self._groups(readings), batch, meanwhile=shorten):
+            for group in self._run_groups(groups, batch, meanwhile=shorten):
                 self._run_groups([group], batch, alone=True)
-        self._last_batch_was_quick = self._runtime.monotonic() - began < QUICK_SECONDS
-        outcomes = [batch.outcomes.get(index, _NOT_STARTED) for index in range(len(readings))]
-        self._hide(deliveries, outcomes)
+        return self._finish(batch)
+
+    def _finish(self, batch: _Batch) -> list[Outcome]:
+        """Set the messages' retry delays, emit their metrics, and return their outcomes."""
+        self._last_batch_was_quick = self._runtime.monotonic() - batch.began < QUICK_SECONDS
+        outcomes = [batch.outcomes.get(index, _NOT_STARTED) for index in range(len(batch.deliveries))]
+        self._hide(batch.deliveries, outcomes)
         for outcome in outcomes:
             if outcome.name is not None:
                 self._runtime.telemetry.count(outcome.name)
@@ -188,9 +210,9 @@ class Consumer:
 
         This takes one SQS call. If the batch has more messages than one call accepts, the timeout is left unchanged.
 
-        The calling thread makes the SQS call, while the handlers run in a thread pool (``running`` holds their
-        futures). The call blocks on purpose. A background call could overwrite the retry delays that `_hide` sets
-        later, or still be unfinished when Lambda freezes the process.
+        The handlers run meanwhile, and ``running`` holds their futures. The batch waits for the call on purpose.
+        Otherwise, it could overwrite the retry delays that `_hide` sets later, or still be unfinished when Lambda
+        freezes the process.
         """
         seconds = math.ceil(max(0.0, remaining_seconds)) + LEASE_SLACK_SECONDS
         if len(deliveries) > SQS_MAX_BATCH_ENTRIES or self._visibility <= MUCH_LONGER * seconds:
@@ -222,13 +244,47 @@ class Consumer:
             groups.setdefault(self.ordering_group(reading), []).append((index, reading))
         return list(groups.values())
 
+    def _handle_on_this_thread(
+        self, groups: Sequence[_Group], batch: _Batch, *, meanwhile: _Meanwhile
+    ) -> list[Outcome]:
+        """Run the groups one after another. If time runs out, the watching thread finishes the batch instead."""
+        give_up_at = self._give_up_at(batch)
+        ended = Future[_Group]()
+
+        def watch() -> list[Outcome] | None:
+            meanwhile([ended])
+            if _all_end([ended], within=max(0.0, give_up_at - time.monotonic())) or not batch.deadlines:
+                return None
+            index = batch.latest
+            batch.outcomes[index] = batch.deadlines[-1].time_out()
+            return self._finish(batch)
+
+        with emitted_at_end(), self._threads() as (pool, calls):
+            watching = pool.submit(copy_context().run, watch)
+            calls.append(watching)
+            try:
+                set_aside = [self._run_group(group, batch, alone=len(batch.deliveries) == 1) for group in groups]
+                for group in set_aside:
+                    self._run_group(group, batch, alone=True)
+            finally:
+                ended.set_result([])
+                outcomes = watching.result()
+        return outcomes or self._finish(batch)
+
+    def _give_up_at(self, batch: _Batch) -> float:
+        """Return when to stop waiting for handlers, in the real time that `wait` uses.
+
+        Call this before any handler runs, because handlers in tests advance the runtime's clock.
+        """
+        return time.monotonic() + batch.ends_at - STOP_SECONDS / 2 - self._runtime.monotonic()
+
     def _run_groups(
         self,
         groups: Sequence[_Group],
         batch: _Batch,
         *,
         alone: bool = False,
-        meanwhile: Callable[[Sequence[Future[_Group]]], None] = lambda _: None,
+        meanwhile: _Meanwhile = lambda _: None,
     ) -> list[_Group]:
         """Run ordering groups concurrently until they finish or time runs out.
 
@@ -241,8 +297,7 @@ class Consumer:
         """
         if not groups:
             return []
-        # `wait` uses real time. Read the runtime's clock before any handler runs, because handlers in tests advance it.
-        give_up_at = time.monotonic() + batch.ends_at - STOP_SECONDS / 2 - self._runtime.monotonic()
+        give_up_at = self._give_up_at(batch)
         with self._threads() as (pool, running):
             for group in groups:
                 context = without_cache_clients(copy_context())
@@ -254,17 +309,19 @@ class Consumer:
                 if late:
                     for deadline in batch.deadlines:
                         deadline.close()
-        set_aside = [self._set_aside(future) for future in running if future in done]
+                if self._concurrency == 1:
+                    self._overdue.get().extend(future for future in late if future.running())
+        set_aside = [future.result() for future in running if future in done]
         return [group for group in set_aside if group]
 
     @contextmanager
-    def _threads(self) -> Iterator[tuple[ThreadPoolExecutor, list[Future[_Group]]]]:
+    def _threads(self) -> Iterator[tuple[ThreadPoolExecutor, list[Future[Any]]]]:
         """Provide a thread pool and a list for its futures. The next batch reuses the pool, unless a call is stuck."""
         try:
             pool = self._idle_pools.get().pop()
         except IndexError:
             pool = ThreadPoolExecutor(max_workers=self._concurrency, thread_name_prefix="group")
-        calls: list[Future[_Group]] = []
+        calls: list[Future[Any]] = []
         try:
             yield pool, calls
         finally:
@@ -273,15 +330,6 @@ class Consumer:
             else:
                 pool.shutdown(wait=False, cancel_futures=True)
 
-    def _set_aside(self, future: Future[_Group]) -> _Group:
-        error = future.exception()
-        if error is None:
-            return future.result()
-        if not isinstance(error, Exception):  # such as SystemExit: the process is ending
-            raise error
-        self._runtime.telemetry.log("error", "unexpected failure", errorType=type(error).__qualname__)
-        return []
-
     def _run_group(self, group: _Group, batch: _Batch, *, alone: bool) -> _Group:
         """Run a group's messages in order.
 
@@ -289,7 +337,12 @@ class Consumer:
         """
         batch.outcomes.update({index: _UNFINISHED for index, _ in group})
         for number, (index, reading) in enumerate(group):
-            outcome = self._run(reading, batch, alone=alone)
+            batch.latest = index
+            try:
+                outcome = self._run(reading, batch, alone=alone)
+            except Exception as error:  # noqa: BLE001 - a bug in the library must not affect the other groups
+                self._runtime.telemetry.log("error", "unexpected failure", errorType=type(error).__qualname__)
+                break
             if outcome.set_aside:
                 batch.outcomes.update({later: _NOT_STARTED for later, _ in group[number:]})
                 return group[number:]
@@ -300,12 +353,26 @@ class Consumer:
         return []
 
     def _run(self, reading: Reading[Any], batch: _Batch, *, alone: bool) -> Outcome:
+        self._wait_for_overdue_handler(batch)
         left = batch.ends_at - self._runtime.monotonic()
-        deadline = Deadline(self._runtime, left - STOP_SECONDS)
+        deadline = WatchedDeadline(self._runtime, left - STOP_SECONDS, reading.delivery)
         batch.deadlines.append(deadline)
         lease_seconds = max(0.0, left) + LEASE_SLACK_SECONDS
         with span("process", received=reading.delivery):
             return self.processor.process(reading, deadline=deadline, lease_seconds=lease_seconds, alone=alone)
+
+    def _wait_for_overdue_handler(self, batch: _Batch) -> None:
+        """At a concurrency of 1, give the handler that an earlier batch left running half of this batch's spare time.
+
+        Each handler gets one such wait, so that one that never returns doesn't slow down every later batch.
+        """
+        overdue = self._overdue.get()
+        spare_seconds = batch.ends_at - STOP_SECONDS - START_SECONDS - self._runtime.monotonic()
+        if not overdue or spare_seconds <= 0:
+            return
+        if wait(overdue, timeout=spare_seconds / 2).not_done:
+            self._runtime.telemetry.log("error", BESIDE_OVERDUE)
+        overdue.clear()
 
     def _hide(self, deliveries: Sequence[Delivery], outcomes: Sequence[Outcome]) -> None:
         """Set the delay before each message is redelivered. If SQS rejects a change, the current timeout applies."""

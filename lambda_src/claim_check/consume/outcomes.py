@@ -87,3 +87,8 @@ class MessageProcessor(Protocol[_Content]):
             on_lease: Called with the lease before the attempt starts, so that the caller can extend it. It can raise to
                 cancel the attempt.
         """
+
+
+def takes_one_message(processor: MessageProcessor[_Content]) -> bool:
+    """Whether a processor's settings have ``one_message``. An application's own processor has no settings."""
+    return getattr(processor, "_one_message", False)

@@ -49,6 +49,7 @@ from claim_check.consume.permits import Permit, Permits, read_ahead_bytes
 from claim_check.consume.progress import Paused
 from claim_check.consume.replacement import is_compared_file
 from claim_check.consume.retry_time import RetryTime, ScheduledRetry, failing_since
+from claim_check.consume.timeouts import SingleFailure
 from claim_check.errors import ErrorCode, LostLease, PermanentError, PublishError, Unavailable
 from claim_check.limits import START_SECONDS
 from claim_check.messages.envelope import ComparedClaim
@@ -114,6 +115,7 @@ class Processor:
         """
         self._handler = synchronous(handler)
         self._settings = settings
+        self._one_message = settings.one_message
         self._inbox = inbox
         self._payloads = PayloadReader(settings, objects, runtime)
         self._dead_lettering = dead_lettering
@@ -314,16 +316,18 @@ class Processor:
         if task.failure is not None:
             return self._failed(task, attempt, task.failure)
         published_to.set(set())
+        failure = SingleFailure(partial(self._failed, task, attempt))
         try:
             if task.on_lease is not None:
                 task.on_lease(attempt.held)
-            attempt.run()
+            with failure.at_timeout_of(task.deadline):
+                attempt.run()
         except LostLease:
             raise
         except Paused as paused:
             return self._paused(task, attempt.held.close(), paused)
         except Exception as error:  # noqa: BLE001 - whatever a handler raises becomes an outcome
-            return self._failed(task, attempt, error)
+            return failure.record(error)
         return self._processed(task, envelope)
 
     def _processed(self, task: _Task, envelope: Envelope) -> Outcome:

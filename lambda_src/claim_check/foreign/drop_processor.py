@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
-from claim_check.consume.outcomes import MessageProcessor, Outcome, Reading
+from claim_check.consume.outcomes import MessageProcessor, Outcome, Reading, takes_one_message
 from claim_check.foreign.drops import files_in
 from claim_check.messages.envelope import ComparedClaim
 
@@ -33,6 +33,7 @@ class DropProcessor:
     def __init__(self, events: MessageProcessor[Envelope], telemetry: Telemetry, uploads: RepeatedUploads) -> None:
         self._uploads = uploads
         self._events = events
+        self._one_message = takes_one_message(events)
         self._telemetry = telemetry
 
     def read(self, delivery: Delivery) -> Reading[Envelope]:

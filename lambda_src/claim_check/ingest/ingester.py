@@ -104,6 +104,7 @@ class _Processor:
     ) -> None:
         self._applier = applier
         self._settings = settings
+        self._one_message = settings.one_message
         self._ledger = ledger
         self._dead_lettering = dead_lettering
         self._runtime = runtime

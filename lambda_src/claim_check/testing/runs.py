@@ -57,6 +57,7 @@ def run(
     database: str | None = None,
     dynamodb: DynamoDBClient | None = None,
     memory_size_mib: int = DEFAULT_MEMORY_MIB,
+    one_message: bool = False,
     **fields: Any,
 ) -> Result:
     """Publish one event in memory, and deliver it to your handler until it completes or is dead-lettered.
@@ -77,6 +78,8 @@ def run(
         dynamodb: A DynamoDB client for moto or the emulator. Without one, writes are only recorded: conditions and
             updates aren't evaluated, and ``tx.get`` fails.
         memory_size_mib: The function's memory size. A payload that wouldn't fit in it fails the test too.
+        one_message: Whether to call the handler on the test's own thread, as the ``claim-check:one-message`` flag does
+            in Lambda. A handler that uses `signal`, or an SQLite connection from its module, needs this.
         fields: Other `Event` fields, such as ``content_type``. ``message_id`` defaults to ``event-1``. ``attributes``
             can have any names and values, so you can simulate messages from other producers.
 
@@ -100,6 +103,7 @@ def run(
         database=database,
         dynamodb=dynamodb,
         memory_size_mib=memory_size_mib,
+        one_message=one_message,
     )
 
 
@@ -115,6 +119,7 @@ def run_batch(
     database: str | None = None,
     dynamodb: DynamoDBClient | None = None,
     memory_size_mib: int = DEFAULT_MEMORY_MIB,
+    one_message: bool = False,
 ) -> Result:
     """Publish several events in memory, and deliver them one at a time until each completes or is dead-lettered.
 
@@ -137,6 +142,8 @@ def run_batch(
             commits through it. Without one, writes are only recorded: conditions and updates aren't evaluated, and
             ``tx.get`` fails.
         memory_size_mib: The function's memory size. A payload that wouldn't fit in it fails the test too.
+        one_message: Whether to call the handler on the test's own thread, as the ``claim-check:one-message`` flag does
+            in Lambda. A handler that uses `signal`, or an SQLite connection from its module, needs this.
 
     Returns:
         The committed writes, the number of attempts, and any errors, across all events.
@@ -167,6 +174,7 @@ def run_batch(
         payload_access=payload_access,
         memory_budget_bytes=memory_for_payloads(memory_size_mib),
         retry_for_seconds=retry_for_seconds,
+        one_message=one_message,
         tracebacks=True,
     )
     tables = tables_of(dynamodb)
@@ -205,6 +213,7 @@ def run_ingest(
     apply_delete: ApplyDelete,
     *changes: tuple[str, bytes | Path | None],
     dynamodb: DynamoDBClient | None = None,
+    one_message: bool = False,
 ) -> Result:
     """Simulate changes to a bucket, and deliver the notification for each one to your ``S3Ingest`` handlers.
 
@@ -214,6 +223,7 @@ def run_ingest(
         changes: ``(key, content)`` pairs, applied in order. The content is bytes or a ``Path``, or None to delete the
             object.
         dynamodb: A DynamoDB client for moto or the emulator. See `run_batch`.
+        one_message: Whether to call the handlers on the test's own thread. See `run_batch`.
 
     Returns:
         The committed writes, the number of attempts, and any errors, across all changes.
@@ -231,6 +241,7 @@ def run_ingest(
         apply_put="",
         apply_delete="",
         concurrency=1,
+        one_message=one_message,
         tracebacks=True,
     )
     ingester = S3Ingester(

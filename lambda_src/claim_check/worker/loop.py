@@ -17,10 +17,10 @@ from queue import Empty, SimpleQueue
 from typing import TYPE_CHECKING, Final
 
 from claim_check._former import former
-from claim_check.consume.batch import deferred_after
+from claim_check.consume.batch import BESIDE_OVERDUE, deferred_after
 from claim_check.consume.contexts import context_for_thread
 from claim_check.consume.leased_deadline import LeasedDeadline
-from claim_check.consume.outcomes import Outcome
+from claim_check.consume.outcomes import Outcome, takes_one_message
 from claim_check.errors import DeadlineExceeded, ErrorCode, InvalidSetting, LostLease, Unavailable, WorkerStopped
 from claim_check.limits import (
     SQS_MAX_VISIBILITY_SECONDS,
@@ -49,6 +49,9 @@ MAX_VISIBILITY_SECONDS: Final = 3600
 
 MAX_OVERDUE_HANDLERS: Final = 100
 """The worker shuts down once this many handlers are overdue, because each still holds a thread and its memory."""
+
+OVERDUE_SECONDS: Final = 30
+"""How long a worker with one thread waits for an overdue handler. The health check must not fail in this time."""
 
 REPORT_SECONDS: Final = 300
 """The interval between log lines about a message that is still being processed."""
@@ -121,7 +124,8 @@ class Worker:
         self._consumer = consumer
         self._runtime = runtime
         self._telemetry = runtime.telemetry
-        self._concurrency = concurrency
+        self._one_message = takes_one_message(consumer.processor)
+        self._concurrency = 1 if self._one_message else concurrency
         self._visibility = visibility_seconds
         self._grace = grace_seconds
         self._alive = alive or (lambda: None)
@@ -138,7 +142,7 @@ class Worker:
             pause=pause_unless_stopping,
             telemetry=runtime.telemetry,
         )
-        self._schedule = Schedule(concurrency, runtime.monotonic, fifo=consumer.fifo)
+        self._schedule = Schedule(self._concurrency, runtime.monotonic, fifo=consumer.fifo)
         self._receiver = Receiver(
             self._poller,
             self._schedule,
@@ -166,7 +170,8 @@ class Worker:
 
         Raises:
             ReceiveRefused: SQS rejected the first receive.
-            DeadlineExceeded: The worker shut down because too many handlers overran their time limit.
+            DeadlineExceeded: The worker shut down because too many handlers overran their time limit. With the
+                ``one_message`` setting, one is too many.
             BaseException: A handler raised `SystemExit` or `KeyboardInterrupt`. The worker then stops at once, without
                 releasing its messages to SQS.
         """
@@ -177,7 +182,7 @@ class Worker:
         updaters = [self._start(f"updater-{number}", self._updates.run) for number in range(pollers + 1)]
         self._start("heartbeat", self._beat)
         for _ in range(self._concurrency):
-            self._start_handler_thread()
+            self._start_handler_thread(self._work)
         error = self._wait_for_stop_request()
         self._stopping.set()
         if error is None:
@@ -238,8 +243,8 @@ class Worker:
         thread.start()
         return thread
 
-    def _start_handler_thread(self) -> None:
-        self._start(f"handler-{next(self._thread_numbers)}", self._work)
+    def _start_handler_thread(self, work: Callable[[], None]) -> None:
+        self._start(f"handler-{next(self._thread_numbers)}", work)
 
     def _beat(self) -> None:
         while not self._ended.wait(self._heartbeat.received_seconds / BEATS / 2):
@@ -253,15 +258,32 @@ class Worker:
     def _replace_overdue_handlers(self) -> None:
         given_up = self._schedule.give_up_overdue()
         for record, followers in given_up:
-            text = "the handler has not returned in time; another thread takes its place"
+            text = "the handler has not returned in time"
+            if self._one_message:
+                self._start("overdue", partial(self._stop_if_stuck, record))
+            else:
+                text += "; another thread takes its place"
+                self._start_handler_thread(partial(self._take_over, record))
             self._telemetry.log("error", text, errorCode=ErrorCode.DEADLINE_EXCEEDED, **record.log_fields)
             self._telemetry.count(ErrorCode.DEADLINE_EXCEEDED)
             self._settle(followers, _RELEASED)
-            self._start_handler_thread()
         if given_up and (overdue := self._schedule.overdue) >= MAX_OVERDUE_HANDLERS:
-            fix = "Fix: restart the worker, and set timeouts on the calls that the handler makes"
-            self.stop()
-            self._stop_requests.put(DeadlineExceeded(f"{overdue} handlers have not returned in time. {fix}"))
+            self._stop_for_overdue(f"{overdue} handlers have not returned in time")
+
+    def _take_over(self, overdue: Record) -> None:
+        """Work in place of an overdue handler's thread. A concurrency of 1 may mean that handlers must not overlap."""
+        if self._concurrency == 1 and not self._schedule.wait_for_overdue(overdue, OVERDUE_SECONDS):
+            self._telemetry.log("error", BESIDE_OVERDUE, **overdue.log_fields)
+        self._work()
+
+    def _stop_if_stuck(self, overdue: Record) -> None:
+        if not self._schedule.wait_for_overdue(overdue, OVERDUE_SECONDS):
+            self._stop_for_overdue("the handler has not returned in time, and no other may run beside it")
+
+    def _stop_for_overdue(self, reason: str) -> None:
+        fix = "Fix: restart the worker, and set timeouts on the calls that the handler makes"
+        self.stop()
+        self._stop_requests.put(DeadlineExceeded(f"{reason}. {fix}"))
 
     def _limit_isolation(self) -> None:
         for records in self._schedule.limit_isolation():
@@ -328,7 +350,7 @@ class Worker:
             self._settle(followers, deferred_after(outcome))
         if self._consumer.fifo:
             self._updates.send_now()
-        return not group.given_up
+        return self._one_message or not group.given_up
 
     def _process(self, record: Record, *, alone: bool) -> Outcome:
         record.deadline.shorten(self._time_limit)

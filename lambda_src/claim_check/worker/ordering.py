@@ -46,7 +46,7 @@ class OrderingGroup:
     Attributes:
         alone: Whether the group's first message is suspected of crashing the process. If so, the worker avoids handling
             other messages at the same time.
-        given_up: Whether the group's handler overran its time limit, and its thread has been replaced.
+        given_up: Whether the group's handler overran its time limit, and no longer counts as running.
     """
 
     def __init__(self, name: str, *, admitted_at: float) -> None:
@@ -294,6 +294,15 @@ class Schedule:
         with self._changed:
             return self._changed.wait_for(lambda: not self._running, timeout=seconds)
 
+    def wait_for_overdue(self, record: Record, seconds: float) -> bool:
+        """Wait until a message's overdue handler returns, or until `close`. Return False if ``seconds`` pass first."""
+
+        def has_ended() -> bool:
+            return self._closed or all(group.current is not record for group in self._overdue)
+
+        with self._changed:
+            return self._changed.wait_for(has_ended, timeout=seconds)
+
     def at_work(self) -> list[Record]:
         """Return the messages that are being processed right now."""
         with self._changed:
@@ -361,6 +370,7 @@ class Schedule:
         """
         if group.given_up:
             self._overdue.remove(group)
+            self._changed.notify_all()
         return group.given_up
 
     def _leave(self, group: OrderingGroup) -> None:

@@ -147,3 +147,13 @@ def test_rejected_receive_exits_with_1(monkeypatch: pytest.MonkeyPatch) -> None:
 
     _, code, printed = with_fake(monkeypatch, act)
     assert (code, printed) == (1, "ReceiveRefused: SQS refused the receive: NonExistentQueue\n")
+
+
+@pytest.mark.parametrize(
+    "options, expected", [([], (True, 1)), (["--concurrency", "1"], (True, 1)), (["--concurrency", "8"], (False, 8))]
+)
+def test_a_concurrency_over_1_chooses_threads_despite_one_message(monkeypatch, options, expected):
+    fake = Fake(lambda _: None)
+    monkeypatch.setattr("claim_check.aws.wiring.worker", fake.make)
+    run(*HANDLER, *options, environment={**ENVIRONMENT, "CLAIM_CHECK_ONE_MESSAGE": "true"})
+    assert (fake.made["settings"].one_message, fake.made["settings"].concurrency) == expected

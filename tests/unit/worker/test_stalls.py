@@ -172,6 +172,59 @@ def test_a_worker_with_too_many_hung_handlers_exits_with_an_error(world, monkeyp
     handler.gate.open()
 
 
+@pytest.mark.parametrize("one_message", [False, True])
+def test_with_one_thread_the_next_message_waits_for_an_overdue_handler(world, one_message):
+    slow = _Handler(world.send())
+    steps = []
+    threads = set()
+
+    def handle(message, tx):
+        threads.add(threading.current_thread())
+        steps.append("begin")
+        try:
+            slow(message, tx)
+        finally:
+            steps.append("end")
+
+    handle.gate = slow.gate
+    with running(world, handle, time_limit_seconds=5, consumer={"one_message": one_message}) as worker:
+        slow.gate.reached()
+        following = world.send()
+        beat(world, worker, 5)
+        wait_for(lambda: worker._schedule._ready or len(steps) > 1, "the next message is received")
+        slow.gate.open()
+        wait_until_processed(world, [following])
+    assert steps == ["begin", "end", "begin", "end"]
+    assert len(threads) == (1 if one_message else 2)
+    assert logged(world, "runs beside it") == []
+
+
+def test_with_one_thread_the_worker_goes_on_beside_a_handler_that_never_returns(world, monkeypatch):
+    monkeypatch.setattr("claim_check.worker.loop.OVERDUE_SECONDS", 0)
+    hanging = world.send()
+    handler = _Handler(hanging)
+    with running(world, handler, time_limit_seconds=5) as worker:
+        handler.gate.reached()
+        beat(world, worker, 5)
+        wait_until_processed(world, [world.send()])
+    assert logged(world, "runs beside it") == [hanging.sqs_message_id]
+
+
+def test_with_one_message_the_worker_exits_instead_of_starting_a_second_handler(world, monkeypatch):
+    monkeypatch.setattr("claim_check.worker.loop.OVERDUE_SECONDS", 0)
+    handler = _Handler(world.send())
+    following = world.send()
+    options = {"concurrency": 10, "time_limit_seconds": 5, "consumer": {"one_message": True}}
+    started = make_worker(world, handler, ends=False, **options).start()
+    handler.gate.reached()
+    beat(world, started.worker, 5)
+    with pytest.raises(DeadlineExceeded, match=r"no other may run beside it.*Fix: "):
+        started.join()
+    assert handler.calls.total() == 1
+    assert world.hidden(following.sqs_message_id) <= 0
+    handler.gate.open()
+
+
 def test_a_long_job_is_reported_every_five_minutes(world):
     long = world.send()
     handler = _Handler(long)

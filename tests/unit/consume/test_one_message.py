@@ -1,0 +1,181 @@
+"""With the ``one_message`` setting, a handler runs as it would in a plain Lambda function."""
+
+import sqlite3
+import threading
+from contextlib import closing
+
+import pytest
+
+from claim_check import Event
+from claim_check.errors import ErrorCode, LostLease
+from claim_check.metrics import Metric
+from claim_check.settings import ConsumerSettings
+from claim_check.testing import run, run_batch, run_ingest
+from tests.support.harness import Fakes, documents, settings
+from tests.support.worker_world import PATIENCE_SECONDS, wait_for
+
+
+@pytest.mark.parametrize("fifo", [False, True])
+@pytest.mark.parametrize("count", [1, 10])
+def test_every_message_runs_on_the_calling_thread_even_if_a_whole_batch_arrives(fifo, count):
+    world = Fakes(fifo=fifo)
+    sent = [world.send() for _ in range(count)]
+    calls = []
+
+    def handle(message, tx):
+        calls.append((threading.current_thread(), message.message_id))
+        documents(message, tx)
+
+    assert world.deliver(world.consumer(handle, one_message=True, concurrency=10)) == []
+    assert calls == [(threading.current_thread(), one.envelope.message_id) for one in sent]
+    assert [world.effects(one) for one in sent] == [1] * count
+
+
+def test_the_setting_overrides_a_concurrency_that_was_left_in_place():
+    assert settings(one_message=True, concurrency=10).concurrency == 1
+    assert ConsumerSettings.variable("one_message") == "CLAIM_CHECK_ONE_MESSAGE"
+
+
+def test_a_message_that_may_crash_runs_after_the_rest_of_its_batch():
+    world = Fakes()
+    world.seed_row(world.send(), "IN_PROGRESS", lease_until=world.clock.now() - 1)
+    world.send()
+    order = []
+    assert world.deliver(world.consumer(lambda message, _: order.append(message.message_id), one_message=True)) == []
+    assert order == ["event-2", "event-1"]
+
+
+def test_visibility_is_shortened_while_the_handler_runs_and_before_the_retry_delay_is_set():
+    world = Fakes()
+    sent = world.send()
+    began = threading.Event()
+    overlapped = []
+    world.faults.on("change_visibility", lambda: overlapped.append(began.wait(PATIENCE_SECONDS)))
+
+    def fail(*_):
+        began.set()
+        raise RuntimeError
+
+    world.deliver(world.consumer(fail, one_message=True, visibility_seconds=1080))
+    assert overlapped == [True]
+    early, final = (change.seconds for change in world.queue.visibility_changes)
+    assert world.hidden(sent.sqs_message_id) == final < early
+
+
+def test_a_quick_message_after_a_quick_one_makes_no_visibility_call(monkeypatch):
+    monkeypatch.setattr("claim_check.consume.batch.QUICK_SECONDS", PATIENCE_SECONDS)
+    world = Fakes()
+    consumer = world.consumer(one_message=True, visibility_seconds=1080)
+    for _ in range(3):
+        world.send()
+        world.deliver(consumer)
+    assert world.faults.count("change_visibility") == 1
+
+
+def test_the_deadline_still_stops_the_commit():
+    world = Fakes()
+    sent = world.send()
+
+    def slow(message, tx):
+        documents(message, tx)
+        world.clock.advance(message.remaining_seconds())
+
+    world.deliver(world.consumer(slow, one_message=True))
+    assert (world.effects(sent), world.row(sent).last_code) == (0, ErrorCode.DEADLINE_EXCEEDED)
+
+
+# --- A handler that hangs ---------------------------------------------------------------------------------------------
+
+
+def killed(*_):
+    raise SystemExit
+
+
+def time_out(world, *, then=killed, **options):
+    """Deliver to a handler whose time is up as soon as it hangs. It calls ``then`` once that has been reported."""
+    is_hanging = threading.Event()
+
+    def hang(message, tx):
+        flushes = len(world.telemetry.flushed)
+        wait_for(lambda: is_hanging.set() or len(world.telemetry.flushed) > flushes, "the report")
+        then(message, tx)
+
+    consumer = world.consumer(hang, one_message=True, **options)
+    consumer._give_up_at = lambda _: 0
+    consumer._shorten_visibility = lambda *_: is_hanging.wait(PATIENCE_SECONDS)
+    if then is not killed:
+        return world.deliver(consumer)
+    with pytest.raises(SystemExit):
+        world.deliver(consumer)
+    return None
+
+
+def test_a_hang_is_logged_and_recorded_with_its_line_before_the_process_ends():
+    world = Fakes()
+    sent = world.send()
+    time_out(world)
+    first = next(line for line in world.telemetry.lines if line.level == "error")
+    assert "about to time out" in first.event
+    assert " in hang\n" in first.fields["frames"]
+    assert first.fields["sqsMessageId"] == sent.sqs_message_id
+    row = world.row(sent)
+    assert (row.state, row.attempts, row.last_code) == ("FAILED", 1, ErrorCode.DEADLINE_EXCEEDED)
+    assert "TimedOut at " in row.last_message
+    assert world.hidden(sent.sqs_message_id) == 2
+
+
+@pytest.mark.parametrize("retry_for, attempts", [(0, 2), (15, 5)])
+def test_a_handler_that_always_hangs_is_dead_lettered_once(retry_for, attempts):
+    world = Fakes()
+    sent = world.send()
+    for _ in range(attempts):
+        assert world.dead_lettered() == []
+        time_out(world, max_attempts=2, retry_for_seconds=retry_for)
+        world.pass_time()
+    world.settle()
+    assert world.dead_lettered() == [(sent.sqs_message_id, ErrorCode.DEADLINE_EXCEEDED)]
+    assert world.effects(sent) == 0
+
+
+@pytest.mark.parametrize("max_attempts, metric", [(1, Metric.DEAD_LETTERED), (5, Metric.RETRIED)])
+def test_a_handler_that_returns_after_the_report_cannot_commit_and_fails_only_once(max_attempts, metric):
+    world = Fakes()
+    sent = world.send()
+    assert time_out(world, then=documents, max_attempts=max_attempts) == [sent.sqs_message_id]
+    assert world.effects(sent) == 0
+    assert world.telemetry.counts[ErrorCode.DEADLINE_EXCEEDED] == world.telemetry.counts[metric] == 1
+    assert LostLease.code not in world.telemetry.counts
+
+
+def test_the_place_of_a_hang_is_logged_before_the_inbox_is_called():
+    world = Fakes()
+    world.send()
+    logged = []
+    world.faults.on("replace", lambda: logged.extend(world.telemetry.events("error")))
+    time_out(world)
+    assert ["about to time out" in text for text in logged] == [True]
+
+
+# --- The test kit -----------------------------------------------------------------------------------------------------
+
+RUNS = {
+    "run": run,
+    "run_batch": lambda handle, **options: run_batch(handle, [Event("E", tenant_id="t", payload=b"x")], **options),
+    "run_ingest": lambda handle, **options: run_ingest(handle, handle, ("a.txt", b"x"), **options),
+}
+
+
+@pytest.mark.parametrize("name", RUNS)
+def test_a_test_can_use_an_sqlite_connection_from_import_only_if_it_asks_for_one_message(name):
+    with closing(sqlite3.connect(":memory:")) as connection:
+
+        def handle(*_):
+            connection.execute("SELECT 1")
+
+        assert RUNS[name](handle, one_message=True).error is None
+        assert isinstance(RUNS[name](handle).error, sqlite3.ProgrammingError)
+
+
+def test_simulated_crashes_work_on_the_tests_thread():
+    result = run(documents, b"x", crashes=2, one_message=True)
+    assert (result.attempts, len(result.rows("documents"))) == (3, 1)
