@@ -151,7 +151,7 @@ def wheel(tmp_path_factory: pytest.TempPathFactory) -> Path:
     """The wheel of the checkout, built from a copy: building writes beside the sources."""
     copy = tmp_path_factory.mktemp("checkout")
     (copy / "docs").mkdir()
-    for name in ("pyproject.toml", "docs/package.md", "LICENSE"):
+    for name in ("pyproject.toml", "setup.py", "docs/package.md", "LICENSE"):
         shutil.copy(ROOT / name, copy / name)
     for name in SOURCES:
         shutil.copytree(ROOT / name, copy / name, ignore=shutil.ignore_patterns("__pycache__", "*.egg-info"))
