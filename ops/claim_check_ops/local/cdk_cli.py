@@ -4,6 +4,7 @@ import contextlib
 import json
 import os
 import re
+import shlex
 import shutil
 import signal
 import subprocess
@@ -159,7 +160,7 @@ class CdkCli:
         lines, in_time = self._read(process)
         if not in_time or process.returncode != 0:
             how = f"exited with code {process.returncode}" if in_time else f"took longer than {self._timeout:.15g} s"
-            raise CdkCliError(f"`cdk {' '.join(command[1:])}` {how}:\n{''.join(lines[-_TAIL_LINES:])}")
+            raise CdkCliError(f"`{shlex.join(command)}` {how}:\n{''.join(lines[-_TAIL_LINES:])}")
         return "".join(lines)
 
     def _read(self, process: subprocess.Popen[str]) -> tuple[list[str], bool]:

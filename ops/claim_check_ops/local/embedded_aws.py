@@ -6,8 +6,10 @@ Example:
 """
 
 import contextlib
+import hashlib
 import json
 import os
+import uuid
 from collections.abc import Iterator, Mapping
 from functools import cached_property
 from pathlib import Path
@@ -19,7 +21,8 @@ import botocore.config
 from botocore.exceptions import ClientError
 
 from claim_check_ops._compat.emulator import check_former_arguments
-from claim_check_ops.local.server import HOST, LOG_TAIL_CHARACTERS, Server
+from claim_check_ops.local.isolation import proxy_exceptions
+from claim_check_ops.local.server import LOG_TAIL_CHARACTERS, Server
 from claim_check_ops.local.target import Target
 
 if TYPE_CHECKING:
@@ -35,10 +38,8 @@ if TYPE_CHECKING:
 ACCOUNT_ID: Final = "000000000000"
 REGION: Final = "us-east-1"
 
-# These variables aren't passed to child processes, because they may hold a real account's profile, role, or
-# certificates.
+# These variables aren't passed to child processes, because they may hold a real account's profile or role.
 _FOREIGN_PREFIXES: Final = ("AWS_", "CDK_")
-_CA_VARIABLES: Final = ("NODE_EXTRA_CA_CERTS", "REQUESTS_CA_BUNDLE", "CURL_CA_BUNDLE")
 
 
 class _Session(boto3.Session):
@@ -146,7 +147,11 @@ class EmbeddedAws:
         """Return only the environment variables that point an AWS client or the CDK CLI at the emulator.
 
         The CDK CLI caches which account an access key belongs to, so ``CDK_HOME`` is set to a temporary folder.
+        The certificates and proxy exceptions include this process's own.
         """
+        return self._environment_for(os.environ)
+
+    def _environment_for(self, inherited: Mapping[str, str]) -> dict[str, str]:
         variables = {
             "AWS_ACCESS_KEY_ID": self._root_key,
             "AWS_SECRET_ACCESS_KEY": "test",
@@ -160,26 +165,23 @@ class EmbeddedAws:
             "CDK_DEFAULT_ACCOUNT": self._target.account,
             "CDK_DEFAULT_REGION": self._target.region,
             "CDK_HOME": str(self.folder / "cdk-home"),
-            "NO_PROXY": f"{HOST},localhost",
-            "no_proxy": f"{HOST},localhost",
+            **proxy_exceptions(inherited),
         }
         if self.ca_bundle is not None:
-            variables |= {"AWS_CA_BUNDLE": str(self.ca_bundle), "NODE_EXTRA_CA_CERTS": str(self.ca_bundle)}
+            for_node = _joined_certificates(self.ca_bundle, inherited.get("NODE_EXTRA_CA_CERTS"))
+            variables |= {"AWS_CA_BUNDLE": str(self.ca_bundle), "NODE_EXTRA_CA_CERTS": str(for_node)}
         return variables
 
     def process_environment(self, base: Mapping[str, str] | None = None) -> dict[str, str]:
         """Return a complete environment for a child process that uses the emulator.
 
         Args:
-            base: The variables to start from. Defaults to this process's environment. Existing AWS, CDK, and CA
-                certificate settings are removed.
+            base: The variables to start from. Defaults to this process's environment. Existing AWS and CDK settings
+                are removed. The certificates that other programs trust, such as a proxy's, stay trusted.
         """
-        kept = {
-            name: value
-            for name, value in (os.environ if base is None else base).items()
-            if not name.startswith(_FOREIGN_PREFIXES) and name not in _CA_VARIABLES
-        }
-        return kept | self.environment()
+        inherited = os.environ if base is None else base
+        kept = {name: value for name, value in inherited.items() if not name.startswith(_FOREIGN_PREFIXES)}
+        return kept | self._environment_for(inherited)
 
     # Clients
 
@@ -302,6 +304,20 @@ class EmbeddedAws:
     @property
     def _verify(self) -> str | None:
         return str(self.ca_bundle) if self.ca_bundle else None
+
+
+def _joined_certificates(ours: Path, theirs: str | None) -> Path:
+    """Return a file with the emulator's certificate and the user's, because Node.js accepts only one file."""
+    if not theirs:
+        return ours
+    try:
+        certificates = Path(theirs).read_bytes()
+    except OSError:  # Node.js also ignores a file that it can't read
+        return ours
+    joined = ours.with_name(f"trusted-{hashlib.sha256(certificates).hexdigest()[:16]}.pem")
+    unfinished = ours.with_name(uuid.uuid4().hex)  # another process may be reading the finished file
+    unfinished.write_bytes(ours.read_bytes() + b"\n" + certificates)
+    return unfinished.replace(joined)
 
 
 def metric_documents(line: str) -> Iterator[dict[str, Any]]:

@@ -17,16 +17,20 @@ def isolated(variables: Mapping[str, str]) -> dict[str, str]:
     The copy also makes loopback connections bypass any proxy.
     """
     kept = {name: value for name, value in variables.items() if not name.startswith(("AWS_", "CDK_"))}
-    without_proxy = variables.get("no_proxy") or variables.get("NO_PROXY") or _LOOPBACK
-    if without_proxy != "*" and _LOOPBACK not in without_proxy:
-        without_proxy += f",{_LOOPBACK}"
     return kept | {
         "AWS_CONFIG_FILE": os.devnull,
         "AWS_SHARED_CREDENTIALS_FILE": os.devnull,
         "AWS_EC2_METADATA_DISABLED": "true",
-        "NO_PROXY": without_proxy,
-        "no_proxy": without_proxy,
+        **proxy_exceptions(variables),
     }
+
+
+def proxy_exceptions(variables: Mapping[str, str]) -> dict[str, str]:
+    """Return the variables that add loopback to the hosts that the user reaches without a proxy."""
+    hosts = variables.get("no_proxy") or variables.get("NO_PROXY") or _LOOPBACK
+    if hosts != "*" and _LOOPBACK not in hosts:
+        hosts += f",{_LOOPBACK}"
+    return {"NO_PROXY": hosts, "no_proxy": hosts}
 
 
 @contextmanager
