@@ -113,6 +113,9 @@ def send(
     Exits with 0 if every file was published, 1 if any was not, 2 on a usage error (nothing is sent), and 130 if
     interrupted.
 
+    With --wait, the command waits for each file in turn. If that file's handler fails and will be retried, the command
+    prints the first error and its line to standard error, and keeps waiting.
+
     With --wait, the exit code is 0 only if every file was completed. It is 1 if any file was dead-lettered, skipped, or
     erased. It is 3 if no file failed, but an outcome was still unknown when the wait ended.
     """

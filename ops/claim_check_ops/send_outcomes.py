@@ -7,22 +7,33 @@ from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
-from typing import Any
+from itertools import count
+from typing import TYPE_CHECKING, Any
 
-from claim_check.errors import Unavailable
+from claim_check import tables
+from claim_check.aws import wiring
+from claim_check.consume.inbox.rows import PAUSED, RERUN
+from claim_check.errors import ErrorCode, ReadRefused, Unavailable
 from claim_check.publish.producer import Published
+from claim_check.retry import Backoff
 from claim_check.runtime import Deadline, Runtime
 from claim_check.settings import ConsumerSettings, ProducerSettings
 from claim_check.states.event_state import EventState
+from claim_check.states.query import query_for
 from claim_check.states.reader import EventStates
 from claim_check.states.settings import StateSettings
 from claim_check_ops import deployments
 from claim_check_ops.inventory import Deployment, DeploymentNotFound, Inventory, NoDeployment, current_inventory
 from claim_check_ops.start_check import CannotStart, StartCheck, reading_settings_of
-from claim_check_ops.terminal import counted
+from claim_check_ops.status.causes import recorded_error
+from claim_check_ops.terminal import counted, echo
+
+if TYPE_CHECKING:
+    from claim_check.consume.inbox import InboxStore
 
 _QUEUE_URL = ProducerSettings.variable("queue_url")
 _POLL_SECONDS = 0.25
+_OUTCOME_POLLING = Backoff(base=0.1, cap=2)
 
 
 @dataclass(frozen=True, slots=True)
@@ -32,10 +43,14 @@ class Awaited:
     Attributes:
         states: Reads the state of each of the consumer's events.
         start: Checks that the consumer's Lambda function can start.
+        name: The consumer's name in the inbox.
+        inbox: The consumer's inbox, for the error details that ``states`` leaves out.
     """
 
     states: EventStates
     start: StartCheck
+    name: str
+    inbox: InboxStore
 
 
 def awaited_behind(
@@ -53,8 +68,10 @@ def awaited_behind(
         with reading_settings_of("The consumer"):
             settings = _consumer_behind(destination, environment, function=function, consumer=consumer)
         variables = StateSettings.to_environment(consumer=settings.consumer, table=settings.inbox_table)
-    find = partial(_function_of, StateSettings.from_environment(variables), destination, function)
-    return Awaited(EventStates.from_environment(variables), StartCheck(find))
+    found = StateSettings.from_environment(variables)
+    inbox = wiring.inbox_table(found.table)
+    start = StartCheck(partial(_function_of, found, destination, function))
+    return Awaited(EventStates(inbox.state_row, consumer=found.consumer), start, found.consumer, inbox)
 
 
 def _function_of(states: StateSettings, destination: str, named: str | None) -> Deployment | None:
@@ -99,6 +116,7 @@ def outcomes(awaited: Awaited, events: Iterable[Published], *, seconds: float) -
     """Wait for each event in turn to be completed or dead-lettered, and yield its state.
 
     ``seconds`` limits the total wait. After that, the remaining events are yielded in their current state.
+    The first failed attempt of the event that is being awaited is printed to standard error.
 
     Raises:
         CannotStart: The consumer's function can't start. This is raised after every state has been yielded.
@@ -111,7 +129,7 @@ def outcomes(awaited: Awaited, events: Iterable[Published], *, seconds: float) -
                 _wait_until_seen(awaited, event, deadline)
             except CannotStart as error:
                 failure = error
-        yield awaited.states.get(event, wait_seconds=0 if failure else deadline.remaining())
+        yield awaited.states.get(event) if failure else _wait_until_done(awaited, event, deadline)
     if failure is not None:
         raise failure
 
@@ -123,6 +141,44 @@ def _wait_until_seen(awaited: Awaited, event: Published, deadline: Deadline) -> 
                 return
         awaited.start.poll()
         time.sleep(min(_POLL_SECONDS, deadline.remaining()))
+
+
+def _wait_until_done(awaited: Awaited, event: Published, deadline: Deadline) -> EventState:
+    """Poll through any inbox outage, and return the event's last known state."""
+    runtime = Runtime()
+    polls = count(1)
+    is_reported = False
+    state = None
+    while True:
+        is_last = deadline.remaining() <= 0
+        try:
+            state = awaited.states.get(event)
+            if not (is_reported or is_last) and (error := _failed_attempt(awaited, event, state)):
+                echo(f"{event.message_id}  attempt failed, still waiting: {error}", err=True)
+                is_reported = True
+        except Unavailable:
+            if is_last and state is None:
+                raise
+        if state is not None and (state.done or is_last):
+            return state
+        runtime.sleep(min(_OUTCOME_POLLING.pause(next(polls), runtime.random()), deadline.remaining()))
+
+
+def _failed_attempt(awaited: Awaited, event: Published, state: EventState) -> str | None:
+    """Return the error of an unfinished event's last failed attempt, or None if no attempt has failed."""
+    awaits_retry = state.status == "retrying" and state.code not in {PAUSED, RERUN}
+    is_in_retry = state.status == "processing" and state.attempts > 1
+    if not (awaits_retry or is_in_retry):
+        return None
+    tenant_id = query_for(event, tenant_id=None, sqs_message_id=None).tenant_id
+    key = tables.inbox_key(consumer=awaited.name, tenant_id=tenant_id, idempotency_key=event.idempotency_key)
+    try:
+        row = awaited.inbox.rows([key]).get(key)
+    except ReadRefused:
+        return f"{state.code or 'unknown error'} (for details, this command needs permission to read whole inbox rows)"
+    if row is None or row.state == "COMPLETED" or row.last_code in {PAUSED, RERUN}:
+        return state.code
+    return recorded_error(row) if row.last_code else ErrorCode.HANDLER_CRASHED
 
 
 def state_text(state: EventState) -> str:

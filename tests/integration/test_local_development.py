@@ -3,6 +3,8 @@
 import json
 import os
 import shutil
+import subprocess
+import sys
 from pathlib import Path
 
 import pytest
@@ -169,6 +171,19 @@ def test_send_reports_why_the_function_cannot_start(project, source, reason):
     assert sent.returncode == 3
     assert f"Function {project.function} cannot start: " in sent.stderr
     assert reason in sent.stderr
+
+
+def test_send_and_status_report_a_failing_handler_while_it_is_retried(project):
+    project.save("handler.py", "def handle(message, tx):\n    return {}['total']\n")
+    command = [sys.executable, "-m", "claim_check_ops", "send", __file__, "--tenant=acme", "--type=Placed", "--wait"]
+    variables = project.aws.process_environment()
+    with subprocess.Popen(command, env=variables, stderr=subprocess.PIPE, text=True) as sending:  # noqa: S603 - ours
+        try:
+            assert sending.stderr.readline().endswith("attempt failed, still waiting: KeyError at handler.py:2\n")
+            assert "KeyError at handler.py:2" in run_command(project.aws, "status").stdout
+            assert sending.poll() is None
+        finally:
+            sending.kill()
 
 
 def test_hanging_initialization_is_reported_as_a_timeout(project):

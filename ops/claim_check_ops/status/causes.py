@@ -37,6 +37,12 @@ def inbox_causes(rows: Iterable[InboxRow], *, estimated: bool = False) -> tuple[
     return _most_frequent(errors, estimated=estimated)
 
 
+def recorded_error(row: InboxRow) -> str:
+    """Return the error of a row's last failed attempt, even if the next attempt has started."""
+    (cause,) = inbox_causes([replace(row, state="FAILED")])
+    return cause.error
+
+
 def extrapolated(causes: Iterable[Cause], *, sample: int, total: int) -> tuple[Cause, ...]:
     """Scale the counts from a sample up to ``total`` messages. Rounding the running sum keeps the total exact."""
     estimates: list[Cause] = []

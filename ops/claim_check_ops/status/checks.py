@@ -14,9 +14,19 @@ from operator import attrgetter
 from typing import TYPE_CHECKING, Final
 
 from claim_check.aws.webhooks import deliver
-from claim_check.consume.inbox.rows import DELETED, RERUN, is_dead_letter, is_overdue, is_paused, is_rejection, is_stuck
+from claim_check.consume.inbox.rows import (
+    DELETED,
+    PAUSED,
+    RERUN,
+    is_dead_letter,
+    is_overdue,
+    is_paused,
+    is_rejection,
+    is_stuck,
+)
 from claim_check.errors import ErrorCode
 from claim_check.limits import DEFAULT_STUCK_SECONDS
+from claim_check.messages.delivery import is_fifo
 from claim_check.retry import DEFAULT_BACKOFF
 from claim_check.settings import ConsumerSettings
 from claim_check.webhooks.endpoints import FAILURES, Endpoint
@@ -34,7 +44,7 @@ from claim_check_ops.status.facts import (
     OutboxFacts,
     QueueFacts,
 )
-from claim_check_ops.status.model import Finding
+from claim_check_ops.status.model import Finding, RetryNote
 from claim_check_ops.terminal import counted, format_duration, iso
 
 if TYPE_CHECKING:
@@ -122,9 +132,18 @@ def check_queue(facts: QueueFacts) -> Iterator[Finding]:
     yield from no_worker_polls(facts)
     yield from skipped_message(facts)
     yield from stalled(facts)
-    for check in (stuck_messages, lost_messages, handler_hangs, blocked_groups, retried_messages, paused_loads):
+    for check in (
+        stuck_messages,
+        lost_messages,
+        handler_hangs,
+        blocked_groups,
+        retried_messages,
+        running_retries,
+        paused_loads,
+    ):
         yield from _as_lower_bounds(check(facts), facts.rows)
     yield from old_messages(facts)
+    yield from backlog(facts)
     yield from dead_lettered_messages(facts)
     yield from archived_dead_letters(facts)
     yield from _as_lower_bounds(expired_dead_letters(facts), facts.dead_rows)
@@ -348,11 +367,24 @@ def retried_messages(facts: QueueFacts) -> Iterator[Finding]:
         return  # reported by `lost_messages`, once the count can be trusted
     reported = {row.key for row in _stuck_rows(facts) + _blocking_rows(facts)}
     if retried := [row for row in _rows_with_messages(facts, _failed_rows(facts)) if row.key not in reported]:
-        yield Finding(
+        yield RetryNote(
             f"{counted(len(retried), 'message')} failed and will be retried",
             next_steps.claim_check("inbox list --state FAILED", facts.functions.selector),
             severity="note",
             causes=inbox_causes(retried),
+            messages=len(retried),
+        )
+
+
+def running_retries(facts: QueueFacts) -> Iterator[Finding]:
+    """Yield a note about failed messages whose next attempt is running."""
+    running = [row for row in facts.rows if row.state == "IN_PROGRESS" and not is_overdue(row, facts.now)]
+    if retried := [row for row in running if row.attempts > 1 and row.last_code not in {PAUSED, RERUN}]:
+        yield RetryNote(
+            f"{_messages_are(len(retried))} being retried now",
+            next_steps.claim_check("inbox list --state IN_PROGRESS", facts.functions.selector),
+            severity="note",
+            causes=inbox_causes(replace(row, state="FAILED") for row in retried),
             messages=len(retried),
         )
 
@@ -382,6 +414,24 @@ def old_messages(facts: QueueFacts) -> Iterator[Finding]:
         yield Finding(f"{counted(facts.waiting, 'long job is', 'long jobs are')} running", command, severity="note")
     else:
         yield Finding(f"{_messages_are(facts.waiting)} waiting, the oldest for {format_duration(age)}", command)
+
+
+def backlog(facts: QueueFacts) -> Iterator[Finding]:
+    """Yield a note on how to raise throughput, if the consumer completes messages but has fallen behind."""
+    has_untried_messages = facts.queue is not None and facts.queue.visible > len(_failed_rows(facts))
+    if not (has_untried_messages and any(facts.metrics.done[-_QUIET_MINUTES:]) and any(old_messages(facts))):
+        return
+    if facts.functions.first is None:
+        remedies = "run more workers, or give each more threads if the handler is thread-safe"
+    elif facts.settings.one_message:
+        remedies = "raise max_concurrency, or set batch_size=10 to use threads if the handler is thread-safe"
+    elif facts.settings.concurrency == 1:
+        remedies = "raise max_concurrency, or set batch_size and concurrent_records to 10 if the handler is thread-safe"
+    else:
+        remedies = "raise max_concurrency (batches already run on threads)"
+    if is_fifo(facts.settings.queue_url):
+        remedies += "; each message group is still processed one message at a time"
+    yield Finding(f"to clear the backlog faster, {remedies}", severity="note")
 
 
 def dead_lettered_messages(facts: QueueFacts) -> Iterator[Finding]:
@@ -470,7 +520,7 @@ def late_outbox_rows(facts: OutboxFacts) -> Iterator[Finding]:
 def retried_outbox_rows(facts: OutboxFacts) -> Iterator[Finding]:
     """Yield a note about outbox rows that failed to send and will be retried, but aren't late yet."""
     if retried := [row for row in facts.pending_rows if row.last_code and not is_left_unsent(row, facts.now)]:
-        yield Finding(
+        yield RetryNote(
             f"{counted(len(retried), 'committed message')} could not be sent and will be retried",
             next_steps.claim_check("outbox list --state PENDING", facts.functions.selector),
             severity="note",

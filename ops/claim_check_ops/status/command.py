@@ -64,7 +64,8 @@ def status(
     For `load_from`, the bucket's notifications and its EventBridge rules are checked. If you aren't allowed to read
     those settings, the command only prints a note.
 
-    Notes, such as "2 messages failed and will be retried", don't affect the exit code.
+    Notes, such as "2 messages failed and will be retried", don't affect the exit code. If events are being retried but
+    everything is otherwise healthy, the first line says both.
 
     Exits with 0 if everything is healthy. Exits with 1 if something needs attention: messages are waiting and none is
     being completed, the oldest message is too old, invocations fail, a dead-letter queue has messages, work is stuck, a
@@ -96,7 +97,8 @@ def headline(result: Status) -> str:
     worst = [component for component in result.components if component.state == result.state]
     count = f"{len(worst)} of {counted(len(result.components), 'component')}"
     if result.state == "healthy":
-        return f"healthy: {count}"
+        retries = ", but events are failing and being retried" if result.has_retries else ""
+        return f"healthy: {count}{retries}"
     names = [f"{component.kind} {component.name}" for component in worst[:_NAMED]]
     if len(worst) > _NAMED:
         names.append(f"{len(worst) - _NAMED} more")

@@ -76,6 +76,12 @@ class Finding:
         return replace(self, command=_AWS_CLI.sub(f"aws {options} ", command))
 
 
+class RetryNote(Finding):
+    """A note about messages that have failed and are being retried, which the headline mentions."""
+
+    __slots__ = ()
+
+
 @dataclass(slots=True, kw_only=True)
 class Component:
     """The status of one deployed component. A number is None if it's unknown or doesn't apply.
@@ -155,6 +161,11 @@ class Status:
     def state(self) -> State:
         """The state of the worst component."""
         return self.components[0].state
+
+    @property
+    def has_retries(self) -> bool:
+        """Whether any component has messages that have failed and are being retried."""
+        return any(isinstance(finding, RetryNote) for component in self.components for finding in component.findings)
 
     def document(self) -> dict[str, Any]:
         """Return the status as a dict for JSON output."""

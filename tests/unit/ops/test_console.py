@@ -483,3 +483,11 @@ def test_only_the_page_of_a_message_has_the_fix_and_the_frames(console, monkeypa
     page = console.get("/message", id=console.world.dead_ids()[0])
     assert "Fix: fill it in" in page
     assert "<code>  pricing.py:2 in &lt;lambda&gt;</code>" in page
+
+
+def test_overview_says_that_events_are_being_retried(console):
+    console.command.services.sqs.queues[status_world.QUEUE] = status_world.VISIBLE
+    console.command.rows(row("FAILED", "a", last_code="HandlerFailed"))
+    page = console.get("/")
+    assert "Events are failing and being retried." in page
+    assert "Everything is healthy" not in page

@@ -2,6 +2,8 @@
 
 import json
 import os
+import re
+from dataclasses import replace
 from types import SimpleNamespace
 
 import pytest
@@ -71,7 +73,11 @@ class Command:
 
     def _inbox_table(self, table):
         self.tables.append(table)
-        return SimpleNamespace(state_row=self._state_row)
+        return SimpleNamespace(state_row=self._state_row, rows=self._rows)
+
+    def _rows(self, keys):
+        with self.world.faults.around("rows"):
+            return {key: self.world.table.rows[key] for key in keys}
 
     def _state_row(self, key):
         if any(message.visible_at <= self.world.clock.now() for message in self.world.queued()):
@@ -120,6 +126,50 @@ def test_wait_exits_with_3_if_it_times_out(command):
         {"status": "retrying", "code": "HandlerFailed", "attempts": 1, "committedItems": None},
         {"status": "completed", "code": None, "attempts": 1, "committedItems": None},
     ]
+
+
+def send_failing_file(command, *options, **changes):
+    """Send a file that fails, has these changes in its row for a few polls, and then completes."""
+    read = command._state_row
+    polls = iter([changes] * 4)
+
+    def state_row(key):
+        if row := read(key):
+            command.world.table.rows[key] = replace(row, **next(polls, {"state": "COMPLETED"}))
+        return command.world.table.rows.get(key)
+
+    command._state_row = state_row
+    result = command.run("later.csv", "--id", "doc-1", "--wait", *options)
+    assert result.exit_code == 0
+    return result
+
+
+RUNNING = {"state": "IN_PROGRESS", "attempts": 2, "lease_until": 1e10}
+KEY_ERROR = r"KeyError at test_send_outcomes\.py:\d+"
+
+
+@pytest.mark.parametrize(
+    "changes, error",
+    [({}, KEY_ERROR), (RUNNING, KEY_ERROR), ({"state": "IN_PROGRESS", "last_code": None}, "HandlerCrashed")],
+    ids=["awaits a retry", "in a retry", "crashed"],
+)
+def test_wait_prints_the_first_failed_attempt_once_and_keeps_waiting(command, changes, error):
+    result = send_failing_file(command, "--json", **changes)
+    assert re.fullmatch(f"doc-1  attempt failed, still waiting: {error}\n", result.stderr)
+    assert json.loads(result.stdout)["files"][0]["state"]["status"] == "completed"
+
+
+@pytest.mark.parametrize(
+    "error, says", [(ReadRefused("denied"), "HandlerFailed .*permission"), (Unavailable("throttled"), KEY_ERROR)]
+)
+def test_wait_continues_if_the_details_of_a_failed_attempt_cannot_be_read(command, error, says):
+    command.world.faults.fail("rows", error)
+    assert re.search(says, send_failing_file(command).stderr)
+
+
+@pytest.mark.parametrize("code", ["Paused", "Rerun"])
+def test_wait_does_not_report_a_pause_or_a_rerun_as_a_failure(command, code):
+    assert send_failing_file(command, last_code=code).stderr == ""
 
 
 def test_wait_exits_with_1_for_an_unsent_file_but_still_awaits_the_others(command):

@@ -144,6 +144,31 @@ def test_message_older_than_stuck_after_is_a_problem() -> None:
     assert problems(seen(metrics=late)) == [], "it was received since the last minute"
 
 
+BEHIND = {("documents", "ApproximateAgeOfOldestMessage"): [3601.0], ("documents", "NumberOfMessagesDeleted"): [1.0]}
+
+
+@pytest.mark.parametrize(
+    "function, settings, advice",
+    [
+        ("function", {"one_message": True}, "raise max_concurrency, or set batch_size=10 to use threads if"),
+        ("function", {"concurrency": 1}, "raise max_concurrency, or set batch_size and concurrent_records to 10 if"),
+        ("function", {}, "raise max_concurrency (batches already run on threads)"),
+        (None, {"one_message": True}, "run more workers, or give each more threads if"),
+    ],
+)
+def test_backlog_gets_the_remedies_that_fit_the_consumer(function, settings, advice):
+    variables = ConsumerSettings.to_environment(**settings)
+    note, _ = seen(function=function, variables=variables, queues={QUEUE: VISIBLE}, metrics=BEHIND).findings
+    assert note.severity == "note"
+    assert advice in note.what
+
+
+def test_more_throughput_is_not_suggested_if_messages_are_old_because_they_fail():
+    failing = seen(row("FAILED", "a"), queues={QUEUE: VISIBLE}, metrics=BEHIND)
+    stalled = seen(queues={QUEUE: VISIBLE}, metrics=BEHIND | {("documents", "NumberOfMessagesDeleted"): [0.0]})
+    assert not [finding for finding in failing.findings + stalled.findings if "backlog" in finding.what]
+
+
 def test_status_reports_a_long_worker_job_as_a_problem_only_if_other_messages_are_waiting() -> None:
     job = row("IN_PROGRESS", "long", first_seen_at=START - 7200)
     (finding,) = seen(job, function=None, queues={QUEUE: IN_FLIGHT}).findings

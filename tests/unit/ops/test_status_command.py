@@ -13,6 +13,7 @@ from claim_check.testing.clock import START
 from claim_check_ops import aws
 from tests.support.status_world import (
     DLQ,
+    QUEUE,
     VISIBLE,
     Command,
     row,
@@ -107,3 +108,25 @@ def test_archived_dead_letters_are_a_note(command: Command, monkeypatch: pytest.
     code, out, _ = command.run("status")
     assert code == 0
     assert f"    {text} waiting in the archive\n      claim-check dlq list\n" in out
+
+
+@pytest.mark.parametrize(
+    "state, attempts, last_code, is_failing",
+    [
+        ("FAILED", 1, "HandlerFailed", True),
+        ("IN_PROGRESS", 2, "HandlerFailed", True),
+        ("IN_PROGRESS", 1, "HandlerFailed", False),
+        ("IN_PROGRESS", 2, "Paused", False),
+        ("FAILED", 0, "Paused", False),
+        ("FAILED", 0, "Rerun", False),
+    ],
+    ids=["awaits a retry", "in a retry", "redriven", "resumed", "paused", "rerun"],
+)
+def test_first_line_says_if_events_are_being_retried(command, state, attempts, last_code, is_failing):
+    command.services.sqs.queues[QUEUE] = VISIBLE
+    command.rows(row(state, "a", attempts=attempts, last_code=last_code))
+    code, out, _ = command.run("status")
+    remark = ", but events are failing and being retried" if is_failing else ""
+    assert (code, out.splitlines()[0]) == (0, f"healthy: 1 of 1 component{remark}")
+    document = json.loads(command.run("status", "--json")[1])
+    assert (document["healthy"], document["components"][0]["state"]) == (True, "healthy")
