@@ -56,6 +56,15 @@ def plan(
             "The estimate never assumes less than the download time.",
         ),
     ] = 0.1,
+    batch_size: Annotated[
+        int,
+        typer.Option(
+            min=1,
+            max=SQS_MAX_BATCH_ENTRIES,
+            help="Maximum messages per invocation. Use 1 if your app sets the context flag claim-check:one-message, "
+            "as new projects do, and the pipeline doesn't ask for batches.",
+        ),
+    ] = SQS_MAX_BATCH_ENTRIES,
     concurrent_records: Annotated[
         int, typer.Option(min=1, max=10, help="Messages per invocation to process at once. Use 1 if CPU-bound.")
     ] = SQS_MAX_BATCH_ENTRIES,
@@ -109,6 +118,7 @@ def plan(
         inline=float(fits_inline(payload)) if inline is None else inline,
         consumers=consumers,
         seconds=seconds,
+        batch_size=batch_size,
         concurrent_records=concurrent_records,
         groups=groups,
         retention_days=retention_days or (RETENTION_DAYS if consumers == 1 else TOPIC_RETENTION_DAYS),
@@ -116,6 +126,19 @@ def plan(
         keep_messages=keep_messages,
     )
     _show(work, as_json=as_json)
+
+
+def _batch_note(work: Workload) -> str:
+    if work.batch_size == 1:
+        return (
+            "This assumes a batch size of 1, so throughput is max_concurrency divided by the handler's time. To go "
+            "higher, raise max_concurrency, or set batch_size=10 to use threads if your handler is thread-safe. A "
+            "window (max_batching_window) fills those batches at low rates."
+        )
+    return (
+        f"This assumes a batch size of {work.batch_size}, on threads. If your pipeline handles one message per "
+        "invocation (claim-check:one-message, as in new projects), pass --batch-size 1."
+    )
 
 
 def _compression_note(work: Workload, messages: float) -> list[str]:
@@ -145,6 +168,7 @@ def _show(work: Workload, *, as_json: bool) -> None:
         "messagesPerMonth": round(messages),
         "retentionDays": work.retention_days,
         "inlineShare": work.inline,
+        "batchSize": work.batch_size,
         "storedBytes": stored,
         "usdPerMonth": {service: round(usd * messages, 2) for service, usd in parts.items()},
         "usdPerMillionMessages": {service: round(usd * 1e6, 2) for service, usd in parts.items()},
@@ -160,6 +184,8 @@ def _show(work: Workload, *, as_json: bool) -> None:
     ]
     terminal.show(
         document,
+        _batch_note(work),
+        "",
         terminal.table(
             f"Estimated cost in USD ({AWS['region']}, {AWS['date']})",
             ("service", ">per month", ">per million messages"),

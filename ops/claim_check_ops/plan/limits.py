@@ -8,7 +8,6 @@ from dataclasses import dataclass, replace
 from operator import attrgetter
 from typing import TYPE_CHECKING
 
-from claim_check.limits import SQS_MAX_BATCH_ENTRIES
 from claim_check.tables import OPEN_SHARDS
 from claim_check_ops.plan import units
 from claim_check_ops.plan.assumptions import AWS, INDEX_WRITES, MAX_CONCURRENCY, MOST_CONCURRENCY
@@ -39,7 +38,7 @@ def limits(work: Workload) -> list[Limit]:
 
 def _candidates(work: Workload) -> Iterator[Limit]:
     quotas = AWS["quotas"]
-    function = SQS_MAX_BATCH_ENTRIES / work.invocation_seconds(SQS_MAX_BATCH_ENTRIES)
+    function = work.batch_size / work.invocation_seconds(work.batch_size)
     needed = max(math.ceil(work.rate / function), 2 * MAX_CONCURRENCY)
     setting = f"set max_concurrency={needed}" if needed <= MOST_CONCURRENCY else "set provisioned_pollers"
     yield Limit(

@@ -93,12 +93,23 @@ def _changes(work: Workload) -> Iterator[tuple[str, str, str, Workload]]:
         "you send 10 at a time",
         replace(work, publish_batch=SQS_MAX_BATCH_ENTRIES),
     )
-    waiting = assumed.MAX_CONCURRENCY * SQS_MAX_BATCH_ENTRIES / work.rate  # each invocation gathers its own batch
-    if not work.groups and waiting <= _MAX_BATCHING_SECONDS:
-        wait = f"{max(1, waiting):.0f} s"
+    yield from _batch_changes(work)
+
+
+def _batch_changes(work: Workload) -> Iterator[tuple[str, str, str, Workload]]:
+    largest = replace(work, batch_size=SQS_MAX_BATCH_ENTRIES)
+    yield "set batch_size=10", "your handler is thread-safe", "handler is thread-safe", largest
+    filled = replace(largest if work.batch_size == 1 else work, full_batches=True)
+    waiting = assumed.MAX_CONCURRENCY * filled.batch_size / work.rate  # each invocation gathers its own batch
+    if work.groups or waiting > _MAX_BATCHING_SECONDS:
+        return
+    wait = f"{max(1, waiting):.0f} s"
+    if work.batch_size > 1:
+        yield "set max_batching_window", f"messages may wait {wait}", f"messages can wait {wait}", filled
+    elif filled.batch > largest.batch:
         yield (
-            "set max_batching_window",
-            f"messages may wait {wait}",
-            f"messages can wait {wait}",
-            replace(work, full_batches=True),
+            "set batch_size=10 and a window",
+            f"your handler is thread-safe, and messages may wait for a max_batching_window of {wait}",
+            f"thread-safe, {wait} wait",
+            filled,
         )

@@ -38,6 +38,7 @@ class Workload:
     concurrent_records: int
     groups: int | None
     retention_days: int
+    batch_size: int = SQS_MAX_BATCH_ENTRIES
     compression_ratio: float = 1
     keep_messages: bool = True
     tracing: bool = True
@@ -68,9 +69,9 @@ class Workload:
     def batch(self) -> float:
         """The average batch size, estimated from the number of messages that arrive while all invocations are busy."""
         if self.full_batches:
-            return SQS_MAX_BATCH_ENTRIES
+            return self.batch_size
         waiting = self.rate * self.invocation_seconds(1) / assumed.MAX_CONCURRENCY
-        return min(SQS_MAX_BATCH_ENTRIES, max(1, waiting))
+        return min(self.batch_size, max(1, waiting))
 
     @property
     def download_seconds(self) -> float:

@@ -84,6 +84,7 @@ def test_higher_traffic_lowers_the_tracing_cost_per_message_and_leaves_alarm_cos
         ("--rate 20 --payload 2MB", "shorten the retention to 7 days", "--retention-days 7"),
         ("--rate 20 --payload 2MB --retention-days 7", 'set compression="gzip"', "--compression-ratio 5"),
         ("--rate 1000 --payload 1400B", "set keep_messages=False", "--no-keep-messages"),
+        ("--rate 1000 --payload 1kB --batch-size 1", "set batch_size=10", "--batch-size 10"),
     ],
 )
 def test_applying_the_top_cost_saving_suggestion_lowers_the_estimate_by_the_promised_amount(
@@ -99,7 +100,15 @@ def test_applying_the_top_cost_saving_suggestion_lowers_the_estimate_by_the_prom
 
 
 @pytest.mark.parametrize(
-    "options", ["", "--rate 0", "--rate 1 --compression-ratio 0.2", "--rate 1 --payload large", "--rate 1 --inline 2"]
+    "options",
+    [
+        "",
+        "--rate 0",
+        "--rate 1 --compression-ratio 0.2",
+        "--rate 1 --payload large",
+        "--rate 1 --inline 2",
+        "--rate 1 --batch-size 0",
+    ],
 )
 def test_invalid_option_prints_one_error_and_exits_with_2(options: str) -> None:
     result = CliRunner().invoke(app, ["plan", *options.split()])
@@ -143,7 +152,9 @@ def test_output_omits_the_compression_note_if_the_inbox_compresses_nothing(optio
     assert "the inbox compresses" not in printed(f"--rate 100 --payload {options}")
 
 
-@pytest.mark.parametrize("options", ["--rate 1000 --groups 20", "--rate 5 --payload 1.4kB --consumers 2"])
+@pytest.mark.parametrize(
+    "options", ["--rate 1000 --groups 20", "--rate 5 --payload 1.4kB --consumers 2", "--rate 0.5 --batch-size 1"]
+)
 def test_all_three_tables_fit_a_terminal_of_80_columns(options: str) -> None:
     lines = CliRunner().invoke(app, ["plan", *options.split()], env={"COLUMNS": "80"}).stdout.splitlines()
     assert len([line for line in lines if "───" in line]) == 3, "a table that is too wide is printed row by row"
@@ -168,3 +179,26 @@ def test_a_ceiling_gets_a_warning_only_when_it_is_exceeded(options: str, below: 
     for value in (below, above):
         result = CliRunner().invoke(app, ["plan", *options.split(), str(value)])
         assert (result.exit_code, warning in " ".join(result.output.split())) == (0, value == above)
+
+
+def test_output_states_the_batch_size_which_defaults_to_ten():
+    assert planned("--rate 100") == planned("--rate 100 --batch-size 10")
+    assert planned("--rate 100")["batchSize"] == 10
+    assert printed("--rate 100").startswith("This assumes a batch size of 10")
+    assert "pass --batch-size 1." in printed("--rate 100")
+
+
+@pytest.mark.parametrize("batch_size, rate, needed", [(1, 5, 200), (4, 20, 50), (10, 50, 20)])
+def test_throughput_and_suggested_concurrency_follow_the_batch_size(batch_size, rate, needed):
+    limit = planned(f"--rate 100 --seconds 2 --batch-size {batch_size}")["limits"][0]
+    assert (limit["messagesPerSecond"], limit["fix"]) == (rate, f"set max_concurrency={needed}")
+
+
+@pytest.mark.parametrize("rate", [1, 200, 1000])
+def test_with_one_message_batches_are_suggested_only_for_thread_safe_handlers(rate):
+    options = f"--rate {rate} --batch-size 1"
+    savings = {saving["change"]: saving["condition"] for saving in planned(options)["savings"]}
+    conditions = [condition for change, condition in savings.items() if "batch_size" in change or "window" in change]
+    assert conditions
+    assert all("thread-safe" in condition for condition in conditions)
+    assert "raise max_concurrency, or set batch_size=10" in printed(options)
