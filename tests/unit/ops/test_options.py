@@ -105,7 +105,16 @@ def numbers_without_a_parser(command):
 
 
 def test_every_numeric_option_is_a_count_or_accepts_a_unit() -> None:
-    counts = {"--limit", "--max-rows", "--max-failures", "--port", "--processes", "--concurrency", "--rate"}
+    counts = {
+        "--batch-size",
+        "--limit",
+        "--max-rows",
+        "--max-failures",
+        "--port",
+        "--processes",
+        "--concurrency",
+        "--rate",
+    }
     counts |= {"--inline", "--consumers", "--concurrent-records", "--groups", "--compression-ratio"}
     assert set(numbers_without_a_parser(get_command(app))) == counts
 
