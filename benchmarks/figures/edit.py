@@ -90,13 +90,13 @@ def _own_seconds() -> float:
     return time.process_time() + children.ru_utime + children.ru_stime
 
 
-def _seconds_by_process(group: int) -> dict[str, float]:
-    """Return the CPU time of each running process in a process group."""
+def _seconds_by_process(session: int) -> dict[str, float]:
+    """Return the CPU time of each running process in a session."""
     seconds = {}
     for file in Path("/proc").glob("[0-9]*/stat"):
         with contextlib.suppress(OSError):  # the process has exited
             fields = file.read_text().rpartition(")")[2].split()
-            if int(fields[2]) == group:
+            if int(fields[3]) == session:
                 seconds[file.parent.name] = (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
     if not seconds:
         raise BenchmarkError("The CPU time of the emulator is read from /proc. Fix: run this group on Linux.")

@@ -8,6 +8,7 @@ import subprocess
 import sys
 import uuid
 from collections.abc import Iterator
+from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
@@ -111,24 +112,25 @@ def test_stop_removes_all_processes_and_files(assembly: Path) -> None:
     aws = EmbeddedAws()
     aws.start()
     send(aws, deploy_assembly(aws, assembly)["Scratch"], "hello")
-    group, folder = aws.pid, aws.folder
-    assert alive(group)
+    session, folder = aws.pid, aws.folder
+    assert len(groups_of(session)) > 1
     aws.stop()
     aws.stop()
     assert not aws.running
     assert not folder.exists()
-    wait_until(lambda: not group_exists(group), what="the end of the process group")
+    wait_until(lambda: not groups_of(session), what="the end of its processes")
     with pytest.raises(EmbeddedAwsError, match="not running"):
         _ = aws.endpoint_url
 
 
-def group_exists(group: int) -> bool:
-    """Whether any process of a group is left."""
-    try:
-        os.killpg(group, 0)
-    except (ProcessLookupError, PermissionError):  # macOS raises the second if all are zombies
-        return False
-    return True
+def groups_of(session):
+    """The process groups of a session's processes. Each function has its own group."""
+    groups = set()
+    for pid in map(int, subprocess.check_output(["/bin/ps", "-A", "-o", "pid="]).split()):
+        with suppress(ProcessLookupError, PermissionError):
+            if os.getsid(pid) == session:
+                groups.add(os.getpgid(pid))
+    return groups
 
 
 def test_emulator_can_be_restarted_but_not_started_while_running() -> None:

@@ -63,20 +63,33 @@ while True:
         os.close(descriptor)
 signal.signal(signal.SIGCHLD, signal.SIG_DFL)
 server.close()
+with caller.makefile("rb") as message:
+    script, folder, variables = json.loads(message.readline())
+def end_group_after(wait, *arguments):
+    try:
+        wait(*arguments)
+    finally:
+        os.killpg(os.getpid(), signal.SIGKILL)
+os.setpgid(0, 0)
+if function := os.fork():
+    threading.Thread(target=end_group_after, args=(os.waitpid, function, 0)).start()
+    end_group_after(caller.recv, 1)
+caller.close()
 for number, stream in enumerate(streams):
     os.dup2(stream, number)
     os.close(stream)
-with caller.makefile("rb") as message:
-    script, folder, variables = json.loads(message.readline())
 if "AWS_CA_BUNDLE" in variables:  # MiniStack adds all public certificates, which each connection would read
     variables["AWS_CA_BUNDLE"] = os.path.abspath("tmp/ministack-tls/server.crt")
 os.chdir(folder)
 os.environ.clear()
 os.environ.update(variables)
-threading.Thread(target=lambda: (caller.recv(1), os._exit(1)), daemon=True).start()
 runpy.run_path(script, run_name="__main__")
 """
-"""The script of the template process, which forks once for each function. A fork exits when its `CALLER` does."""
+"""The script of the template process, which forks a supervisor and its function for each `CALLER`.
+
+When the caller or the function exits, the supervisor kills the function and its subprocesses, as Lambda would. A thread
+in the function couldn't do that while native code holds the global interpreter lock.
+"""
 
 CALLER: Final = """
 import json, os, socket, sys

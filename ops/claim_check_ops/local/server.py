@@ -61,6 +61,7 @@ def inside(name):
     return sys.modules[name]
 inside("function_errors").install(lambda_runtime, lambda_svc)
 inside("math_alarms").install(provisioners)
+inside("one_message").install(lambda_svc)
 inside("origins").install(sys.modules["ministack.app"])
 inside("protocols").install(responses)
 inside("queue_calls").install(sqs)
