@@ -42,6 +42,14 @@ def test_no_link_is_broken(page: Path) -> None:
     assert list(broken(page)) == []
 
 
+def test_no_command_has_a_comment():
+    """At its prompt, stock zsh passes a comment to the command as arguments."""
+    shell_blocks = [block for block in blocks() if block.language in {"", "sh", "bash", "shell", "console"}]
+    lines = [line for block in shell_blocks for line in block.text.splitlines()]
+    assert "make run" in lines
+    assert [line for line in lines if re.search(r"(^|\s)#", line)] == []
+
+
 def test_no_page_is_an_orphan() -> None:
     """Every page can be reached from the README, except the text for the package's metadata."""
     reached: set[Path] = set()
