@@ -30,6 +30,7 @@ from claim_check_ops.status.causes import inbox_causes
 from claim_check_ops.status.collect import locks
 from demo.waiting import wait_until
 from tests.support.examples import load
+from tests.support.forks import FORKS_WITH_THREADS
 from tests.support.harness import TTL_SECONDS, Fakes, Sent
 
 pytestmark = pytest.mark.integration
@@ -327,6 +328,7 @@ def test_an_event_that_postgresql_cannot_store_is_dead_lettered(pipeline: Pipeli
     assert pipeline.world.dead_lettered() == [(sent.sqs_message_id, ErrorCode.INVALID_ENVELOPE)]
 
 
+@FORKS_WITH_THREADS
 def test_a_forked_process_opens_connections_of_its_own(database: Database) -> None:
     """With those of its parent it would read the parent's rows."""
     ((before,),) = database.execute(b"SELECT pg_backend_pid()")
