@@ -445,7 +445,7 @@ class DeadlineExceeded(ConsumeError):
 
 
 class NoTurn(DeadlineExceeded):
-    """The message waited too long for memory, temporary storage, or its turn after a conflict, and is redelivered."""
+    """The message waited too long for memory, disk space, a path, or its turn after a conflict, and is redelivered."""
 
     refunded = True
 

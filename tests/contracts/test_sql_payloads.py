@@ -1,16 +1,22 @@
 """A handler that writes to PostgreSQL reads its payload alike at every size, and never downloads in a transaction."""
 
 import csv
+import threading
 import zipfile
+from contextlib import ExitStack, closing
 
 import pytest
 
+from claim_check.aws import postgres
 from claim_check.errors import ErrorCode
 from claim_check.limits import MIB
 from claim_check.sql import PostgresInbox
+from tests.support.busy_pool import busy_pool
 from tests.support.documents import archive, damaged, sales_csv
 from tests.support.examples import load
 from tests.support.harness import BUCKET, Fakes
+from tests.support.shared_paths import send_distinct, wait_for_waiters
+from tests.support.sql_loads import url_with_empty_table
 
 pytestmark = pytest.mark.integration
 
@@ -129,3 +135,42 @@ def test_a_payload_must_fit_on_disk_only_if_the_handler_reads_it_during_a_sql_tr
     sent = world.send(world.envelope(report(LARGE)))
     assert deliver(world, database, copy, temp_budget_bytes=MIB) == found
     assert world.dead_lettered() == [(sent.sqs_message_id, ErrorCode.PAYLOAD_TOO_LARGE)]
+
+
+@pytest.mark.usefixtures("world")
+@pytest.mark.parametrize("scarce", ["row", "sessions"])
+@pytest.mark.parametrize("in_load", [False, True])
+def test_a_message_waits_for_a_path_without_holding_a_row_lock_or_a_session(database, tmp_path, scarce, in_load):
+    path = tmp_path / "input"
+    has_path = threading.Event()
+    database.execute(b"INSERT INTO sale VALUES ('total', 0)")
+
+    def write(message, tx):
+        tx.connection.execute("UPDATE sale SET cents = cents + 1 WHERE article = 'total'")
+        try:
+            content = message.download(path).read_text()
+            tx.connection.execute("INSERT INTO sale VALUES (%s, %s)", [message.message_id, int(content)])
+        finally:
+            path.unlink()
+
+    def handle(message, tx):
+        if message.message_id == "0" and not has_path.is_set():
+            message.download(path)
+            has_path.set()
+            wait_for_waiters(5, aborted=True)
+        assert has_path.wait(60)
+        if in_load:
+            tx.load([{}], lambda _, tx: write(message, tx))
+        else:
+            write(message, tx)
+
+    pipeline = Fakes()
+    send_distinct(pipeline, 6)
+    with ExitStack() as stack:
+        pool = database
+        if scarce == "sessions":
+            url, _ = stack.enter_context(busy_pool(url_with_empty_table(database), "SELECT 1"))
+            pool = stack.enter_context(closing(postgres.database(url)))
+        consumer = pipeline.consumer(handle, table=PostgresInbox(pool), concurrency=6)
+        assert pipeline.deliver(consumer, remaining=600) == []
+    assert dict(list(database.execute(b"SELECT * FROM sale"))) == {"total": 6} | {str(n): n for n in range(6)}

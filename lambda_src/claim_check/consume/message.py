@@ -371,6 +371,9 @@ class Message:
 
         The file has been verified by the time this returns. Delete it when you're done.
 
+        The path belongs to this message until its attempt ends. Other messages in the process that download to it wait,
+        and their handlers may be called again. To avoid that, download into a ``tempfile.TemporaryDirectory``.
+
         Args:
             path: Where to write the file. The directory must exist.
 

@@ -12,9 +12,11 @@ import threading
 import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
+from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from claim_check.consume import allocator
+from claim_check.consume.paths import ReservedPaths
 from claim_check.consume.turns import Line, TryLock, Turn
 from claim_check.errors import NoTurn, PayloadTooLarge
 from claim_check.limits import FUNCTION_BASE_MEMORY_MIB, MAX_READ_AHEAD_BYTES, MIB
@@ -30,7 +32,7 @@ _NOTHING: Final = Amount()
 _READ_AHEAD_SHARE: Final = 5
 
 _MAX_WAIT_SECONDS: Final = 300
-"""The longest wait for space. Half the remaining time is a further limit, so that the handler has time for its work."""
+"""The longest wait for space or a path. Half the remaining time is a further limit, to leave time for the handler."""
 
 _POLL_SECONDS: Final = 0.25
 """How often a waiting thread checks the deadlines, because nothing notifies it when one expires."""
@@ -102,6 +104,7 @@ class Permits:
             else:
                 yield None
         finally:
+            permit.paths.close()
             self.release(permit)
 
     def need(self, content_length: int) -> Amount:
@@ -136,6 +139,7 @@ class Permits:
         ends_at = time.monotonic() + seconds
         with self._changed:
             self._waiting[permit] = need
+            permit.paths.waits_for_space = True
             try:
                 while not self.take(permit, need):
                     if self._is_deadlocked(permit):
@@ -147,6 +151,7 @@ class Permits:
                 return True
             finally:
                 del self._waiting[permit]
+                permit.paths.waits_for_space = False
                 self._changed.notify_all()
 
     def release(self, permit: Permit) -> None:
@@ -199,6 +204,7 @@ class Permit(Room):
         deadline: When the message's handler must stop.
         spool_first: Whether to copy the payload to a temporary file before calling the handler.
         turn: The message's place in `Permits.line`.
+        paths: The paths that the message has downloaded its payload to.
     """
 
     def __init__(self, permits: Permits, deadline: Deadline, advance: Amount) -> None:
@@ -206,6 +212,7 @@ class Permit(Room):
         self.concurrency = permits.settings.concurrency
         self.spool_first = False
         self.turn = Turn(permits.line.get(), deadline)
+        self.paths: ReservedPaths = ReservedPaths(self.turn, longest_wait=partial(_longest_wait, deadline))
         self._permits = permits
         self._least = advance
         self._wanted = advance
@@ -252,20 +259,24 @@ class Permit(Room):
         self._in_use = True
 
     def start_over(self) -> None:
-        """Release this message's memory and disk space, then wait to reserve as much as its handler needed at peak."""
+        """Release this message's space and paths, then wait to reserve as much as its handler needed at peak."""
         self._permits.release(self)
+        self.paths.start_over()
         self._least = self._wanted
         self._wait_for(self._wanted)
         self._in_use = True
 
     def _wait_for(self, need: Amount) -> None:
         self.turn.leave()  # the messages that hold the space may be waiting for the turn
-        seconds = min(_MAX_WAIT_SECONDS, self.deadline.remaining() / 2)
-        if not self._permits.wait(self, need, seconds=seconds):
+        if not self._permits.wait(self, need, seconds=_longest_wait(self.deadline)):
             raise NoTurn(
                 "other messages used the memory or the temporary storage for too long; this one will be "
                 "redelivered. Fix: raise memory_size_mib or ephemeral_storage, or lower batch_size"
             )
+
+
+def _longest_wait(deadline: Deadline) -> float:
+    return min(_MAX_WAIT_SECONDS, deadline.remaining() / 2)
 
 
 def _mib(size: int) -> int:

@@ -5,7 +5,8 @@ A repeated call doesn't use up an attempt. The handler is called again in these 
 - The handler lost a race with another writer, or its transaction had a conflict.
 - The handler staged an outbox event that was already staged.
 - The payload's checksum didn't match, for the first time in this attempt.
-- The handler was aborted because waiting for memory or disk space could have caused a deadlock.
+- The handler was aborted because waiting for memory, disk space, or a path could have caused a deadlock.
+- Another message's handler may have deleted the file that this one downloaded.
 - The handler was aborted to avoid downloading the payload again while a SQL transaction was open.
 """
 
@@ -65,7 +66,9 @@ class Repeats:
 
         ``call`` is run again after an error that a repeat may fix, such as a race with another writer.
         """
-        duplicates = DuplicateEvents(self._runtime.telemetry, self._log_fields)
+        telemetry = self._runtime.telemetry
+        duplicates = DuplicateEvents(telemetry, self._log_fields)
+        permit.paths.log = lambda level, text: telemetry.log(level, text, **self._log_fields)
         with own_log_keys(), watching_orms(effect_token), duplicates.watching():
             try:
                 result = self._call_until_done(call, permit, duplicates)

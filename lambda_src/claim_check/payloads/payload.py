@@ -16,6 +16,7 @@ import errno
 import io
 import os
 import shutil
+import stat
 import tempfile
 import threading
 from collections.abc import Callable, Iterator
@@ -142,21 +143,27 @@ class Payload:
 
     def save(self, path: Path) -> None:
         """Write the payload to a file. Remove the file if writing fails or the payload's checksum is wrong."""
-        space = shutil.disk_usage(path.parent)
-        if 0 < space.total < self.length:
-            raise PayloadTooLarge(
-                f"payload: {self.length} bytes do not fit on a disk of {space.total}. Fix: raise ephemeral_storage"
-            )
-        if space.free < self.length * self._room.concurrency:
-            with self._reading():
-                self._reserve_disk()
+        path = path.absolute()  # another handler may change the working directory
+        self.check_deadline()
+        if _is_special(path):
+            self._write_to(path)
+            return
+        paths = self._room.paths
+        with self._reading():
+            paths.reserve(path, before_waiting=self._before_waiting)
+        self._reserve_disk_at(path)
+        self.check_deadline()
         try:
-            with _space_errors(), path.open("wb") as file:
-                while piece := self.read_at(file.tell(), CHUNK_BYTES):
-                    file.write(piece)
+            self._write_to(path)
         except BaseException:  # even an interrupt must not leave an unverified file
-            path.unlink(missing_ok=True)
+            paths.remove(path)
             raise
+        with self._reading():
+            paths.note_saved(path)
+
+    def check_files(self) -> None:
+        """Raise `StartOver` if another message's handler may have changed a file that `save` wrote."""
+        self._room.paths.check()
 
     def prepare_for_transaction(self) -> None:
         """Download, verify, and keep the unread rest of the payload, so that later reads neither wait nor download.
@@ -164,6 +171,7 @@ class Payload:
         If the payload is too large to keep, it's only verified, since the handler may never read it.
         """
         with self._reading():
+            self.check_files()
             if not self.verified:
                 try:
                     self._room.check(Amount(disk=self.length))
@@ -248,12 +256,30 @@ class Payload:
         self._hold(need)
         self._held = need
 
+    def _reserve_disk_at(self, path: Path) -> None:
+        space = shutil.disk_usage(path.parent)
+        if 0 < space.total < self.length:
+            raise PayloadTooLarge(
+                f"payload: {self.length} bytes do not fit on a disk of {space.total}. Fix: raise ephemeral_storage"
+            )
+        if space.free < self.length * self._room.concurrency:
+            with self._reading():
+                self._reserve_disk()
+
+    def _write_to(self, path: Path) -> None:
+        position = 0
+        with _space_errors(), path.open("wb") as file:
+            while piece := self.read_at(position, CHUNK_BYTES):
+                self.check_deadline()  # after a slow read, the file may be another message's
+                position += file.write(piece)
+                file.flush()
+
     def _hold(self, need: Amount) -> None:
         if self.length > SMALL_PAYLOAD_BYTES:
             self._room.hold(need, before_waiting=self._before_waiting)
 
     def _before_waiting(self) -> None:
-        if self._in_transaction:  # the handler holding the memory or disk may be waiting for this transaction's locks
+        if self._in_transaction:  # the handler holding the space or path may be waiting for this transaction's locks
             raise StartOver
         if not self.verified:  # S3 closes idle connections
             self._restart()
@@ -272,10 +298,13 @@ def verified(payload: Payload | None, *, last_attempt: bool = False) -> Iterator
         return
     try:
         yield
+        payload.check_files()
         payload.finish()
     except Exception as error:
         if payload.failure is not None and payload.failure is not error:
             raise payload.failure from error
+        if payload.failure is None:
+            payload.check_files()
         if isinstance(error, PermanentError) and not isinstance(error, PayloadTooLarge):
             payload.finish()
         elif last_attempt and not isinstance(error, ConsumeError):
@@ -284,6 +313,14 @@ def verified(payload: Payload | None, *, last_attempt: bool = False) -> Iterator
         raise
     finally:
         payload.close()
+
+
+def _is_special(path: Path) -> bool:
+    """Whether a path leads to something that keeps no content, such as ``/dev/null`` or a pipe."""
+    try:
+        return not stat.S_ISREG(path.stat().st_mode)
+    except OSError:
+        return False
 
 
 def _read_file_at(file: IO[bytes], position: int, size: int) -> bytes:

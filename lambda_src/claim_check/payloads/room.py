@@ -1,11 +1,14 @@
-"""The interface for reserving the memory and temporary storage that a payload needs."""
+"""The interface for reserving the memory, temporary storage, and paths that a payload needs."""
 
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
 from claim_check.errors import ConsumeError
+
+if TYPE_CHECKING:
+    from pathlib import Path
 
 
 class Amount(NamedTuple):
@@ -26,9 +29,9 @@ class Amount(NamedTuple):
 class StartOver(ConsumeError):
     """Raised to abort a handler and call it again once its payload is ready.
 
-    This happens in two cases. In the first, waiting for memory or disk space could deadlock. In the second, the payload
-    would have to be downloaded while a SQL transaction is open. The consumer rolls back, and reserves the space or
-    downloads the payload. Then it calls the handler again in the same attempt.
+    This happens if waiting for memory, disk space, or a path could deadlock, if another handler may have deleted the
+    downloaded file, or if the payload would have to be downloaded while a SQL transaction is open. The consumer rolls
+    back, and makes the reservation or downloads the payload. Then it calls the handler again in the same attempt.
 
     Attributes:
         spooled: Whether the payload must be in a temporary file before the handler is called again.
@@ -42,10 +45,28 @@ class StartOver(ConsumeError):
         return type(self), (), vars(self)
 
 
+class Paths:
+    """The paths that a payload is saved to, if nobody competes for them. Consumers use `claim_check.consume.paths`."""
+
+    def reserve(self, path: Path, *, before_waiting: Callable[[], None]) -> None:
+        """Reserve a path, waiting while another message has it. Raise `StartOver` if that may be a deadlock."""
+
+    def note_saved(self, path: Path) -> None:
+        """Record that the file is complete, for `check`."""
+
+    def check(self) -> None:
+        """Raise `StartOver` if another message's handler may have changed or deleted a saved file."""
+
+    def remove(self, path: Path) -> None:
+        """Delete an incomplete file, unless another message has taken over its path."""
+        path.unlink(missing_ok=True)
+
+
 class Room:
     """An unlimited budget of memory and disk space. Consumers use `claim_check.consume.permits.Permit` instead."""
 
     concurrency = 1
+    paths = Paths()
 
     def check(self, need: Amount) -> None:
         """Raise `PayloadTooLarge` if ``need`` exceeds the consumer's total budget of memory or temporary storage."""

@@ -1,0 +1,279 @@
+"""Reserves the path of each downloaded file for one message, until its attempt ends.
+
+Another message that wants the path waits in ``download``. It may hold something that the first message needs, such as
+memory, another path, or the application's own lock. If that seems to be the case, the waiting handler is aborted.
+Its message releases everything, waits for its paths, and then calls the handler again.
+
+An aborted handler may delete the file on its way out, typically in a ``finally`` block. If the file changes at such a
+time, the message that has the path starts over too, instead of failing or committing.
+
+Waits are in real time, even if the runtime has a fake clock, because a message waits for other threads.
+"""
+
+# ruff: noqa: SLF001 - the instances of one class inspect each other
+
+from __future__ import annotations
+
+import math
+import os
+import threading
+from collections.abc import Callable
+from pathlib import Path
+from time import monotonic
+from typing import TYPE_CHECKING, Final, TypeAlias
+
+from claim_check.errors import NoTurn
+from claim_check.payloads.room import Paths, StartOver
+from claim_check.runtime import PerProcess
+
+if TYPE_CHECKING:
+    from claim_check.consume.turns import Turn
+
+_STALL_SECONDS: Final = 5.0
+"""How long one message can keep other handlers waiting before they're aborted, in case that's a deadlock."""
+
+_STALL_SHARE: Final = 0.1
+"""A further limit for short timeouts, as a share of the waiting message's remaining time."""
+
+_POLL_SECONDS: Final = 0.1
+
+_FIX: Final = "Fix: download into a tempfile.TemporaryDirectory() that the handler creates"
+_WAITING: Final = f"download: another message is using the same path, so these messages run one at a time. {_FIX}"
+_NO_TURN: Final = f"download: other messages used the same path for too long; this one will be redelivered. {_FIX}"
+_TAKEN_OVER: Final = f"download: an overdue handler may still be using the path that this message now takes. {_FIX}"
+
+_Version: TypeAlias = tuple[int, ...]
+
+
+class _Users:
+    """The messages that have or want a path, oldest first. All the consumers in a process share one file system."""
+
+    def __init__(self) -> None:
+        self.messages: list[ReservedPaths] = []
+        self.changed = threading.Condition()
+        self.has_warned = False
+
+
+_users: Final = PerProcess(_Users)
+
+
+class ReservedPaths(Paths):
+    """One message's paths.
+
+    Attributes:
+        log: Logs a line about the message, given a level and a string.
+        waits_for_space: Whether the message is waiting for memory or disk space.
+    """
+
+    def __init__(self, turn: Turn, *, longest_wait: Callable[[], float]) -> None:
+        self.log: Callable[..., None] = lambda *_: None
+        self.waits_for_space = False
+        self._turn = turn
+        self._deadline = turn.deadline
+        self._longest_wait = longest_wait
+        self._wanted: set[str] = set()
+        self._unguarded: set[str] = set()
+        self._awaited: set[str] = set()
+        self._held: set[str] = set()
+        self._denied: set[str] = set()
+        """The paths that the running handler was denied or has lost, but may still touch."""
+        self._saved: dict[str, _Version] = {}
+        self._blocks_since = math.inf
+        self._gives_up_at = math.inf
+        self._taken_at = math.inf
+        self._is_in_download = False
+        self._is_disturbed = False
+        self._was_exposed = False
+        """Whether a handler that was denied a path has run since this message took its own."""
+        self._has_ended = False
+
+    def reserve(self, path: Path, *, before_waiting: Callable[[], None]) -> None:
+        names = _names_of(path)
+        users = _users.get()
+        with users.changed:
+            self._wanted |= names
+            if self not in users.messages and not self._has_ended:
+                users.messages.append(self)
+            if self._take(names):
+                return
+            is_first_wait = not users.has_warned
+            users.has_warned = True
+        if is_first_wait:
+            self.log("warning", _WAITING)
+        try:
+            before_waiting()
+            self._wait_in_handler(names)
+        except BaseException:
+            with users.changed:
+                for other in self._others():
+                    other._look_for_changes()
+                self._denied |= names
+            raise
+        if not path.parent.exists():  # the previous handler has removed its folder
+            raise StartOver
+
+    def note_saved(self, path: Path) -> None:
+        with _users.get().changed:
+            self._saved |= {name: _version_of(name) for name in _names_of(path)}
+            self._is_disturbed |= self._was_exposed and not path.exists()  # deleted while it was being written
+        self.check()
+
+    def remove(self, path: Path) -> None:
+        with _users.get().changed:
+            if self._held & _names_of(path):
+                super().remove(path)
+
+    def check(self) -> None:
+        if not self._held:
+            return
+        with _users.get().changed:
+            if any(other._denied for other in self._others()):
+                self._look_for_changes()
+            if self._is_disturbed:
+                raise StartOver
+
+    def start_over(self) -> None:
+        """Release the paths, and then wait for all that the handler has asked for. Call this between its calls.
+
+        Raises:
+            NoTurn: The paths didn't become free in time.
+        """
+        if not self._wanted:
+            return
+        if self._is_disturbed and monotonic() - self._taken_at > self._deadline.remaining():
+            raise NoTurn(_NO_TURN)  # another call would time out, which would use up the attempt
+        self._release()
+        if not self._wait(self._wanted):
+            self._take_from_overdue()
+        self._blocks_since = -math.inf  # the deadlock would probably recur, so don't wait to detect it again
+
+    def close(self) -> None:
+        """Release the paths, because the attempt has ended."""
+        self._has_ended = True
+        if self._wanted:
+            users = _users.get()
+            with users.changed:
+                self._release()
+                users.messages = self._others()
+
+    def _others(self) -> list[ReservedPaths]:
+        return [message for message in _users.get().messages if message is not self]
+
+    def _is_overdue(self) -> bool:
+        return self._deadline.remaining() <= 0
+
+    def _blockers(self, names: set[str]) -> list[ReservedPaths]:
+        return [
+            other
+            for other in self._others()
+            if names & other._held or (names & other._denied and not other._is_overdue())
+        ]
+
+    def _take(self, names: set[str]) -> bool:
+        """Take the paths if they're free, unless an older message is about to."""
+        self._deadline.check()
+        if self._has_ended:  # this thread has outlived its handler
+            raise StartOver
+        messages = _users.get().messages
+        older = messages[: messages.index(self)]
+        if self._blockers(names) or any(names & one._awaited and not one._blockers(one._awaited) for one in older):
+            return False
+        self._held |= names
+        self._taken_at = monotonic()
+        return True
+
+    def _wait_in_handler(self, names: set[str]) -> None:
+        self._is_in_download = True
+        try:
+            if not self._wait(names):
+                raise StartOver
+        finally:
+            self._is_in_download = False
+
+    def _wait(self, names: set[str]) -> bool:
+        """Wait for the paths and take them. Return False if time runs out, or if the handler must be aborted."""
+        self._turn.leave()  # the message that has the path may be waiting for the turn
+        self._gives_up_at = min(self._gives_up_at, monotonic() + self._longest_wait())
+        changed = _users.get().changed
+        with changed:
+            self._awaited = names
+            try:
+                while not self._take(names):
+                    self._turn.has_waited = True
+                    if monotonic() >= self._gives_up_at or (self._is_in_download and self._may_be_deadlocked()):
+                        return False
+                    changed.wait(_POLL_SECONDS)
+                return True
+            finally:
+                self._awaited = set()
+
+    def _may_be_deadlocked(self) -> bool:
+        """Whether a message has blocked this handler for a while, and may be waiting for something that it holds.
+
+        The application's locks are invisible. But if two handlers wait for a path together, no lock guards it.
+        """
+        for other in self._others():
+            if other._is_in_download:
+                self._unguarded |= self._awaited & other._awaited
+        now = monotonic()
+        limit = min(_STALL_SECONDS, _STALL_SHARE * self._deadline.remaining())
+        for blocker in self._blockers(self._awaited):
+            if blocker._awaited or blocker.waits_for_space or not self._awaited & self._unguarded:
+                blocker._blocks_since = min(blocker._blocks_since, now)
+                if now - blocker._blocks_since >= limit:
+                    return True
+        return False
+
+    def _take_from_overdue(self) -> None:
+        """Take the paths from handlers that may never return, and that can no longer download or commit."""
+        with _users.get().changed:
+            blockers = self._blockers(self._wanted)
+            if not blockers or not all(blocker._is_overdue() for blocker in blockers):
+                raise NoTurn(_NO_TURN)
+            for blocker in blockers:
+                blocker._denied |= blocker._held
+                blocker._held = set()
+            self._held |= self._wanted
+            self._taken_at = monotonic()
+        self.log("error", _TAKEN_OVER)
+
+    def _release(self) -> None:
+        changed = _users.get().changed
+        with changed:
+            if self._denied:
+                for other in self._others():
+                    other._look_for_changes(leaving=self)
+            self._held = set()
+            self._denied = set()
+            self._saved = {}
+            self._blocks_since = math.inf
+            self._is_disturbed = False
+            self._was_exposed = False
+            changed.notify_all()
+
+    def _look_for_changes(self, leaving: ReservedPaths | None = None) -> None:
+        """Note whether another handler may have changed one of this message's files since the last look.
+
+        This runs before and after each time in which that's possible, so that the handler's own changes at other times
+        don't count. An overdue handler is suspected only when it's ``leaving``, because it may hang forever.
+        """
+        self._was_exposed = True
+        for name, version in list(self._saved.items()):
+            if _version_of(name) != version:
+                del self._saved[name]
+                self._is_disturbed |= bool(self._blockers({name})) or (leaving is not None and name in leaving._denied)
+
+
+def _names_of(path: Path) -> set[str]:
+    """Return a path's canonical name and, if it's a symbolic link, its target's."""
+    names = {os.path.realpath(path), str(Path(os.path.realpath(path.parent), path.name))}
+    # In /proc/self/fd, the links to different anonymous files can have the same target.
+    return {os.path.normcase(name) for name in names if len(names) == 1 or not name.endswith(" (deleted)")}
+
+
+def _version_of(name: str) -> _Version:
+    try:
+        status = Path(name).stat()
+    except OSError:
+        return ()
+    return status.st_ino, status.st_size, status.st_mtime_ns

@@ -1,0 +1,353 @@
+"""Messages that download to one path each get their own content, cannot deadlock, and lose no attempt by waiting."""
+
+import asyncio
+import io
+import os
+import shutil
+import threading
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import nullcontext, suppress
+from pathlib import Path
+
+import pytest
+
+from claim_check.consume import paths
+from claim_check.consume.commit import TransactionConflict
+from claim_check.consume.payload_reader import payload_for
+from claim_check.consume.permits import Permits
+from claim_check.errors import DeadlineExceeded
+from claim_check.limits import MIB
+from claim_check.payloads.download import Download
+from claim_check.runtime import Deadline, PerProcess
+from tests.support.harness import DOCUMENTS, settings
+from tests.support.protocol_handlers import tampered
+from tests.support.shared_paths import send_distinct, wait_for_waiters
+from tests.support.worker_world import make_worker, wait_for
+
+LONGEST_WAIT = "claim_check.consume.permits._MAX_WAIT_SECONDS"
+
+
+@pytest.fixture(autouse=True)
+def new_process(monkeypatch):
+    monkeypatch.setattr(paths, "_users", PerProcess(paths._Users))
+    monkeypatch.setattr(paths, "_STALL_SECONDS", 60)
+    yield
+    assert paths._users.get().messages == []
+
+
+@pytest.fixture
+def impatient(monkeypatch):
+    monkeypatch.setattr(paths, "_STALL_SECONDS", 0)
+
+
+@pytest.fixture
+def path(tmp_path):
+    return tmp_path / "input"
+
+
+def store(message, tx, content):
+    tx.put(DOCUMENTS, {"pk": message.message_id, "content": content.strip()})
+
+
+def stored(world):
+    return {item["pk"]: item["content"] for item in world.table.items(DOCUMENTS.name)}
+
+
+def check_results(world, sent):
+    assert stored(world) == {one.envelope.message_id: one.envelope.message_id for one in sent}
+    assert [world.row(one).attempts for one in sent] == [1] * len(sent)
+
+
+def deliver(world, handler, sent, **options):
+    assert world.deliver(world.consumer(handler, concurrency=len(sent), **options), remaining=900) == []
+    check_results(world, sent)
+
+
+def stream_of(content, permit, kind=io.BytesIO):
+    return payload_for(Download(kind(content), length=len(content), sha256=None), "", permit)
+
+
+@pytest.mark.parametrize("inline", [False, True])
+@pytest.mark.parametrize("host", ["lambda", "worker"])
+@pytest.mark.parametrize("style", ["sync", "async", "to_thread"])
+def test_each_message_reads_its_own_content_in_one_call(world, path, inline, host, style):
+    done = []
+
+    def handler(message, tx):
+        try:
+            message.download(path)
+            wait_for_waiters(4 - len(done))
+            store(message, tx, path.read_text())
+        finally:
+            done.append(message.message_id)
+            path.unlink()
+
+    async def in_loop(message, tx):
+        handler(message, tx)
+
+    async def in_thread(message, tx):
+        await asyncio.to_thread(handler, message, tx)
+
+    chosen = {"sync": handler, "async": in_loop, "to_thread": in_thread}[style]
+    sent = send_distinct(world, 5, inline=inline)
+    if host == "lambda":
+        deliver(world, chosen, sent)
+    else:
+        make_worker(world, chosen, concurrency=5).run()
+        check_results(world, sent)
+    assert len(done) == 5
+    [warning] = world.telemetry.events("warning")
+    assert "TemporaryDirectory" in warning
+    assert str(path) not in str(world.telemetry.lines)
+
+
+def test_relative_paths_and_symbolic_links_count_as_the_same_path(world, path, tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    Path("link").symlink_to(path)
+    Path("folder").symlink_to(tmp_path)
+    names = [path, "input", "link", "folder/input"]
+
+    def handler(message, tx):
+        file = message.download(names[int(message.message_id)])
+        wait_for_waiters(3 - len(stored(world)))
+        store(message, tx, file.read_text())
+
+    deliver(world, handler, send_distinct(world, 4))
+
+
+@pytest.mark.parametrize("name", [os.devnull, "{}"])
+def test_downloads_to_the_null_device_or_to_separate_files_run_concurrently(world, tmp_path, name):
+    together = threading.Barrier(3, timeout=60)
+
+    def handler(message, tx):
+        message.download(tmp_path / name.format(message.message_id))
+        together.wait()
+        store(message, tx, message.text())
+
+    deliver(world, handler, send_distinct(world, 3))
+    assert world.telemetry.events("warning") == []
+
+
+def test_a_failed_download_does_not_delete_a_device(world, path):
+    path.symlink_to(os.devnull)
+    tampered(world)
+    world.deliver(world.consumer(lambda message, _: message.download(path)))
+    assert world.dead_lettered()
+    assert path.exists()
+
+
+def test_a_handler_may_remove_the_folder_that_another_is_waiting_for(world, path):
+    def handler(message, tx):
+        path.mkdir(exist_ok=True)
+        store(message, tx, message.download(path / "file").read_text())
+        wait_for_waiters(1 - len(stored(world)))
+        shutil.rmtree(path)
+
+    deliver(world, handler, send_distinct(world, 2))
+
+
+def test_handlers_that_wait_together_are_not_aborted_behind_a_slow_one(world, path, monkeypatch):
+    calls = []
+
+    def handler(message, tx):
+        calls.append(message.message_id)
+        message.download(path)
+        if not stored(world):
+            messages = paths._users.get().messages
+            wait_for(lambda: sum(bool(one._unguarded) for one in messages) == 2, "the waiters to see each other")
+            monkeypatch.setattr(paths, "_STALL_SECONDS", 0)
+            with paths._users.get().changed:
+                assert not any(one._may_be_deadlocked() for one in messages)
+        store(message, tx, path.read_text())
+
+    deliver(world, handler, send_distinct(world, 3))
+    assert len(calls) == 3
+
+
+# --- Deadlocks --------------------------------------------------------------------------------------------------------
+
+
+@pytest.mark.usefixtures("impatient")
+@pytest.mark.parametrize("other", ["path", "memory"])
+def test_a_path_and_something_else_can_be_taken_in_opposite_orders(world, path, other):
+    together = threading.Barrier(2, timeout=60)
+    met = threading.Event()
+
+    def handler(message, tx):
+        steps = [lambda: message.download(path), message.read]
+        if other == "path":
+            steps[1] = lambda: message.download(path.with_name("other"))
+        if message.message_id not in {"0", "1"}:
+            assert met.wait(60)
+        steps.pop(int(message.message_id) % 2)()
+        if not met.is_set():
+            together.wait()
+            met.set()
+        steps.pop()()
+        store(message, tx, path.read_text())
+
+    deliver(world, handler, send_distinct(world, 6, size=2 * MIB), memory_budget_bytes=5 * MIB)
+
+
+@pytest.mark.parametrize("again", [False, True])
+def test_a_handler_that_guards_the_path_with_its_own_lock_completes(world, path, monkeypatch, again):
+    monkeypatch.setattr(paths, "_STALL_SECONDS", 0.05 if again else 60)
+    lock = threading.Lock()
+
+    def handler(message, tx):
+        with lock:
+            content = message.download(path).read_text()
+        if not stored(world):
+            wait_for(lambda: world.telemetry.events("warning"), "another handler to wait with the lock")
+        with lock if again else nullcontext():
+            store(message, tx, content)
+
+    deliver(world, handler, send_distinct(world, 10))
+
+
+def test_a_message_keeps_its_path_through_conflicts_and_gets_the_turn_from_a_waiter(world, path):
+    has_path = threading.Event()
+    calls = []
+
+    def handler(message, tx):
+        calls.append(message.message_id)
+        if message.message_id == "0":
+            message.download(path)
+            has_path.set()
+            wait_for_waiters(1)
+        assert has_path.wait(60)
+        if calls.count(message.message_id) <= 2:
+            raise TransactionConflict
+        assert message.message_id == "1" or not stored(world)
+        store(message, tx, message.download(path).read_text())
+
+    deliver(world, handler, send_distinct(world, 2))
+
+
+# --- Aborted handlers -------------------------------------------------------------------------------------------------
+
+
+@pytest.mark.usefixtures("impatient")
+@pytest.mark.parametrize("loads", [False, True])
+@pytest.mark.parametrize("reaction", ["reads", "deletes", "overwrites"])
+@pytest.mark.parametrize("tolerates_missing_file", [False, True])
+def test_an_aborted_handler_spoils_no_result(world, path, reaction, loads, tolerates_missing_file):
+    has_path = threading.Event()
+
+    def handler(message, tx):
+        assert message.message_id == "0" or has_path.wait(60)
+        try:
+            message.download(path)
+        except Exception:  # noqa: BLE001 - what a careless handler does
+            {"reads": path.read_text, "deletes": path.unlink, "overwrites": lambda: path.write_text("bad")}[reaction]()
+        if not has_path.is_set():
+            has_path.set()
+            wait_for_waiters(1, aborted=True)
+        content = "missing" if tolerates_missing_file and not path.exists() else path.read_text()
+        if loads:
+            tx.load([{"content": content}], lambda batch, tx: store(message, tx, batch[0]["content"]))
+        else:
+            store(message, tx, content)
+
+    sent = send_distinct(world, 2)
+    assert world.deliver(world.consumer(handler, concurrency=2), remaining=900) == []
+    assert stored(world) == {one.envelope.message_id: one.envelope.message_id for one in sent}
+
+
+@pytest.mark.usefixtures("impatient")
+@pytest.mark.parametrize("deletes_first", [False, True])
+def test_a_handler_that_deletes_its_own_file_is_not_called_again(world, path, deletes_first):
+    has_path = threading.Event()
+    finished = []
+
+    def handler(message, tx):
+        assert message.message_id == "0" or has_path.wait(60)
+        store(message, tx, message.download(path).read_text())
+        if deletes_first:
+            path.unlink()
+        has_path.set()
+        wait_for_waiters(1 - len(finished), aborted=True)
+        path.unlink(missing_ok=True)
+        finished.append(message.message_id)
+
+    deliver(world, handler, send_distinct(world, 2))
+    assert finished == ["0", "1"]
+
+
+def test_a_message_that_waits_too_long_is_redelivered_without_using_an_attempt(world, path, monkeypatch):
+    monkeypatch.setattr(LONGEST_WAIT, 0)
+
+    def handler(message, tx):
+        with suppress(Exception):
+            message.download(path)
+        store(message, tx, path.read_text())
+
+    [sent] = send_distinct(world, 1)
+    with Permits(settings()).hold(0, Deadline(world.clock.runtime(), 60)) as of_another_consumer:
+        stream_of(b"other", of_another_consumer).save(path)
+        assert world.deliver(world.consumer(handler, max_attempts=1)) == [sent.sqs_message_id]
+    assert (stored(world), world.row(sent).attempts) == ({}, 0)
+    assert "TemporaryDirectory" in world.row(sent).last_message
+    world.settle(lambda: world.consumer(handler, max_attempts=1))
+    check_results(world, [sent])
+
+
+# --- Overdue handlers -------------------------------------------------------------------------------------------------
+
+
+def test_an_overdue_download_neither_writes_nor_deletes_a_file(world, path):
+    def handler(message, _):
+        world.clock.advance(message.remaining_seconds())
+        message.download(path)
+
+    path.write_text("other")
+    sent = world.send()
+    assert world.deliver(world.consumer(handler)) == [sent.sqs_message_id]
+    assert path.read_text() == "other"
+
+
+@pytest.mark.parametrize("is_taken_over", [False, True])
+def test_a_download_that_hangs_past_its_deadline_touches_only_its_own_file(world, path, monkeypatch, is_taken_over):
+    monkeypatch.setattr(LONGEST_WAIT, 0)
+    deadline = Deadline(world.clock.runtime(), 60)
+
+    def handler(message, tx):
+        store(message, tx, message.download(path).read_text())
+
+    class Hanging(io.BytesIO):
+        def read(self, size):
+            deadline.close()
+            if is_taken_over and not stored(world):
+                deliver(world, handler, send_distinct(world, 1))
+            return super().read(size)
+
+    with Permits(settings()).hold(0, deadline) as permit, pytest.raises(DeadlineExceeded):
+        stream_of(b"overdue", permit, Hanging).save(path)
+    assert [file.read_text() for file in path.parent.iterdir()] == ["0"] * is_taken_over
+    assert len(world.telemetry.events("error")) == is_taken_over
+
+
+@pytest.mark.parametrize("is_taken_over", [False, True])
+def test_an_overdue_handlers_cleanup_does_not_fail_the_next_message(world, path, monkeypatch, is_taken_over):
+    monkeypatch.setattr(LONGEST_WAIT, 0 if is_taken_over else 60)
+    has_path = threading.Event()
+    has_ended = threading.Event()
+
+    def handler(message, tx):
+        message.download(path)
+        has_path.set()
+        assert has_ended.wait(60)
+        store(message, tx, path.read_text())
+
+    with ThreadPoolExecutor() as pool:
+        with Permits(settings()).hold(0, Deadline(world.clock.runtime(), 60)) as overdue:
+            stream_of(b"overdue", overdue).save(path)
+            overdue.deadline.close()
+            delivery = pool.submit(deliver, world, handler, send_distinct(world, 1))
+            if is_taken_over:
+                assert has_path.wait(60)
+            else:
+                wait_for_waiters(1)
+            path.unlink()
+        has_ended.set()
+        delivery.result()
