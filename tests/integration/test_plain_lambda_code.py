@@ -51,7 +51,7 @@ def hang(how):
 """
 
 
-@pytest.fixture(scope="module")
+@pytest.fixture(scope="module", autouse=True)
 def folder(embedded_aws, tmp_path_factory):
     """Deploy the project, and return the folder that its handler uses in place of ``/tmp``."""
     folder = tmp_path_factory.mktemp("plain")
@@ -63,7 +63,7 @@ def folder(embedded_aws, tmp_path_factory):
 
 
 @pytest.fixture
-def producer(embedded_aws, folder, monkeypatch):
+def producer(embedded_aws, monkeypatch):
     for name, value in embedded_aws.environment().items():
         monkeypatch.setenv(name, value)
     return Producer.from_stack("Invoices")
