@@ -17,7 +17,7 @@ _LEGEND: Final = {
     "download": "The consumer waits for the payload's first byte from S3. Inline payloads skip this step.",
     "handler": "Your code reads the payload, which is verified as it streams.",
     "commit": "The handler's writes and the inbox record are stored in one transaction.",
-    "delete": "The batch ends, and Lambda deletes the message. If it failed permanently, it is dead-lettered first.",
+    "delete": "The invocation ends, and Lambda deletes the message. A permanent failure is dead-lettered first.",
 }
 
 _THEME: Final = files("claim_check_ops").joinpath("ui/static/theme.css").read_text(encoding="utf-8")

@@ -81,6 +81,7 @@ class IngestStack(AppStack):
             handler_environment={TABLE_VARIABLE: self.inventory.table.table_name},
             filters=[KeyFilter(prefix=PREFIX)],
             versioned=True,
+            batch_size=10,  # the handlers are thread-safe
             **shared,
         )
         self.ingest.grant_handler_table(self.inventory.table, ["put", "delete"])

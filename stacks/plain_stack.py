@@ -4,7 +4,8 @@ The app's ``Documents`` stack is a subclass of this stack, and is defined in ``d
 
 To run your own handler, put its package next to ``app.py``, and set `HANDLER`. Then adapt the DynamoDB table and the
 ``grant_handler_table`` call to what your handler reads and writes. To use this stack in another app, copy this file,
-``app_stack.py``, and ``settings.py`` into a folder named ``stacks``.
+``app_stack.py``, and ``settings.py`` into a folder named ``stacks``. Set the ``claim-check:one-message`` feature flag
+there too, so that each invocation handles one message.
 
 The stack retains its data, whatever ``Settings.removal_policy`` says. To delete the data along with the stack, call
 ``RemovalPolicies.of(app).destroy()`` in your app, as ``app.py`` does.

@@ -47,6 +47,7 @@ class WalletStack(AppStack):
             handler_environment={TABLE_VARIABLE: self.wallet.table.table_name},
             fifo=FifoOptions(on_poison="dead-letter"),
             access_logs_bucket=AccessLogBucket(self, "AccessLogs").bucket,
+            batch_size=10,  # movements are small, and the handler is thread-safe
             max_concurrency=settings.max_concurrency,
             retry_for=settings.retry_for,
             retention=settings.retention,

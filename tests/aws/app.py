@@ -22,7 +22,7 @@ from claim_check_cdk import (
 )
 from claim_check_ops.local.cdk_cli import LOCAL_CONTEXT
 from tests.aws.names import DESCRIPTION, DROPPED_PREFIX, OBSERVED_PREFIX, OBSERVED_SOURCE, asset_prefix
-from tests.support.templates import flags
+from tests.support.templates import app_context
 
 CODE = Path(__file__).parent / "functions" / "aws_test"
 FIFO = FifoOptions(on_poison="dead-letter")
@@ -30,7 +30,7 @@ FIFO = FifoOptions(on_poison="dead-letter")
 
 def synthesize(account, name, folder):
     """Write the cloud assembly to a folder, and return the template's resources."""
-    app = cdk.App(context=flags() | (LOCAL_CONTEXT if account.is_emulator else {}), outdir=str(folder))
+    app = cdk.App(context=app_context() | (LOCAL_CONTEXT if account.is_emulator else {}), outdir=str(folder))
     stack = AwsTestStack(
         app,
         name,
@@ -67,8 +67,9 @@ class AwsTestStack(cdk.Stack):
         self._output(Results=self._results.table_name, Bus=self._bus.event_bus_name, Drops=self._drops.bucket_name)
         self._add_observer()
         self._add_standard_pipeline()
-        self._pipeline("Fifo", fifo=FIFO)  # without a topic or an outbox, which would lengthen its retention
-        self._add_ingest("Notified")
+        self._pipeline("Fifo", fifo=FIFO, batch_size=10)  # no topic or outbox, which would lengthen its retention
+        self._pipeline("OneMessage")
+        self._add_ingest("Notified", batch_size=10)
         self._add_ingest("Bridged", through="eventbridge", fifo=FIFO)
         self._add_bare_queues()
         self._function("CannotStart", "cannot_start.handle")

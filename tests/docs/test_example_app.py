@@ -15,6 +15,16 @@ def test_the_app_has_six_stacks(development: Path) -> None:
     assert names == {stack: f"claim-check-{stack.lower()}-development" for stack in stacks}
 
 
+def test_only_the_listed_consumers_run_batches(development: Path) -> None:
+    batched = [
+        f"{file.name.partition('.')[0]}/{name.partition('EventSource')[0]}"
+        for file in sorted(development.glob("*.template.json"))
+        for name, resource in json.loads(file.read_text())["Resources"].items()
+        if resource.get("Properties", {}).get("BatchSize") == 10
+    ]
+    assert batched == ["Evidence/WebhooksPipeline", "Ingest/Ingest", "Wallet/Pipeline"]
+
+
 def test_the_table_of_idle_costs_is_current(development: Path) -> None:
     """Fix: python docs/generate_costs.py."""
     assert generate_costs.PAGE.read_text(encoding="utf-8") == generate_costs.page(development)

@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import re
+import runpy
 import shutil
 import subprocess
 import sys
+from functools import partial
 from pathlib import Path
 
 import aws_cdk as cdk
@@ -24,6 +26,12 @@ FORK = DOCS / "deploy" / "fork.md"
 
 def test_the_readme_template_test_passes() -> None:
     load("readme/test_template.py").test_payloads_outlive_their_messages()
+
+
+def test_the_example_handles_one_message_in_an_app_without_the_flag(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(cdk, "App", partial(cdk.App, context={"aws:cdk:bundling-stacks": []}))
+    pipeline = runpy.run_path(str(EXAMPLES / "readme" / "app.py"))["pipeline"]
+    assert pipeline.consumer_environment()["CLAIM_CHECK_ONE_MESSAGE"] == "true"
 
 
 def test_the_readme_gives_the_correct_number_of_days_for_the_default_payload_retention() -> None:

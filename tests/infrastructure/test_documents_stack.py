@@ -33,7 +33,7 @@ from stacks.settings import ENVIRONMENT_CONTEXT, ENVIRONMENTS_CONTEXT, Settings
 from stacks.template import write
 from tests.releases.resources import REPLACED_WITH, stateful_resources
 from tests.support.effort import EVERYTHING
-from tests.support.templates import acknowledged, call_app, findings, flags, make_stack, resources, run_app
+from tests.support.templates import acknowledged, app_context, call_app, findings, make_stack, resources, run_app
 
 STATEFUL: Final = tuple(REPLACED_WITH)[:4]
 
@@ -47,7 +47,7 @@ EXPLAINED_LINT: Final = {
 
 def documents_stack() -> DocumentsStack:
     """The stack of the production environment."""
-    app = cdk.App(context={**flags(), ENVIRONMENT_CONTEXT: "production"})
+    app = cdk.App(context={**app_context(), ENVIRONMENT_CONTEXT: "production"})
     return DocumentsStack(app, "Documents", settings=Settings.from_context(app.node))
 
 
@@ -265,7 +265,7 @@ def test_cfn_lint_reports_nothing_unexpected(
 
 @pytest.mark.slow
 def test_templates_for_other_partitions_do_not_hard_code_arn_aws() -> None:
-    app = cdk.App(context=flags())
+    app = cdk.App(context=app_context())
     settings = Settings.from_context(app.node)
     environments = [
         cdk.Environment(account="111122223333", region=region) for region in ("cn-north-1", "us-gov-west-1")
@@ -283,7 +283,7 @@ def test_a_region_agnostic_stack_does_not_hard_code_a_partition(sample: Sample, 
 
 
 def test_a_pipeline_synthesizes_cleanly_without_cdk_feature_flags() -> None:
-    """A team's own app has other flags, or none."""
+    """A team's own app has other app_context, or none."""
     stack = make_stack(with_flags=False)
     logs = AccessLogBucket(stack, "Logs")
     ClaimCheckPipeline(stack, "Plain", handler="claim_check.handlers:none", access_logs_bucket=logs.bucket)
@@ -300,8 +300,8 @@ def _settings(environments: Any, name: Any = "test") -> Settings:
 
 
 def test_every_environment_in_cdk_json_is_valid() -> None:
-    environments = flags()[ENVIRONMENTS_CONTEXT]
-    assert flags()[ENVIRONMENT_CONTEXT] in environments
+    environments = app_context()[ENVIRONMENTS_CONTEXT]
+    assert app_context()[ENVIRONMENT_CONTEXT] in environments
     found = {name: _settings(environments, name) for name in environments}
     assert found["production"].removal_policy == cdk.RemovalPolicy.RETAIN
     assert found["local"].removal_policy == cdk.RemovalPolicy.DESTROY
@@ -324,7 +324,7 @@ def test_alarm_email_subscribes_the_address_to_the_alarm_topic() -> None:
     settings = _settings({"test": {"alarmEmail": "oncall@example.com"}})
     assert settings.alarm_emails == ("oncall@example.com",)
     assert _settings({"test": {}}).alarm_emails == ()
-    stack = DocumentsStack(cdk.App(context=flags()), "Documents", settings=settings)
+    stack = DocumentsStack(cdk.App(context=app_context()), "Documents", settings=settings)
     (subscription,) = resources(Template.from_stack(stack), "AWS::SNS::Subscription").values()
     assert (subscription["Protocol"], subscription["Endpoint"]) == ("email", "oncall@example.com")
 

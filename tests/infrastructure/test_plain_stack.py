@@ -15,14 +15,14 @@ from claim_check_cdk import ExtendedClientBucket, ForeignMessages
 from stacks import documents_stack, plain_stack
 from stacks.settings import Settings
 from tests.support.pages import ROOT
-from tests.support.templates import findings, flags, resources
+from tests.support.templates import app_context, findings, resources
 
 pytestmark = pytest.mark.slow
 
 
 def test_the_plain_stack_synthesizes_without_the_documents_stack(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setitem(sys.modules, "stacks.documents_stack", None)
-    app = cdk.App(context=flags())
+    app = cdk.App(context=app_context())
     stack = plain_stack.PlainStack(app, "Documents", settings=Settings.from_context(app.node))
     functions = resources(Template.from_stack(stack), "AWS::Lambda::Function")
     assert len(functions) == 2, "a producer and a consumer"

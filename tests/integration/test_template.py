@@ -6,6 +6,7 @@ import json
 import os
 import re
 import subprocess
+import sys
 import zipfile
 from importlib.metadata import version
 from pathlib import Path
@@ -23,6 +24,8 @@ from claim_check_ops.local import EmbeddedAws
 from demo.waiting import wait_until
 from stacks.template import write
 from tests.support.cloudformation import describe
+from tests.support.pages import DOCS, ROOT
+from tests.support.projects import SHARED_BUILDS
 
 pytestmark = [pytest.mark.integration, pytest.mark.slow]
 
@@ -49,6 +52,18 @@ def made(tmp_path_factory: pytest.TempPathFactory) -> Path:
 def template(made: Path) -> dict[str, Any]:
     found: dict[str, Any] = json.loads((made / "pipeline.json").read_bytes())
     return found
+
+
+def test_the_pages_context_turns_batches_into_one_message(made: Path, tmp_path: Path) -> None:
+    page = (DOCS / "deploy" / "your-infrastructure.md").read_text(encoding="utf-8")
+    (context,) = re.findall(r"make template CDK_CONTEXT_JSON='(.*)'", page)
+    variables = {"CDK_CONTEXT_JSON": json.dumps(json.loads(context) | SHARED_BUILDS), "PYTHONPATH": str(ROOT)}
+    subprocess.run([sys.executable, "-m", "stacks.template"], cwd=tmp_path, env=os.environ | variables, check=True)
+    text = (tmp_path / ".build" / "template" / "pipeline.json").read_text()
+    assert len(text) <= 51_200, "limit of TemplateBody, which Terraform uses"
+    assert '"BatchSize":1,' in text
+    assert '"CLAIM_CHECK_ONE_MESSAGE":"true"' in text
+    assert '"BatchSize":10,' in (made / "pipeline.json").read_text()
 
 
 def test_template_deploys_with_plain_cloudformation(embedded_aws: EmbeddedAws, made: Path) -> None:

@@ -25,7 +25,7 @@ Properties = Mapping[str, Any]
 
 
 @cache
-def flags() -> dict[str, Any]:
+def app_context() -> dict[str, Any]:
     """The context of ``cdk.json``, without accounts and Regions, so that templates are the same for everyone."""
     context: dict[str, Any] = json.loads((PROJECT / "cdk.json").read_text(encoding="utf-8"))["context"]
     for environment in context["claim-check:environments"].values():
@@ -34,9 +34,14 @@ def flags() -> dict[str, Any]:
     return context
 
 
+def flags() -> dict[str, Any]:
+    """The same context, except that consumers run batches on threads, as they do by default."""
+    return app_context() | {"claim-check:one-message": False}
+
+
 def run_app(output: Path, *, command: Sequence[str] = ("app.py",), **context: str) -> subprocess.CompletedProcess[str]:
     """Run the app with the context of ``cdk.json``, some of it changed."""
-    environment = {**os.environ, "CDK_OUTDIR": str(output), "CDK_CONTEXT_JSON": json.dumps({**flags(), **context})}
+    environment = {**os.environ, "CDK_OUTDIR": str(output), "CDK_CONTEXT_JSON": json.dumps(app_context() | context)}
     return subprocess.run(  # noqa: S603 - our own
         [sys.executable, *command], cwd=PROJECT, env=environment, capture_output=True, text=True, check=False
     )
@@ -46,19 +51,19 @@ def call_app(output: Path, **context: str) -> None:
     """The same in this process, whose CDK is loaded already."""
     import app
 
-    with mock.patch.object(cdk, "App", partial(cdk.App, context={**flags(), **context}, outdir=str(output))):
+    with mock.patch.object(cdk, "App", partial(cdk.App, context=app_context() | context, outdir=str(output))):
         app.main()
 
 
 def make_stack(
     name: str = "Stack", *, app: cdk.App | None = None, env: cdk.Environment | None = None, with_flags: bool = True
 ) -> cdk.Stack:
-    """An empty stack in an app with the flags of ``cdk.json``, or with none at all."""
+    """An empty stack in an app with `flags`, or with no context at all."""
     return cdk.Stack(app or cdk.App(context=flags() if with_flags else {}), name, env=env)
 
 
 def unbundled_stack() -> cdk.Stack:
-    """Create a stack in an app that has the flags of ``cdk.json``, and builds no assets."""
+    """Create a stack in an app that has `flags`, and builds no assets."""
     return make_stack(app=cdk.App(context={**flags(), "aws:cdk:bundling-stacks": []}))
 
 

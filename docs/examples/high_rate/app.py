@@ -1,4 +1,4 @@
-"""A pipeline with provisioned pollers, for very high message rates."""
+"""A pipeline with batches and provisioned pollers, for very high message rates."""
 
 from pathlib import Path
 
@@ -14,6 +14,7 @@ ClaimCheckPipeline(
     "Pipeline",
     handler="invoices.handler:handle",
     handler_package=Path(__file__).parents[1] / "first_pipeline" / "invoices",
+    batch_size=10,  # the handler must be thread-safe
     provisioned_pollers=lambda_.ProvisionedPollerConfig(minimum_pollers=5, maximum_pollers=100),
 )
 app.synth()

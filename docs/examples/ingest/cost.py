@@ -4,7 +4,7 @@ from claim_check_ops.plan import AWS
 
 USD = AWS["usd"]
 EVENTS = 1_000_000
-BATCH = 10  # messages of an invocation on a busy queue
+BATCH = 10  # messages of an invocation on a busy queue, with batch_size=10
 GB, SECONDS = 0.5, 0.05  # memory of the ingester, time for one event of a batch
 WRITES = 2  # rows of a transaction: the ledger's and one of the handler's
 FORWARDER_SECONDS = 0.02

@@ -11,6 +11,7 @@ from claim_check_cdk import ClaimCheckPipeline, ForeignMessages
 
 app = cdk.App()
 stack = cdk.Stack(app, "Orders")
+stack.node.set_context("claim-check:one-message", "true")  # each invocation handles one message
 dlq = sqs.Queue(stack, "Dlq", retention_period=cdk.Duration.days(14), enforce_ssl=True)
 queue = sqs.Queue(
     stack,

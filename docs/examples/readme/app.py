@@ -8,6 +8,7 @@ from claim_check_cdk import ClaimCheckPipeline, DomainTable
 
 app = cdk.App()
 stack = cdk.Stack(app, "Sales")
+stack.node.set_context("claim-check:one-message", "true")  # each invocation handles one message
 totals = DomainTable(stack, "Totals").table
 pipeline = ClaimCheckPipeline(
     stack,

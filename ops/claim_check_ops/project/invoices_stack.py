@@ -19,6 +19,7 @@ class InvoicesStack(cdk.Stack):
             handler="invoices.handler:handle",
             handler_package=Path(__file__).parent / "invoices",
             handler_environment={"INVOICES_TABLE": table.table_name},
+            max_concurrency=10,  # how many messages run at once, each in its own invocation
             retry_for=cdk.Duration.minutes(15),
             compression="gzip",
             access_logs_bucket=AccessLogBucket(self, "AccessLogs").bucket,

@@ -56,6 +56,19 @@ def only_the_failed_message_of_a_batch_is_retried(app):
     raise Undecided(f"In {_BATCH_TRIES} tries, Lambda never put the failing message in a batch with another.")
 
 
+def with_the_flag_each_message_has_the_process_to_itself(app):
+    tenants = [unique() for _ in range(10)]
+    app.invoke("OneMessagePublisher", {"events": [_event(tenant, tenant, "NeedsTheProcess") for tenant in tenants]})
+    for tenant in tenants:
+        app.expect_effects(tenant, [sha256(tenant)])
+
+
+def with_the_flag_a_failed_message_is_retried(app):
+    tenant = unique()
+    app.invoke("OneMessagePublisher", {"events": [_event(tenant, "text", "FailsOnce")]})
+    app.expect_effects(tenant, [sha256("text")])
+
+
 def a_fifo_group_keeps_its_order_after_a_failure(app):
     tenant = unique()
     texts = ["first", "second", "third", "fourth", "fifth"]

@@ -16,5 +16,5 @@ def claim_check_verify_passes(app):
         if check["found"] != check["expected"]
     ]
     expect("failed checks", failures, [])
-    expect("checks (five for each pipeline, two ingests, a topic, a bus, and an outbox)", len(report["checks"]), 15)
+    expect("checks (five for each pipeline, two ingests, a topic, a bus, and an outbox)", len(report["checks"]), 20)
     expect("exit code", done.returncode, 0)

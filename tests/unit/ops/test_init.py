@@ -6,7 +6,10 @@ import hashlib
 import json
 import os
 import re
+import shlex
+import shutil
 import subprocess
+import sys
 import tarfile
 import tomllib
 import zipfile
@@ -20,6 +23,7 @@ from typer.testing import CliRunner
 from claim_check_ops import wheel
 from claim_check_ops.cli import app
 from claim_check_ops.init import PROJECT
+from tests.support.projects import SHARED_BUILDS
 
 ROOT = Path(__file__).parents[3]
 WITHOUT_AWS = {
@@ -86,6 +90,22 @@ def test_project_has_the_recommended_cdk_feature_flags(project):
         "claim-check:one-message": True,
         "claim-check:strict-template": True,
     }
+
+
+@pytest.mark.slow
+def test_without_the_one_message_flag_a_strict_synthesis_passes_with_a_note(project, tmp_path_factory):
+    copy = shutil.copytree(project, tmp_path_factory.mktemp("unflagged") / "project")
+    settings = json.loads((copy / "cdk.json").read_text())
+    del settings["context"]["claim-check:one-message"]
+    settings["context"] |= SHARED_BUILDS
+    settings["app"] = shlex.join([sys.executable, "app.py"])
+    (copy / "cdk.json").write_text(json.dumps(settings))
+    command = [ROOT / "node_modules" / ".bin" / "cdk", "synth", "--strict", "--quiet", "--no-notices", "--no-color"]
+    done = subprocess.run(  # noqa: S603 - the project's own CDK CLI
+        command, cwd=copy, env=os.environ | WITHOUT_AWS, capture_output=True, text=True, check=False
+    )
+    assert done.returncode == 0, done.stderr
+    assert (done.stdout + done.stderr).count("claim-check:one-message") == 1
 
 
 @pytest.mark.slow

@@ -2,6 +2,9 @@
 
 import hashlib
 import os
+import signal
+import tempfile
+from pathlib import Path
 
 from claim_check import PermanentError, Table
 
@@ -19,7 +22,8 @@ def handle(message, tx):
     if message.event_type == "FailsUntilRedriven" and not message.redriven:
         raise NotRedriven("this event fails on purpose")
     subject = message.payload_key if message.event_type == "FileDropped" else message.tenant_id
-    _record(tx, subject, hashlib.sha256(message.read()).hexdigest())
+    content = _read_as_only_message(message) if message.event_type == "NeedsTheProcess" else message.read()
+    _record(tx, subject, hashlib.sha256(content).hexdigest())
 
 
 def apply_put(change, stream, tx):
@@ -28,6 +32,13 @@ def apply_put(change, stream, tx):
 
 def apply_delete(change, tx):
     _record(tx, change.key.text, "deleted")
+
+
+def _read_as_only_message(message):
+    signal.signal(signal.SIGUSR1, signal.SIG_IGN)  # raises an error on any thread but the main one
+    path = Path(tempfile.gettempdir(), f"payload-{os.getpid()}")  # the emulator's processes can share a folder
+    message.download(path)
+    return path.read_bytes()
 
 
 def _record(tx, subject, effect):
