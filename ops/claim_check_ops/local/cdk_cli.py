@@ -1,6 +1,5 @@
 """Runs the real CDK CLI (``node_modules/.bin/cdk``) against the emulator."""
 
-import contextlib
 import json
 import os
 import re
@@ -15,6 +14,7 @@ from pathlib import Path
 from typing import Final
 
 from claim_check_ops.local.embedded_aws import ACCOUNT_ID, EmbeddedAws
+from claim_check_ops.local.server import signal_group
 from claim_check_ops.local.target import WITHOUT_ENV, missing_lookups
 
 LOCAL_CONTEXT: Final = {"claim-check:local": "true"}
@@ -153,7 +153,7 @@ class CdkCli:
                 text=True,
                 encoding="utf-8",
                 errors="replace",
-                start_new_session=True,
+                start_new_session=True,  # so that killing its process group also ends the app
             )
         except OSError as error:
             raise CdkCliError(f"Could not run {command[0]}: {error}") from error
@@ -169,7 +169,7 @@ class CdkCli:
 
         def end() -> None:
             late.set()
-            _kill_group(process.pid)
+            signal_group(process.pid, signal.SIGKILL)
 
         timer = threading.Timer(self._timeout, end)
         timer.start()
@@ -181,7 +181,7 @@ class CdkCli:
                     if self._on_line is not None:
                         self._on_line(line.rstrip("\n"))
         except BaseException:
-            _kill_group(process.pid)
+            signal_group(process.pid, signal.SIGKILL)
             raise
         finally:
             timer.cancel()
@@ -204,9 +204,3 @@ def _find_cdk(project: Path) -> list[str]:
     if npx := shutil.which("npx"):
         return [npx, "--yes", "aws-cdk@2"]
     raise CdkCliError("The CDK needs Node.js and npm, which were not found. Fix: install Node.js 22 or newer.")
-
-
-def _kill_group(group: int) -> None:
-    # With start_new_session, the CDK CLI leads its own process group, which includes the app's process.
-    with contextlib.suppress(ProcessLookupError):
-        os.killpg(group, signal.SIGKILL)
