@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Final, cast
 
 import typer
 
-from claim_check.errors import InvalidSetting
+from claim_check.errors import DeadlineExceeded, InvalidSetting
 from claim_check_ops.signals import stopped_by_signals
 from claim_check_ops.terminal import FAILED, exit_codes
 
@@ -26,6 +26,7 @@ if TYPE_CHECKING:
     from claim_check.worker.loop import Worker
 
 _ALIVE_SECONDS: Final = 60
+_EXIT_SECONDS: Final = 5
 _STOP_SECONDS: Final = 30
 """How long to wait, after the grace period, before killing a worker process.
 
@@ -57,6 +58,18 @@ def health(path: Path | None) -> Iterator[Callable[[], None] | None]:
     finally:
         with contextlib.suppress(OSError):
             path.unlink(missing_ok=True)
+
+
+def run_until_stopped(worker: Worker) -> None:
+    """Run a worker until a signal arrives. If it gives up on its handlers, make sure that the process ends."""
+    try:
+        with stopped_by_signals(worker.stop):
+            worker.run()
+    except DeadlineExceeded:  # at exit, Python would wait forever for a thread pool that a handler hangs in
+        forced_exit = threading.Timer(_EXIT_SECONDS, os._exit, [FAILED])
+        forced_exit.daemon = True
+        forced_exit.start()
+        raise
 
 
 def in_processes(
@@ -98,8 +111,7 @@ def in_processes(
             with exit_codes():
                 worker = make(beat)
                 threading.Thread(target=stop_when_closed, args=[worker], daemon=True).start()
-                with stopped_by_signals(worker.stop):
-                    worker.run()
+                run_until_stopped(worker)
         except typer.Exit as end:
             sys.exit(end.exit_code)
 

@@ -14,8 +14,7 @@ from claim_check.settings import ConsumerSettings
 from claim_check_ops.deployments import consumer_function
 from claim_check_ops.inventory import current_inventory
 from claim_check_ops.options import parse_seconds, parse_whole_seconds
-from claim_check_ops.process import health, in_processes
-from claim_check_ops.signals import stopped_by_signals
+from claim_check_ops.process import health, in_processes, run_until_stopped
 from claim_check_ops.terminal import exit_codes
 
 
@@ -101,9 +100,7 @@ def worker(
         )
         if processes > 1:
             raise typer.Exit(in_processes(processes, lambda beat: make_worker(alive=beat), alive, grace=grace))
-        only_worker = make_worker(alive=alive)
-        with stopped_by_signals(only_worker.stop):
-            only_worker.run()
+        run_until_stopped(make_worker(alive=alive))
 
 
 def _variables_of(consumer: str | None) -> dict[str, str]:

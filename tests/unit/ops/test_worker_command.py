@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import os
 import signal
+import subprocess
+import sys
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
@@ -157,3 +159,24 @@ def test_a_concurrency_over_1_chooses_threads_despite_one_message(monkeypatch, o
     monkeypatch.setattr("claim_check.aws.wiring.worker", fake.make)
     run(*HANDLER, *options, environment={**ENVIRONMENT, "CLAIM_CHECK_ONE_MESSAGE": "true"})
     assert (fake.made["settings"].one_message, fake.made["settings"].concurrency) == expected
+
+
+GIVES_UP = """
+import threading, types
+from concurrent.futures import ThreadPoolExecutor
+from claim_check.errors import DeadlineExceeded
+from claim_check_ops import process
+
+def run():
+    ThreadPoolExecutor().submit(threading.Event().wait)
+    raise DeadlineExceeded("stuck")
+
+process._EXIT_SECONDS = 0
+process.FAILED = 42
+process.run_until_stopped(types.SimpleNamespace(run=run, stop=print))
+"""
+
+
+def test_a_worker_that_gives_up_exits_although_its_handler_hangs_in_a_thread_pool():
+    ended = subprocess.run([sys.executable, "-c", GIVES_UP], timeout=60, check=False)  # noqa: S603 - our own program
+    assert ended.returncode == 42
