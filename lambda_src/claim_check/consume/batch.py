@@ -27,6 +27,7 @@ See docs/internals/protocol.md#within-a-batch.
 from __future__ import annotations
 
 import math
+import os
 import time
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor, wait
@@ -55,6 +56,8 @@ MUCH_LONGER: Final = 2
 QUICK_SECONDS: Final = 0.05
 """A batch that finishes within this time skips the SQS call to shorten visibility, which would take about as long."""
 
+_SHORT_WAIT_SHARE: Final = 0.1
+
 BESIDE_OVERDUE: Final = (
     "an overdue handler is still running, so the next message runs beside it. Fix: set timeouts on the calls that the "
     "handler makes, or use the claim-check:one-message flag"
@@ -77,6 +80,7 @@ class _Batch:
     deadlines: list[WatchedDeadline] = field(default_factory=list)
     latest: int = 0
     """The index of the message that started last."""
+    is_postponed: bool = False
 
 
 @former("lane_of", "process", arguments=True)
@@ -250,6 +254,7 @@ class Consumer:
         """Run the groups one after another. If time runs out, the watching thread finishes the batch instead."""
         give_up_at = self._give_up_at(batch)
         ended = Future[_Group]()
+        process = os.getpid()
 
         def watch() -> list[Outcome] | None:
             meanwhile([ended])
@@ -268,7 +273,7 @@ class Consumer:
                     self._run_group(group, batch, alone=True)
             finally:
                 ended.set_result([])
-                outcomes = watching.result()
+                outcomes = watching.result() if os.getpid() == process else None  # a forked child has no such thread
         return outcomes or self._finish(batch)
 
     def _give_up_at(self, batch: _Batch) -> float:
@@ -354,6 +359,8 @@ class Consumer:
 
     def _run(self, reading: Reading[Any], batch: _Batch, *, alone: bool) -> Outcome:
         self._wait_for_overdue_handler(batch)
+        if batch.is_postponed:
+            return _NOT_STARTED
         left = batch.ends_at - self._runtime.monotonic()
         deadline = WatchedDeadline(self._runtime, left - STOP_SECONDS, reading.delivery)
         batch.deadlines.append(deadline)
@@ -364,15 +371,19 @@ class Consumer:
     def _wait_for_overdue_handler(self, batch: _Batch) -> None:
         """At a concurrency of 1, give the handler that an earlier batch left running half of this batch's spare time.
 
-        Each handler gets one such wait, so that one that never returns doesn't slow down every later batch.
+        Each handler gets one such wait, so that one that never returns doesn't slow down every later batch. After a
+        long wait, the batch is postponed to an invocation that has its full time. Otherwise, a slow but healthy message
+        would lose an attempt, and become the next overdue handler.
         """
         overdue = self._overdue.get()
-        spare_seconds = batch.ends_at - STOP_SECONDS - START_SECONDS - self._runtime.monotonic()
+        began = self._runtime.monotonic()
+        spare_seconds = batch.ends_at - STOP_SECONDS - START_SECONDS - began
         if not overdue or spare_seconds <= 0:
             return
         if wait(overdue, timeout=spare_seconds / 2).not_done:
             self._runtime.telemetry.log("error", BESIDE_OVERDUE)
         overdue.clear()
+        batch.is_postponed = self._runtime.monotonic() - began > _SHORT_WAIT_SHARE * spare_seconds
 
     def _hide(self, deliveries: Sequence[Delivery], outcomes: Sequence[Outcome]) -> None:
         """Set the delay before each message is redelivered. If SQS rejects a change, the current timeout applies."""

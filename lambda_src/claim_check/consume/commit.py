@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import Final, TypeVar
 
+from claim_check.consume.excuses import excusing_timeout
 from claim_check.errors import CommitFailed, ConsumeError, TransactionLimit, Unavailable
 from claim_check.retry import Backoff
 from claim_check.runtime import Deadline, Runtime
@@ -62,7 +63,7 @@ def commit(
     failures = 0
     while True:
         try:
-            with span("commit"):
+            with span("commit"), excusing_timeout(deadline, _unanswered):
                 return write()
         except Unavailable as error:
             failures += 1
@@ -71,6 +72,10 @@ def commit(
                 raise CommitUnavailable(str(error)) from None
             report_repeat(error, failures, runtime, log_fields)
             runtime.sleep(pause)
+
+
+def _unanswered() -> CommitUnavailable:
+    return CommitUnavailable("the database did not respond to the commit before the function's timeout")
 
 
 def report_repeat(

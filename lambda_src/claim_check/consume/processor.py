@@ -49,7 +49,7 @@ from claim_check.consume.permits import Permit, Permits, read_ahead_bytes
 from claim_check.consume.progress import Paused
 from claim_check.consume.replacement import is_compared_file
 from claim_check.consume.retry_time import RetryTime, ScheduledRetry, failing_since
-from claim_check.consume.timeouts import SingleFailure
+from claim_check.consume.timeouts import Timeout
 from claim_check.errors import ErrorCode, LostLease, PermanentError, PublishError, Unavailable
 from claim_check.limits import START_SECONDS
 from claim_check.messages.envelope import ComparedClaim
@@ -316,18 +316,18 @@ class Processor:
         if task.failure is not None:
             return self._failed(task, attempt, task.failure)
         published_to.set(set())
-        failure = SingleFailure(partial(self._failed, task, attempt))
+        timeout = Timeout(task.deadline, partial(self._failed, task, attempt))
         try:
             if task.on_lease is not None:
                 task.on_lease(attempt.held)
-            with failure.at_timeout_of(task.deadline):
+            with timeout:
                 attempt.run()
         except LostLease:
             raise
         except Paused as paused:
-            return self._paused(task, attempt.held.close(), paused)
+            return timeout.outcome or self._paused(task, attempt.held.close(), paused)
         except Exception as error:  # noqa: BLE001 - whatever a handler raises becomes an outcome
-            return failure.record(error)
+            return timeout.outcome or self._failed(task, attempt, error)
         return self._processed(task, envelope)
 
     def _processed(self, task: _Task, envelope: Envelope) -> Outcome:

@@ -18,6 +18,7 @@ from typing import TYPE_CHECKING, Final, TypeVar
 from claim_check.backoff import Backoff
 from claim_check.consume.commit import CommitUnavailable, Deadlock, TransactionConflict, report_repeat
 from claim_check.consume.duplicate_events import DuplicateEvents, StagedAgain
+from claim_check.consume.excuses import excusing_timeout
 from claim_check.consume.frameworks.orms import watching_orms
 from claim_check.consume.frameworks.powertools import own_log_keys
 from claim_check.consume.races import MAX_CALLS, LostRace, NoTimeAfterRace
@@ -71,17 +72,22 @@ class Repeats:
         permit.paths.log = lambda level, text: telemetry.log(level, text, **self._log_fields)
         with own_log_keys(), watching_orms(effect_token), duplicates.watching():
             try:
-                result = self._call_until_done(call, permit, duplicates)
+                with excusing_timeout(self._deadline, self._excuse):
+                    result = self._call_until_done(call, permit, duplicates)
             except DeadlineExceeded as error:
-                has_lost_time = self._turn.has_waited or self._losses_to_rivals > 0
-                if has_lost_time and self._deadline.remaining() <= 0 and not error.refunded:
-                    raise NoTurn(_NO_TURN) from error
+                excuse = self._excuse()
+                if excuse is not None and self._deadline.remaining() <= 0 and not error.refunded:
+                    raise excuse from error
                 raise
             else:
                 self._turn.win()
                 return result
             finally:
                 self._turn.leave()
+
+    def _excuse(self) -> NoTurn | None:
+        has_lost_time = self._turn.has_waited or self._losses_to_rivals > 0
+        return NoTurn(_NO_TURN) if has_lost_time else None
 
     def _call_until_done(self, call: Callable[[], _Result], permit: Permit, duplicates: DuplicateEvents) -> _Result:
         telemetry = self._runtime.telemetry

@@ -9,8 +9,7 @@ from __future__ import annotations
 import sys
 import threading
 import traceback
-from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from collections.abc import Callable
 from types import TracebackType
 from typing import TYPE_CHECKING, Final, TypeAlias
 
@@ -22,6 +21,7 @@ from claim_check.metrics import Metric
 from claim_check.runtime import Deadline, Runtime
 
 if TYPE_CHECKING:
+    from claim_check.consume.excuses import Excuse
     from claim_check.messages.delivery import Delivery
 
 _Fail: TypeAlias = Callable[[Exception], Outcome]
@@ -41,11 +41,15 @@ class WatchedDeadline(Deadline):
 
     Attributes:
         fail: Records the failure of the attempt that's running, if there is one.
+        excuses: Reasons why a timeout may not be the handler's fault, innermost last.
+        reporting: Held while the timeout is being reported.
     """
 
     def __init__(self, runtime: Runtime, seconds: float, delivery: Delivery) -> None:
         super().__init__(runtime, seconds)
         self.fail: _Fail | None = None
+        self.excuses: list[Excuse] = []
+        self.reporting = threading.Lock()
         self._delivery = delivery
         self._thread = threading.get_ident()
 
@@ -54,47 +58,50 @@ class WatchedDeadline(Deadline):
 
         The outcome never acknowledges the message, which may name more files than the one that was dead-lettered.
         """
+        with self.reporting:
+            return self._report()
+
+    def _report(self) -> Outcome:
         self.close()
-        fail = self.fail
-        error = TimedOut().with_traceback(_stack_of(self._thread))
+        excuses = filter(None, [excuse() for excuse in self.excuses[::-1]])
+        error = next(excuses, TimedOut()).with_traceback(_stack_of(self._thread))
         telemetry = self._runtime.telemetry
         fields = MessageLog(telemetry, self._delivery, None).fields
         telemetry.log("error", _ABOUT_TO_TIME_OUT, errorCode=error.code, frames=frames_of(error), **fields)
-        if fail is None:
+        if self.fail is None:
             telemetry.count(error.code)
             return Outcome(Metric.RETRIED)
         try:
-            outcome = fail(error)
+            outcome = self.fail(error)
         except LostLease:
             return Outcome(None)
         return Outcome(outcome.name, hide_seconds=outcome.hide_seconds)
 
 
-class SingleFailure:
-    """Records an attempt's failure once, although its own thread and its timeout may both report one."""
+class Timeout:
+    """A ``with`` block in which the function's timeout calls ``fail``, on the watching thread.
 
-    def __init__(self, fail: _Fail) -> None:
+    Attributes:
+        outcome: What ``fail`` returned, or None if the block ended in time.
+    """
+
+    def __init__(self, deadline: Deadline, fail: _Fail) -> None:
+        self.outcome: Outcome | None = None
+        self._deadline = deadline
         self._fail = fail
-        self._outcome: Outcome | None = None
-        self._lock = threading.Lock()
 
-    def record(self, error: Exception) -> Outcome:
-        """Return the outcome of the first error."""
-        with self._lock:
-            self._outcome = self._outcome or self._fail(error)
-            return self._outcome
+    def __enter__(self) -> None:
+        if isinstance(self._deadline, WatchedDeadline):
+            self._deadline.fail = self._record
 
-    @contextmanager
-    def at_timeout_of(self, deadline: Deadline) -> Iterator[None]:
-        """Within this block, let the deadline's timeout record the failure."""
-        if not isinstance(deadline, WatchedDeadline):
-            yield
-            return
-        deadline.fail = self.record
-        try:
-            yield
-        finally:
-            deadline.fail = None
+    def __exit__(self, *_: object) -> None:
+        if isinstance(self._deadline, WatchedDeadline):
+            with self._deadline.reporting:
+                self._deadline.fail = None
+
+    def _record(self, error: Exception) -> Outcome:
+        self.outcome = self._fail(error)
+        return self.outcome
 
 
 def _stack_of(thread: int) -> TracebackType | None:

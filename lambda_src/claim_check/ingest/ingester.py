@@ -24,6 +24,7 @@ from claim_check.consume.outcomes import Outcome, Reading
 from claim_check.consume.permits import Permits
 from claim_check.consume.repeats import Repeats
 from claim_check.consume.retry_time import RetryTime
+from claim_check.consume.timeouts import Timeout
 from claim_check.errors import (
     PublishError,
     Unavailable,
@@ -79,7 +80,7 @@ class S3Ingester(Consumer):
                 Applier(apply_put, apply_delete, settings=settings, ledger=ledger, objects=objects, runtime=runtime),
                 settings=settings,
                 ledger=ledger,
-                dead_lettering=DeadLetterSender(queue, settings.dlq_url) if settings.dlq_url else None,
+                queue=queue,
                 runtime=runtime,
             ),
             queue,
@@ -99,14 +100,15 @@ class _Processor:
         *,
         settings: IngestSettings,
         ledger: LedgerTable,
-        dead_lettering: DeadLetterSender | None,
+        queue: MessageQueue,
         runtime: Runtime,
     ) -> None:
         self._applier = applier
         self._settings = settings
         self._one_message = settings.one_message
         self._ledger = ledger
-        self._dead_lettering = dead_lettering
+        self._queue = queue
+        self._dead_lettering = DeadLetterSender(queue, settings.dlq_url) if settings.dlq_url else None
         self._runtime = runtime
         self._telemetry = runtime.telemetry
         self._permits = Permits(settings)
@@ -144,10 +146,14 @@ class _Processor:
         for record in records:
             if deadline.remaining() < START_SECONDS:
                 return Outcome(Metric.DEFERRED, hide_seconds=1)
+            timeout = Timeout(deadline, partial(self._timed_out, delivery, record, began=began))
             try:
-                applied |= self._handle(record, deadline)
+                with timeout:
+                    applied |= self._handle(record, deadline)
             except Exception as error:  # noqa: BLE001 - anything that a handler raises must become an outcome
                 errors.append((record, error))
+            if timeout.outcome is not None:
+                return timeout.outcome
         if errors:
             return self._failed(delivery, errors, began=began)
         if applied:
@@ -172,6 +178,16 @@ class _Processor:
                 raise Unavailable("timed out waiting for memory or temporary storage")
             repeats = Repeats(permit.turn, self._runtime, {"payloadKeyHash": record.key.hash})
             return repeats.of_handler(partial(self._applier.apply, record, permit), permit)
+
+    def _timed_out(self, delivery: Delivery, record: Parsed, error: Exception, *, began: float) -> Outcome:
+        """Fail a message whose invocation won't return, and delete it if that dead-letters it.
+
+        The ledger doesn't remember dead letters, so every redelivery would hang and be dead-lettered again.
+        """
+        outcome = self._failed(delivery, [(record, error)], began=began)
+        if outcome.acknowledged:
+            self._queue.delete_batch(self._settings.queue_url, [delivery.receipt_handle])
+        return outcome
 
     def _failed(self, delivery: Delivery, errors: Sequence[tuple[Parsed, Exception]], *, began: float) -> Outcome:
         """Combine the records' errors into one outcome. The message is retried if any of the errors is temporary."""

@@ -1,17 +1,22 @@
 """With the ``one_message`` setting, a handler runs as it would in a plain Lambda function."""
 
 import sqlite3
+import subprocess
+import sys
 import threading
-from contextlib import closing
+from contextlib import closing, suppress
 
 import pytest
 
 from claim_check import Event
+from claim_check.consume.commit import TransactionConflict
 from claim_check.errors import ErrorCode, LostLease
+from claim_check.messages.delivery import OutgoingMessage
 from claim_check.metrics import Metric
 from claim_check.settings import ConsumerSettings
 from claim_check.testing import run, run_batch, run_ingest
 from tests.support.harness import Fakes, documents, settings
+from tests.support.ingest_world import DLQ, IngestWorld
 from tests.support.worker_world import PATIENCE_SECONDS, wait_for
 
 
@@ -91,23 +96,29 @@ def killed(*_):
     raise SystemExit
 
 
-def time_out(world, *, then=killed, **options):
-    """Deliver to a handler whose time is up as soon as it hangs. It calls ``then`` once that has been reported."""
-    is_hanging = threading.Event()
+class Hang:
+    """A call whose function's time is up as soon as it begins. It calls ``then`` once that has been reported."""
 
-    def hang(message, tx):
-        flushes = len(world.telemetry.flushed)
-        wait_for(lambda: is_hanging.set() or len(world.telemetry.flushed) > flushes, "the report")
-        then(message, tx)
+    def __init__(self, telemetry, then=killed):
+        self._flushed = telemetry.flushed
+        self._then = then
+        self._has_begun = threading.Event()
 
-    consumer = world.consumer(hang, one_message=True, **options)
-    consumer._give_up_at = lambda _: 0
-    consumer._shorten_visibility = lambda *_: is_hanging.wait(PATIENCE_SECONDS)
-    if then is not killed:
-        return world.deliver(consumer)
+    def hang(self, *arguments):
+        flushes = len(self._flushed)
+        wait_for(lambda: self._has_begun.set() or len(self._flushed) > flushes, "the report")
+        self._then(*arguments)
+
+    def watched(self, consumer):
+        consumer._give_up_at = lambda _: 0
+        consumer._shorten_visibility = lambda *_: self._has_begun.wait(PATIENCE_SECONDS)
+        return consumer
+
+
+def time_out(world, **options):
+    call = Hang(world.telemetry)
     with pytest.raises(SystemExit):
-        world.deliver(consumer)
-    return None
+        world.deliver(call.watched(world.consumer(call.hang, one_message=True, **options)))
 
 
 def test_a_hang_is_logged_and_recorded_with_its_line_before_the_process_ends():
@@ -141,7 +152,9 @@ def test_a_handler_that_always_hangs_is_dead_lettered_once(retry_for, attempts):
 def test_a_handler_that_returns_after_the_report_cannot_commit_and_fails_only_once(max_attempts, metric):
     world = Fakes()
     sent = world.send()
-    assert time_out(world, then=documents, max_attempts=max_attempts) == [sent.sqs_message_id]
+    call = Hang(world.telemetry, then=documents)
+    consumer = call.watched(world.consumer(call.hang, one_message=True, max_attempts=max_attempts))
+    assert world.deliver(consumer) == [sent.sqs_message_id]
     assert world.effects(sent) == 0
     assert world.telemetry.counts[ErrorCode.DEADLINE_EXCEEDED] == world.telemetry.counts[metric] == 1
     assert LostLease.code not in world.telemetry.counts
@@ -154,6 +167,63 @@ def test_the_place_of_a_hang_is_logged_before_the_inbox_is_called():
     world.faults.on("replace", lambda: logged.extend(world.telemetry.events("error")))
     time_out(world)
     assert ["about to time out" in text for text in logged] == [True]
+
+
+@pytest.mark.parametrize("cause", ["commit", "conflict"])
+def test_a_timeout_that_is_not_the_handlers_fault_spends_no_attempt(cause):
+    world = Fakes()
+    sent = world.send()
+    call = Hang(world.telemetry)
+    conflicts = [TransactionConflict("another message")]
+
+    def lose_once(*_):
+        if conflicts:
+            raise conflicts.pop()
+        call.hang()
+
+    world.faults.on("complete", call.hang)
+    consumer = world.consumer(documents if cause == "commit" else lose_once, one_message=True, max_attempts=1)
+    with pytest.raises(SystemExit):
+        world.deliver(call.watched(consumer))
+    assert (world.row(sent).state, world.row(sent).attempts) == ("FAILED", 0)
+    world.settle()
+    assert (world.effects(sent), world.dead_lettered()) == (1, [])
+
+
+@pytest.mark.parametrize("then", [killed, lambda *_: None], ids=["killed", "returns"])
+def test_an_ingest_that_always_hangs_is_dead_lettered_once_after_its_attempts(then):
+    world = IngestWorld()
+    url = world.ingester().queue_url
+    body = world.delivery(world.bucket.put("a", b"x")).body
+    world.queue.send_batch(url, [OutgoingMessage(body=body, attributes={})])
+    counts = []
+    for _ in range(2):
+        call = Hang(world.telemetry, then)
+        ingester = call.watched(world.ingester(call.hang, one_message=True, max_attempts=2))
+        with suppress(SystemExit):
+            ingester.handle_lambda(world.queue.lambda_event(url), remaining_seconds=60)
+        counts.append((len(world.queue.messages(url)), len(world.queue.messages(DLQ))))
+        world.clock.advance(2)
+    assert counts == [(1, 0), (0, 1)]
+
+
+FORKS = """
+import os, signal, sys
+from claim_check.testing import run
+
+def handle(message, tx):
+    child = os.fork()
+    if child == 0:
+        signal.alarm(30)
+        sys.exit(3)
+    print(os.waitstatus_to_exitcode(os.waitpid(child, 0)[1]))
+
+run(handle, one_message=True)
+"""
+
+
+def test_a_forked_child_can_exit():
+    assert subprocess.check_output([sys.executable, "-c", FORKS], text=True) == "3\n"  # noqa: S603 - our own program
 
 
 # --- The test kit -----------------------------------------------------------------------------------------------------

@@ -12,11 +12,12 @@ from tests.support.worker_world import Gate
 class Overdue:
     """A consumer whose first batch ended while its handler was still at a gate."""
 
-    def __init__(self, monkeypatch, *, returns, concurrency=1):
+    def __init__(self, monkeypatch, *, returns, concurrency=1, seconds=0):
         self.world = Fakes()
         self.gate = Gate()
         self.steps = []
         self.returns = returns
+        self.seconds = seconds
         self.consumer = self.world.consumer(self.handle, concurrency=concurrency)
         self.world.send()
         with monkeypatch.context() as patch:
@@ -35,6 +36,7 @@ class Overdue:
         if calls is not self.consumer._overdue.get():
             return futures.wait(calls, timeout)
         self.steps.append(f"wait {timeout:g} s")
+        self.world.clock.advance(self.seconds)
         if self.returns:
             self.gate.open()
         return futures.wait(calls, timeout if self.returns else 0)
@@ -60,3 +62,14 @@ def test_an_overdue_handler_gets_one_wait_of_half_the_time(monkeypatch, options,
         assert world.telemetry.events("error").count(BESIDE_OVERDUE) == errors
     finally:
         overdue.gate.open()
+
+
+@pytest.mark.parametrize("seconds, is_postponed", [(5, False), (6, True)])
+def test_after_a_long_wait_the_message_gets_an_invocation_of_its_own(monkeypatch, seconds, is_postponed):
+    overdue = Overdue(monkeypatch, returns=True, seconds=seconds)
+    world = overdue.world
+    sent = world.send()
+    assert bool(world.deliver(overdue.consumer, remaining=60)) == is_postponed
+    world.clock.advance(1)
+    world.deliver(overdue.consumer)
+    assert (world.effects(sent), world.row(sent).attempts) == (1, 1)
