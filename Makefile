@@ -181,6 +181,7 @@ lock: setup ## Upgrade the dependencies and regenerate the lock files
 	@$(COMPILE) --upgrade --generate-hashes benchmarks/requirements.in --output-file benchmarks/requirements.txt
 	@$(COMPILE) --upgrade --generate-hashes docs/site/requirements.in --output-file docs/site/requirements.txt
 	@cd lambda_src/claim_check && $(CURDIR)/$(COMPILE) --upgrade --generate-hashes requirements.in --output-file requirements.lock
+	@$(COMPILE) --upgrade --generate-hashes --constraint requirements-dev.txt docs/examples/documents/requirements.in --output-file docs/examples/documents/requirements.lock
 	@echo 'pypdf[crypto]' | $(COMPILE) --upgrade --generate-hashes --constraint requirements-dev.txt - --output-file lambda_src/claim_check_examples/requirements.lock
 	@cd lambda_src/claim_check && $(CURDIR)/$(COMPILE) --upgrade --generate-hashes --constraint requirements.lock $(CURDIR)/pyproject.toml --extra postgres --output-file requirements-postgres.lock
 	@printf '%s\n' '# Pinned versions for `cdk synth`, `pytest tests/infrastructure`, and the `claim-check` CLI. Written by `make lock`.' \

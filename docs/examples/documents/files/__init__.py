@@ -1,0 +1,1 @@
+"""Handlers for PDFs, photos, and files of orders."""

@@ -1,0 +1,69 @@
+"""Load orders from an Excel workbook, a Parquet file, or a JSON array."""
+
+import os
+from codecs import BOM_UTF8
+from collections.abc import Callable, Iterator
+from contextlib import closing
+from typing import Any, BinaryIO
+
+import ijson
+import openpyxl
+import pyarrow.parquet as pq
+from pydantic import BaseModel, Field, ValidationError
+
+from claim_check import InvalidPayload, Message, Table, Transaction
+
+ORDERS = Table(os.environ["ORDERS_TABLE"], partition_key="pk")
+
+Rows = Iterator[dict[str, Any]]
+
+
+class Order(BaseModel):
+    id: str = Field(pattern=r"^o-\w+$")  # so that a row of totals isn't taken for an order
+    cents: int = Field(strict=True)  # so that the string "1.000" isn't read as 1
+
+
+def excel_rows(file: BinaryIO) -> Rows:
+    """Read the first sheet, whose first row names the columns."""
+    with closing(openpyxl.load_workbook(file, read_only=True, data_only=True)) as workbook:
+        sheet = workbook.worksheets[0]
+        sheet.reset_dimensions()  # some programs record a size that's too small
+        rows = (cells for cells in sheet.values if any(cell is not None for cell in cells))
+        header = [str(name).strip().lower() for name in next(rows, ())]
+        for cells in rows:
+            yield dict(zip(header, cells, strict=False))
+
+
+def parquet_rows(file: BinaryIO) -> Rows:
+    for batch in pq.ParquetFile(file, pre_buffer=False).iter_batches(batch_size=1000):
+        yield from batch.to_pylist()
+
+
+def json_rows(file: BinaryIO) -> Rows:
+    if file.read(len(BOM_UTF8)) != BOM_UTF8:
+        file.seek(0)
+    yield from ijson.items(file, "item")
+
+
+def validate(rows: Rows) -> None:
+    count = 0
+    try:
+        for row in rows:
+            count += 1
+            Order.model_validate(row)
+    except ValidationError as error:
+        problem = error.errors()[0]  # the error's own text contains values, which don't belong in a log
+        raise InvalidPayload(f"order {count}: {list(problem['loc'])}: {problem['msg']}") from error
+    except Exception as error:  # the parsers raise many unrelated types for a damaged file
+        raise InvalidPayload(f"the file is unreadable after {count} orders ({type(error).__name__})") from error
+    if not count:
+        raise InvalidPayload("the file has no orders")
+
+
+def load_orders(message: Message, tx: Transaction, read_rows: Callable[[BinaryIO], Rows]) -> None:
+    def save(rows: list[dict[str, Any]], tx: Transaction) -> None:
+        for order in map(Order.model_validate, rows):
+            tx.put(ORDERS, {"pk": f"{message.tenant_id}#{order.id}", "cents": order.cents})
+
+    validate(read_rows(message.open()))
+    tx.load(read_rows(message.open()), save)

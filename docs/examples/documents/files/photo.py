@@ -1,0 +1,21 @@
+"""Make a thumbnail of a photo."""
+
+from io import BytesIO
+
+from PIL import Image, ImageOps
+
+from claim_check import InvalidPayload, Message
+
+IMAGE_ERRORS = (OSError, SyntaxError, ValueError, Image.DecompressionBombError)
+
+
+def thumbnail(message: Message) -> bytes:
+    photo = BytesIO(message.read())
+    output = BytesIO()
+    try:
+        with Image.open(photo, formats=["JPEG", "PNG"]) as image:
+            image.thumbnail((256, 256))
+            ImageOps.exif_transpose(image).convert("RGB").save(output, "JPEG")
+    except IMAGE_ERRORS as error:
+        raise InvalidPayload("not a readable JPEG or PNG") from error
+    return output.getvalue()
