@@ -290,6 +290,14 @@ def test_missing_byte_code_is_reported_once_per_stack(
     assert len(found) == (0 if has_byte_code else 1)
 
 
+def test_missing_byte_code_is_not_reported_in_a_local_run(monkeypatch: pytest.MonkeyPatch) -> None:
+    made = dataclasses.replace(bundle(), has_byte_code=False)
+    monkeypatch.setattr("claim_check_cdk.functions.claim_check_function.bundle", lambda **_: made)
+    stack = cdk.Stack(cdk.App(context={LOCAL_CONTEXT: "true"}), "Stack")
+    ClaimCheckFunction(stack, "One")
+    assertions.Annotations.from_stack(stack).has_no_info("*", assertions.Match.string_like_regexp("no .pyc files"))
+
+
 @pytest.mark.parametrize("context,local", [({}, False), ({LOCAL_CONTEXT: True}, True), ({LOCAL_CONTEXT: "true"}, True)])
 def test_the_local_context_key_is_passed_to_the_bundler(
     context: dict[str, Any],

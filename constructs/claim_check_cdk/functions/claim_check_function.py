@@ -338,7 +338,7 @@ def build_asset(
         build_dir=build_dir,
         **contents,
     )
-    if not asset.has_byte_code:
+    if not asset.has_byte_code and not _is_local(scope):
         # Annotate the stack, so that the CDK prints this message once instead of once per function.
         cdk.Annotations.of(cdk.Stack.of(scope)).add_info(
             f"The Lambda asset has no .pyc files, since {runtime.name} is not installed and was not downloaded: "
