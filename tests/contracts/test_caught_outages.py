@@ -158,3 +158,25 @@ def test_a_handler_that_swallows_a_connection_error_is_retried(database, monkeyp
             insert(tx, 1)
 
     assert (run(handle, database=url, max_attempts=1).dead_lettered, written(database)) == (None, [1])
+
+
+@pytest.mark.parametrize("where", ["handler", "load"])
+def test_a_later_connection_does_not_hide_the_rows_that_were_skipped_without_one(database, monkeypatch, where):
+    url = url_with_empty_table(database)
+    refusals = [psycopg.OperationalError("the database system is starting up")]
+
+    def skip_bad_rows(numbers, tx):
+        if refusals and len(numbers) > 1:
+            fail_once(monkeypatch, Database, "take", refusals.pop())
+        for number in numbers:
+            with suppress(psycopg.Error), tx.connection.transaction():
+                insert(tx, number)
+
+    def handle(_, tx):
+        if where == "load":
+            tx.load(range(20), skip_bad_rows)
+        else:
+            skip_bad_rows(range(20), tx)
+
+    result = run(handle, database=url, max_attempts=1, interruptions=0)
+    assert (refusals, result.dead_lettered, written(database)) == ([], None, list(range(20)))

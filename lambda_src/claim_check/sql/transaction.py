@@ -233,8 +233,10 @@ class Transaction(BaseTransaction):
         if self._ended:
             raise InvalidSetting(RETURNED)
         if self._state is None:
+            # A handler may have skipped a row after a refused connection, so a later one must not clear that failure.
+            subject = object() if self._of_handler else None
             try:
-                with self._outages.watching("tx.connection", None, psycopg.Error, Unavailable):
+                with self._outages.watching("tx.connection", subject, psycopg.Error, Unavailable):
                     check_statement_hook()
                     self._state = self._connect()
             except psycopg.Error:
