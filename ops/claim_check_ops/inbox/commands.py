@@ -12,9 +12,8 @@ from typing import TYPE_CHECKING, Annotated, Literal
 import typer
 
 from claim_check.aws import wiring
-from claim_check.consume.inbox.rows import is_paused, is_stuck
+from claim_check.consume.inbox.rows import is_stuck
 from claim_check.limits import DEFAULT_STUCK_SECONDS
-from claim_check.messages.delivery import is_fifo
 from claim_check_ops import terminal
 from claim_check_ops.deployments import consumer_settings, for_consumer
 from claim_check_ops.inbox.copies import export_command, has_message, how_to_process
@@ -84,9 +83,6 @@ def show(
     now = time.time()
     tables = [row_table(row, now=now) for row in matching]
     terminal.show({"rows": [row_document(row, now=now) for row in matching]}, *tables, as_json=as_json)
-    is_retried = any(row.state == "FAILED" and not is_paused(row) for row in matching)
-    if is_retried and not as_json and not is_fifo(settings.queue_url):
-        terminal.echo("To retry now, publish the same payload again with the same tenant, type, and ID.")
     if not matching:
         text = f"No event with this ID was found in the inbox of {settings.service or settings.consumer}."
         if not tenant:

@@ -45,7 +45,7 @@ def test_show_gives_the_time_of_the_next_attempt_as_an_upper_bound(command: Comm
     command.rows(row("FAILED", "a"), row("COMPLETED", "b"))
     (failed,) = json.loads(command.run("inbox", "show", "a", "--json")[1])["rows"]
     assert f"no later than {failed['nextAttemptBy']}" in command.run("inbox", "show", "a")[1]
-    assert "To retry now" in command.run("inbox", "show", "a")[1]
+    assert "publish" not in command.run("inbox", "show", "a")[1], "an operator's copy can be a second event"
     assert "next attempt" not in command.run("inbox", "show", "b")[1]
 
 
