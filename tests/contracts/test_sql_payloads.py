@@ -140,7 +140,8 @@ def test_a_payload_must_fit_on_disk_only_if_the_handler_reads_it_during_a_sql_tr
 @pytest.mark.usefixtures("world")
 @pytest.mark.parametrize("scarce", ["row", "sessions"])
 @pytest.mark.parametrize("in_load", [False, True])
-def test_a_message_waits_for_a_path_without_holding_a_row_lock_or_a_session(database, tmp_path, scarce, in_load):
+def test_a_wait_for_a_path_cannot_deadlock_on_a_row_or_a_session(database, tmp_path, monkeypatch, scarce, in_load):
+    monkeypatch.setattr("claim_check.consume.paths._STALL_SECONDS", 0.2)
     path = tmp_path / "input"
     has_path = threading.Event()
     database.execute(b"INSERT INTO sale VALUES ('total', 0)")

@@ -1,8 +1,8 @@
 """Reserves the path of each downloaded file for one message, until its attempt ends.
 
 Another message that wants the path waits in ``download``. It may hold something that the first message needs, such as
-memory, another path, or the application's own lock. If that seems to be the case, the waiting handler is aborted.
-Its message releases everything, waits for its paths, and then calls the handler again.
+memory, another path, a row lock, or the application's own lock. If that seems to be the case, the waiting handler is
+aborted. Its message releases everything, waits for its paths, and then calls the handler again.
 
 An aborted handler may delete the file on its way out, typically in a ``finally`` block. If the file changes at such a
 time, the message that has the path starts over too, instead of failing or committing.
@@ -17,7 +17,8 @@ from __future__ import annotations
 import math
 import os
 import threading
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
 from pathlib import Path
 from time import monotonic
 from typing import TYPE_CHECKING, Final, TypeAlias
@@ -43,6 +44,9 @@ _NO_TURN: Final = f"download: other messages used the same path for too long; th
 _TAKEN_OVER: Final = f"download: an overdue handler may still be using the path that this message now takes. {_FIX}"
 
 _Version: TypeAlias = tuple[int, ...]
+
+_BEING_WRITTEN: Final[_Version] = (-1,)
+"""Differs from every real version, because another handler's change to an incomplete file can't be ruled out."""
 
 
 class _Users:
@@ -71,38 +75,51 @@ class ReservedPaths(Paths):
         self._turn = turn
         self._deadline = turn.deadline
         self._longest_wait = longest_wait
+        self._has_ended = False
+        """Whether the attempt has ended. A thread that the handler started may still be running."""
+
         self._wanted: set[str] = set()
-        self._unguarded: set[str] = set()
+        """Every path that the handler has asked for in this attempt. A message that starts over takes them all."""
         self._awaited: set[str] = set()
-        self._held: set[str] = set()
+        """The paths that the message is waiting for now."""
+        self._is_in_download = False
+        """Whether that wait is inside the handler, which may hold locks, rather than between its calls."""
+        self._unguarded: set[str] = set()
+        """The paths that another handler has waited for at the same time, which shows that no lock guards them."""
+        self._gives_up_at = math.inf
+        """When the message stops waiting. All the waits of an attempt share this limit."""
         self._denied: set[str] = set()
         """The paths that the running handler was denied or has lost, but may still touch."""
-        self._saved: dict[str, _Version] = {}
-        self._blocks_since = math.inf
-        self._gives_up_at = math.inf
-        self._taken_at = math.inf
-        self._is_in_download = False
-        self._is_disturbed = False
-        self._was_exposed = False
-        """Whether a handler that was denied a path has run since this message took its own."""
-        self._has_ended = False
 
-    def reserve(self, path: Path, *, before_waiting: Callable[[], None]) -> None:
+        self._held: set[str] = set()
+        """The paths that belong to this message."""
+        self._taken_at = math.inf
+        """When the message last took a path, to estimate how long another call would take."""
+        self._blocks_since = math.inf
+        """When a waiting handler first suspected a deadlock with this message."""
+        self._saved: dict[str, _Version] = {}
+        """The version of each downloaded file at the last look."""
+        self._is_disturbed = False
+        """Whether another handler may have changed one of those files, so that this call must not commit."""
+
+    def reserve(self, path: Path, *, before_waiting: Callable[[], None], in_transaction: bool) -> None:
         names = _names_of(path)
+        if not names:
+            return
         users = _users.get()
-        with users.changed:
-            self._wanted |= names
-            if self not in users.messages and not self._has_ended:
-                users.messages.append(self)
-            if self._take(names):
-                return
-            is_first_wait = not users.has_warned
-            users.has_warned = True
-        if is_first_wait:
-            self.log("warning", _WAITING)
         try:
+            with users.changed:
+                self._wanted |= names
+                if self not in users.messages and not self._has_ended:
+                    users.messages.append(self)
+                if self._take(names):
+                    return
+                is_first_wait = not users.has_warned
+                users.has_warned = True
+            if is_first_wait:
+                self.log("warning", _WAITING)
             before_waiting()
-            self._wait_in_handler(names)
+            self._wait_in_handler(names, in_transaction=in_transaction)
         except BaseException:
             with users.changed:
                 for other in self._others():
@@ -112,11 +129,17 @@ class ReservedPaths(Paths):
         if not path.parent.exists():  # the previous handler has removed its folder
             raise StartOver
 
-    def note_saved(self, path: Path) -> None:
+    @contextmanager
+    def writing(self, path: Path) -> Iterator[None]:
+        names = _names_of(path)
         with _users.get().changed:
-            self._saved |= {name: _version_of(name) for name in _names_of(path)}
-            self._is_disturbed |= self._was_exposed and not path.exists()  # deleted while it was being written
-        self.check()
+            self._saved |= dict.fromkeys(names, _BEING_WRITTEN)
+        try:
+            yield
+        finally:
+            with _users.get().changed:
+                self._is_disturbed |= bool(self._blockers(names & self._held))
+                self._saved |= {name: _version_of(name) for name in names}
 
     def remove(self, path: Path) -> None:
         with _users.get().changed:
@@ -162,6 +185,11 @@ class ReservedPaths(Paths):
     def _is_overdue(self) -> bool:
         return self._deadline.remaining() <= 0
 
+    def _is_writing(self) -> bool:
+        """Whether a download is making progress. A wait in any of the message's threads holds it up."""
+        is_held_up = self._awaited or self.waits_for_space or self._is_overdue()
+        return _BEING_WRITTEN in self._saved.values() and not is_held_up
+
     def _blockers(self, names: set[str]) -> list[ReservedPaths]:
         return [
             other
@@ -182,15 +210,15 @@ class ReservedPaths(Paths):
         self._taken_at = monotonic()
         return True
 
-    def _wait_in_handler(self, names: set[str]) -> None:
+    def _wait_in_handler(self, names: set[str], *, in_transaction: bool) -> None:
         self._is_in_download = True
         try:
-            if not self._wait(names):
+            if not self._wait(names, in_transaction=in_transaction):
                 raise StartOver
         finally:
             self._is_in_download = False
 
-    def _wait(self, names: set[str]) -> bool:
+    def _wait(self, names: set[str], *, in_transaction: bool = False) -> bool:
         """Wait for the paths and take them. Return False if time runs out, or if the handler must be aborted."""
         self._turn.leave()  # the message that has the path may be waiting for the turn
         self._gives_up_at = min(self._gives_up_at, monotonic() + self._longest_wait())
@@ -200,14 +228,22 @@ class ReservedPaths(Paths):
             try:
                 while not self._take(names):
                     self._turn.has_waited = True
-                    if monotonic() >= self._gives_up_at or (self._is_in_download and self._may_be_deadlocked()):
+                    if self._must_stop_waiting(in_transaction=in_transaction):
                         return False
                     changed.wait(_POLL_SECONDS)
                 return True
             finally:
                 self._awaited = set()
 
-    def _may_be_deadlocked(self) -> bool:
+    def _must_stop_waiting(self, *, in_transaction: bool) -> bool:
+        is_time_up = monotonic() >= self._gives_up_at
+        if not self._is_in_download:
+            return is_time_up
+        if any(blocker._is_writing() for blocker in self._blockers(self._awaited)):
+            return False  # that's no deadlock, and this handler's cleanup could damage the file
+        return is_time_up or self._may_be_deadlocked(in_transaction=in_transaction)
+
+    def _may_be_deadlocked(self, *, in_transaction: bool = False) -> bool:
         """Whether a message has blocked this handler for a while, and may be waiting for something that it holds.
 
         The application's locks are invisible. But if two handlers wait for a path together, no lock guards it.
@@ -215,10 +251,11 @@ class ReservedPaths(Paths):
         for other in self._others():
             if other._is_in_download:
                 self._unguarded |= self._awaited & other._awaited
+        may_hold_lock = in_transaction or not self._awaited & self._unguarded
         now = monotonic()
         limit = min(_STALL_SECONDS, _STALL_SHARE * self._deadline.remaining())
         for blocker in self._blockers(self._awaited):
-            if blocker._awaited or blocker.waits_for_space or not self._awaited & self._unguarded:
+            if may_hold_lock or blocker._awaited or blocker.waits_for_space:
                 blocker._blocks_since = min(blocker._blocks_since, now)
                 if now - blocker._blocks_since >= limit:
                     return True
@@ -248,7 +285,6 @@ class ReservedPaths(Paths):
             self._saved = {}
             self._blocks_since = math.inf
             self._is_disturbed = False
-            self._was_exposed = False
             changed.notify_all()
 
     def _look_for_changes(self, leaving: ReservedPaths | None = None) -> None:
@@ -257,18 +293,22 @@ class ReservedPaths(Paths):
         This runs before and after each time in which that's possible, so that the handler's own changes at other times
         don't count. An overdue handler is suspected only when it's ``leaving``, because it may hang forever.
         """
-        self._was_exposed = True
-        for name, version in list(self._saved.items()):
-            if _version_of(name) != version:
-                del self._saved[name]
-                self._is_disturbed |= bool(self._blockers({name})) or (leaving is not None and name in leaving._denied)
+        names = set(self._saved)
+        is_exposed = bool(self._blockers(names) or (leaving is not None and names & leaving._denied))
+        for name, version in self._saved.items():
+            current = _version_of(name)
+            self._is_disturbed |= is_exposed and current != version
+            if version != _BEING_WRITTEN:
+                self._saved[name] = current
 
 
 def _names_of(path: Path) -> set[str]:
-    """Return a path's canonical name and, if it's a symbolic link, its target's."""
-    names = {os.path.realpath(path), str(Path(os.path.realpath(path.parent), path.name))}
-    # In /proc/self/fd, the links to different anonymous files can have the same target.
-    return {os.path.normcase(name) for name in names if len(names) == 1 or not name.endswith(" (deleted)")}
+    """Return a path's canonical name and, if it's a symbolic link, its target's. An anonymous file has no name."""
+    with suppress(OSError):
+        if path.parent.name == "fd" and path.stat().st_nlink == 0:  # unrelated files reuse a path such as /dev/fd/7
+            return set()
+    names = os.path.realpath(path), Path(os.path.realpath(path.parent), path.name)
+    return {os.path.normcase(name) for name in names}
 
 
 def _version_of(name: str) -> _Version:

@@ -144,22 +144,23 @@ class Payload:
     def save(self, path: Path) -> None:
         """Write the payload to a file. Remove the file if writing fails or the payload's checksum is wrong."""
         path = path.absolute()  # another handler may change the working directory
-        self.check_deadline()
         if _is_special(path):
+            self.check_deadline()
             self._write_to(path)
             return
         paths = self._room.paths
         with self._reading():
-            paths.reserve(path, before_waiting=self._before_waiting)
-        self._reserve_disk_at(path)
-        self.check_deadline()
-        try:
-            self._write_to(path)
-        except BaseException:  # even an interrupt must not leave an unverified file
-            paths.remove(path)
-            raise
+            paths.reserve(path, before_waiting=self._release_connection, in_transaction=self._in_transaction)
+        with paths.writing(path):
+            self._reserve_disk_at(path)
+            self.check_deadline()
+            try:
+                self._write_to(path)
+            except BaseException:  # even an interrupt must not leave an unverified file
+                paths.remove(path)
+                raise
         with self._reading():
-            paths.note_saved(path)
+            self.check_files()
 
     def check_files(self) -> None:
         """Raise `StartOver` if another message's handler may have changed a file that `save` wrote."""
@@ -279,8 +280,11 @@ class Payload:
             self._room.hold(need, before_waiting=self._before_waiting)
 
     def _before_waiting(self) -> None:
-        if self._in_transaction:  # the handler holding the space or path may be waiting for this transaction's locks
+        if self._in_transaction:  # the handler holding the memory or disk may be waiting for this transaction's locks
             raise StartOver
+        self._release_connection()
+
+    def _release_connection(self) -> None:
         if not self.verified:  # S3 closes idle connections
             self._restart()
 

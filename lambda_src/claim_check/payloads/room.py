@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from contextlib import AbstractContextManager, nullcontext
 from typing import TYPE_CHECKING, NamedTuple
 
 from claim_check.errors import ConsumeError
@@ -48,11 +49,12 @@ class StartOver(ConsumeError):
 class Paths:
     """The paths that a payload is saved to, if nobody competes for them. Consumers use `claim_check.consume.paths`."""
 
-    def reserve(self, path: Path, *, before_waiting: Callable[[], None]) -> None:
+    def reserve(self, path: Path, *, before_waiting: Callable[[], None], in_transaction: bool) -> None:
         """Reserve a path, waiting while another message has it. Raise `StartOver` if that may be a deadlock."""
 
-    def note_saved(self, path: Path) -> None:
-        """Record that the file is complete, for `check`."""
+    def writing(self, path: Path) -> AbstractContextManager[None]:  # noqa: ARG002 - for the subclass
+        """Mark a reserved file as incomplete until the block ends, and then record its version for `check`."""
+        return nullcontext()
 
     def check(self) -> None:
         """Raise `StartOver` if another message's handler may have changed or deleted a saved file."""

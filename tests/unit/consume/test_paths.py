@@ -4,6 +4,7 @@ import asyncio
 import io
 import os
 import shutil
+import tempfile
 import threading
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import nullcontext, suppress
@@ -18,6 +19,7 @@ from claim_check.consume.permits import Permits
 from claim_check.errors import DeadlineExceeded
 from claim_check.limits import MIB
 from claim_check.payloads.download import Download
+from claim_check.payloads.room import StartOver
 from claim_check.runtime import Deadline, PerProcess
 from tests.support.harness import DOCUMENTS, settings
 from tests.support.protocol_handlers import tampered
@@ -65,6 +67,10 @@ def deliver(world, handler, sent, **options):
 
 def stream_of(content, permit, kind=io.BytesIO):
     return payload_for(Download(kind(content), length=len(content), sha256=None), "", permit)
+
+
+def new_permit(world, seconds=60):
+    return Permits(settings()).hold(0, Deadline(world.clock.runtime(), seconds))
 
 
 @pytest.mark.parametrize("inline", [False, True])
@@ -128,6 +134,16 @@ def test_downloads_to_the_null_device_or_to_separate_files_run_concurrently(worl
     assert world.telemetry.events("warning") == []
 
 
+def test_anonymous_files_that_reuse_a_descriptor_are_separate_files(world, monkeypatch):
+    monkeypatch.setattr(LONGEST_WAIT, 0)
+    with tempfile.TemporaryFile() as file, new_permit(world) as first, new_permit(world) as second:
+        for permit in first, second:
+            with tempfile.TemporaryFile() as new_file:
+                os.dup2(new_file.fileno(), file.fileno())
+            stream_of(b"content", permit).save(Path(f"/dev/fd/{file.fileno()}"))
+            assert os.pread(file.fileno(), 100, 0) == b"content"
+
+
 def test_a_failed_download_does_not_delete_a_device(world, path):
     path.symlink_to(os.devnull)
     tampered(world)
@@ -164,6 +180,26 @@ def test_handlers_that_wait_together_are_not_aborted_behind_a_slow_one(world, pa
     assert len(calls) == 3
 
 
+@pytest.mark.usefixtures("impatient")
+@pytest.mark.parametrize("longest_wait", [0, 60])
+def test_a_handler_is_not_aborted_while_the_file_is_being_written(world, path, monkeypatch, longest_wait):
+    monkeypatch.setattr(LONGEST_WAIT, longest_wait)
+    waits = []
+
+    class Slow(io.BytesIO):
+        def read(self, size):
+            if not waits:
+                waits.append(pool.submit(stream_of(b"second", second).save, path))
+                wait_for(lambda: second.turn.has_waited, "the second message to wait")
+                with paths._users.get().changed:
+                    assert second.paths._awaited
+            return super().read(size)
+
+    with new_permit(world) as second, ThreadPoolExecutor() as pool, new_permit(world) as first:
+        stream_of(b"first", first, Slow).save(path)
+        assert path.read_text() == "first"
+
+
 # --- Deadlocks --------------------------------------------------------------------------------------------------------
 
 
@@ -189,6 +225,17 @@ def test_a_path_and_something_else_can_be_taken_in_opposite_orders(world, path, 
     deliver(world, handler, send_distinct(world, 6, size=2 * MIB), memory_budget_bytes=5 * MIB)
 
 
+def test_a_download_that_is_held_up_by_its_own_messages_wait_can_be_part_of_a_deadlock(world, path):
+    other = path.with_name("other")
+    with new_permit(world, 900) as first, ThreadPoolExecutor() as pool, new_permit(world) as second:
+        stream_of(b"second", second).save(other)
+        with first.paths.writing(path):
+            assert first.paths._is_writing()
+            pool.submit(stream_of(b"first", first).save, other)
+            wait_for_waiters(1)
+            assert not first.paths._is_writing()
+
+
 @pytest.mark.parametrize("again", [False, True])
 def test_a_handler_that_guards_the_path_with_its_own_lock_completes(world, path, monkeypatch, again):
     monkeypatch.setattr(paths, "_STALL_SECONDS", 0.05 if again else 60)
@@ -203,6 +250,21 @@ def test_a_handler_that_guards_the_path_with_its_own_lock_completes(world, path,
             store(message, tx, content)
 
     deliver(world, handler, send_distinct(world, 10))
+
+
+def test_a_handler_with_its_own_lock_is_called_once_even_in_a_transaction(world, path):
+    lock = threading.Lock()
+    calls = []
+
+    def handler(message, tx):
+        calls.append(message.message_id)
+        message.end_reading()  # as the first SQL statement does
+        with lock:
+            store(message, tx, message.download(path).read_text())
+        wait_for(lambda: any(one._awaited for one in paths._users.get().messages) or stored(world), "a waiter")
+
+    deliver(world, handler, send_distinct(world, 2))
+    assert len(calls) == 2
 
 
 def test_a_message_keeps_its_path_through_conflicts_and_gets_the_turn_from_a_waiter(world, path):
@@ -274,6 +336,22 @@ def test_a_handler_that_deletes_its_own_file_is_not_called_again(world, path, de
     assert finished == ["0", "1"]
 
 
+@pytest.mark.usefixtures("impatient")
+@pytest.mark.parametrize("victim", ["input", "second"])
+def test_an_aborted_handlers_cleanup_is_noticed_in_an_edited_file_or_a_second_one(world, path, victim):
+    with new_permit(world) as holder:
+        payload = stream_of(b"content", holder)
+        payload.save(path)
+        payload.save(path.with_name("second"))
+        path.write_text("edited in place")
+        with new_permit(world) as aborted:
+            with pytest.raises(StartOver):
+                stream_of(b"other", aborted).save(path)
+            path.with_name(victim).unlink()
+        with pytest.raises(StartOver):
+            payload.check_files()
+
+
 def test_a_message_that_waits_too_long_is_redelivered_without_using_an_attempt(world, path, monkeypatch):
     monkeypatch.setattr(LONGEST_WAIT, 0)
 
@@ -283,7 +361,7 @@ def test_a_message_that_waits_too_long_is_redelivered_without_using_an_attempt(w
         store(message, tx, path.read_text())
 
     [sent] = send_distinct(world, 1)
-    with Permits(settings()).hold(0, Deadline(world.clock.runtime(), 60)) as of_another_consumer:
+    with new_permit(world) as of_another_consumer:
         stream_of(b"other", of_another_consumer).save(path)
         assert world.deliver(world.consumer(handler, max_attempts=1)) == [sent.sqs_message_id]
     assert (stored(world), world.row(sent).attempts) == ({}, 0)
@@ -340,7 +418,7 @@ def test_an_overdue_handlers_cleanup_does_not_fail_the_next_message(world, path,
         store(message, tx, path.read_text())
 
     with ThreadPoolExecutor() as pool:
-        with Permits(settings()).hold(0, Deadline(world.clock.runtime(), 60)) as overdue:
+        with new_permit(world) as overdue:
             stream_of(b"overdue", overdue).save(path)
             overdue.deadline.close()
             delivery = pool.submit(deliver, world, handler, send_distinct(world, 1))
@@ -351,3 +429,29 @@ def test_an_overdue_handlers_cleanup_does_not_fail_the_next_message(world, path,
             path.unlink()
         has_ended.set()
         delivery.result()
+
+
+@pytest.mark.parametrize("is_writing", [False, True])
+def test_the_cleanup_after_an_overdue_download_is_noticed(world, path, is_writing):
+    def run_overdue_handler():
+        with new_permit(world, seconds=0) as overdue:
+            with pytest.raises(DeadlineExceeded):
+                stream_of(b"overdue", overdue).save(path)
+            path.write_text("")
+
+    class Interrupted(io.BytesIO):
+        def read(self, _):
+            if is_writing and self.tell() == 1:
+                run_overdue_handler()
+            return super().read(1)
+
+    with new_permit(world) as holder:
+        payload = stream_of(b"content", holder, Interrupted)
+        if is_writing:
+            with pytest.raises(StartOver):
+                payload.save(path)
+        else:
+            payload.save(path)
+            run_overdue_handler()
+            with pytest.raises(StartOver):
+                payload.check_files()
