@@ -50,8 +50,8 @@ def worker(stack, **arguments):
     add_worker(ClaimCheckPipeline(stack, "Pipeline", alarms=False, **arguments), service)
 
 
-def webhooks(stack):
-    WebhookDelivery(stack, "Webhooks")
+def webhooks(stack, **arguments):
+    WebhookDelivery(stack, "Webhooks", **arguments)
 
 
 def pipeline_with_size_token(stack):
@@ -105,6 +105,7 @@ def test_the_flag_sets_the_batch_size_and_the_functions_mode(create, flag, batch
         (ingest, {"batch_size": 10}),
         (worker, {"concurrent_records": 20}),
         (webhooks, {}),
+        (webhooks, {"batch_size": None}),
     ],
 )
 def test_a_consumer_that_chose_threads_ignores_the_flag_and_gets_no_note(create, arguments):

@@ -88,7 +88,7 @@ class WebhookPipelineOptions(TypedDict, total=False):
     concurrent_records: int | None
     memory_size_mib: int | None
     ephemeral_storage: Size | None
-    batch_size: int
+    batch_size: int | None
     max_concurrency: int | None
     provisioned_pollers: lambda_.ProvisionedPollerConfig | None
     keep_messages: bool
@@ -248,7 +248,8 @@ def _pipeline_options(construct_id: str, given: WebhookPipelineOptions) -> Webho
     """Return the pipeline's arguments, with the defaults and additions that webhooks need."""
     options = cast("WebhookPipelineOptions", {name: value for name, value in given.items() if name not in _FIXES})
     options.setdefault("consumer_name", construct_id)
-    options.setdefault("batch_size", SQS_MAX_BATCH_ENTRIES)  # the handler is thread-safe, and mostly waits
+    if given.get("batch_size") is None:
+        options["batch_size"] = SQS_MAX_BATCH_ENTRIES  # the handler is thread-safe, and mostly waits
     terms = given.get("retention_terms") or RetentionTerms()
     options["retention_terms"] = replace(terms, delivery=terms.delivery.plus(_BEFORE_DISPATCH))
     if content_types := given.get("content_types"):

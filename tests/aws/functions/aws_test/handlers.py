@@ -36,7 +36,7 @@ def apply_delete(change, tx):
 
 def _read_as_only_message(message):
     signal.signal(signal.SIGUSR1, signal.SIG_IGN)  # raises an error on any thread but the main one
-    path = Path(tempfile.gettempdir(), f"payload-{os.getpid()}")  # the emulator's processes can share a folder
+    path = Path(tempfile.gettempdir(), f"payload-{os.getpid()}")  # emulators on one machine can share the folder
     message.download(path)
     return path.read_bytes()
 
