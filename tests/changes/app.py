@@ -29,6 +29,8 @@ MAX_ATTEMPTS = 2
 
 PACKAGE = Path(__file__).parent / "shop"
 
+_ONE_MESSAGE = "claim-check:one-message"
+
 
 @dataclass(frozen=True, kw_only=True)
 class Version:
@@ -51,6 +53,7 @@ class Version:
         versioned: Whether the app's own `PayloadBucket` keeps versions; None leaves the bucket to the pipeline.
         key: The ID of the ``encryption_key``.
         granted_keys: The IDs of keys that the app grants to all their users by itself.
+        one_message: Whether the app sets the flag ``claim-check:one-message``.
     """
 
     release: str | None = None
@@ -69,6 +72,8 @@ class Version:
     versioned: bool | None = None
     key: str | None = None
     granted_keys: tuple[str, ...] = ()
+    one_message: bool = False
+    concurrent_records: int | None = 1  # so that a duplicate seldom meets a running attempt
     handler: str = "shop.consumer:handle"
     tenants: tuple[str, ...] | None = None
     event_types: tuple[str, ...] | None = None
@@ -105,6 +110,9 @@ def folder_of(partner):
 
 
 def synthesize(version, context, output):
+    context = {name: value for name, value in context.items() if name != _ONE_MESSAGE}
+    if version.one_message:
+        context[_ONE_MESSAGE] = True
     app = cdk.App(context=context, outdir=str(output))
     stack = cdk.Stack(app, STACK)
     key_ids = {version.key, *version.granted_keys} - {None}
@@ -155,7 +163,7 @@ def _make_pipelines(stack, version, key):
             encryption_key=key,
             max_attempts=MAX_ATTEMPTS,
             max_concurrency=2,
-            concurrent_records=1,  # so that a duplicate seldom meets a running attempt
+            concurrent_records=version.concurrent_records,
             alarms=False,
             **(options_of_first if name == FIRST else {}),
         )

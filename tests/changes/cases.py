@@ -89,10 +89,17 @@ def _subscribe_with_new_tenant(topic):
     return Case("Add a subscription", start, [Step(tenants=("acme", "globex"))])
 
 
+def _set_and_clear_one_message(**fields):
+    start = Version(concurrent_records=None, **fields)
+    return Case("`claim-check:one-message`", start, [Step(one_message=True)], and_back=True)
+
+
 CASES = {
     "handler": Case("Change the handler", Version(), [Step(handler="shop.consumer:handle_differently")]),
     "timeout": Case("`timeout`", Version(), [Step(timeout_seconds=600)], and_back=True),
     "retention": Case("`retention`", Version(), [Step(retention_days=7)], and_back=True),
+    "one-message": _set_and_clear_one_message(partners=1),
+    "one-message-with-fifo": _set_and_clear_one_message(fifo=True),
     "upgrade": Case("or later", replace(FAN_OUT, release=NEWEST), [Step(release=None)], and_back=True),
     "upgrade-from-0.5": Case("Upgrade from 0.5", replace(FAN_OUT, release="0.5"), [Step(release=None)], and_back=True),
     "upgrade-with-10-partners": Case(

@@ -16,7 +16,7 @@ pytestmark = [
     pytest.mark.skipif(shutil.which("openssl") is None, reason="openssl is not installed"),
 ]
 
-SAMPLE = {"9-to-12-partners", "wider-subscription", "isolate-tenants", "add-key", "upgrade"}
+SAMPLE = {"9-to-12-partners", "wider-subscription", "isolate-tenants", "add-key", "upgrade", "one-message"}
 CHOSEN = [name for name in CASES if EVERYTHING or name in SAMPLE]
 
 
