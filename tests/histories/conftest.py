@@ -4,13 +4,20 @@ import pytest
 
 from tests.support.simulation.account import Account
 from tests.support.simulation.invariants import Invariants
+from tests.support.simulation.modes import ONE_MESSAGE, THREADS
 from tests.support.simulation.shop import Shop
 
 
 @pytest.fixture
-def account(embedded_aws, monkeypatch):
+def mode():
+    """How consumers run. To test the other mode, parametrize this."""
+    return THREADS
+
+
+@pytest.fixture
+def account(embedded_aws, monkeypatch, mode):
     """An empty account on day 0."""
-    account = Account(embedded_aws, monkeypatch)
+    account = Account(embedded_aws, monkeypatch, one_message=mode == ONE_MESSAGE)
     yield account
     assert not account.unknown_calls, "add these calls to the simulation"
 

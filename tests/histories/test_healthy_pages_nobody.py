@@ -4,10 +4,12 @@ from functools import partial
 
 import pytest
 
+from claim_check import Unavailable
 from claim_check.metrics import Metric
 from tests.support.effort import effort
 from tests.support.paging import apps, causes
 from tests.support.paging.scene import TRAFFIC, Scene
+from tests.support.simulation.modes import MODES, in_both_modes
 
 
 @pytest.fixture
@@ -23,7 +25,7 @@ def total(account, metric):
     return sum(datum.value for datum in account.metrics if datum.name == metric)
 
 
-@pytest.mark.parametrize("app", [apps.pipeline, apps.ingest, apps.archived])
+@pytest.mark.parametrize("mode, app", in_both_modes([apps.pipeline, apps.ingest, apps.archived]))
 def test_no_alarm_notification_is_sent_after_a_first_deployment_or_an_idle_weekend(account, deploy, app):
     scene = deploy(app)
     account.wait(hours=60 if app is apps.pipeline else effort(60, sample=8))
@@ -52,6 +54,7 @@ def take_minutes(scene, minutes):
     mapping._properties["BatchSize"] = 1
 
 
+@pytest.mark.parametrize("mode", MODES)
 def test_nobody_is_paged_when_a_backlog_of_messages_takes_almost_an_hour_to_process(account, deploy):
     scene = deploy(apps.pipeline)
     take_minutes(scene, 2)
@@ -62,6 +65,7 @@ def test_nobody_is_paged_when_a_backlog_of_messages_takes_almost_an_hour_to_proc
     assert pages(scene) == []
 
 
+@pytest.mark.parametrize("mode", MODES)
 def test_a_message_waiting_behind_a_long_handler_pages_nobody(account, deploy):
     scene = deploy(apps.worker)
     take_minutes(scene, 4 * 60)
@@ -72,7 +76,7 @@ def test_a_message_waiting_behind_a_long_handler_pages_nobody(account, deploy):
     assert pages(scene) == []
 
 
-@pytest.mark.parametrize("traffic", TRAFFIC)
+@pytest.mark.parametrize("mode, traffic", in_both_modes(TRAFFIC))
 def test_no_alarm_fires_if_every_message_is_retried_once(account, deploy, traffic):
     scene = deploy(apps.pipeline)
     seen = set()
@@ -89,6 +93,27 @@ def test_no_alarm_fires_if_every_message_is_retried_once(account, deploy, traffi
     assert pages(scene) == []
 
 
+@pytest.mark.parametrize("app", [apps.pipeline, apps.ingest])
+def test_a_busy_consumer_pages_nobody_if_a_request_fails_twice_in_an_hour(account, deploy, app):
+    scene = deploy(app)
+    failures = []
+
+    def fail_if_due(*_):
+        if failures:
+            raise failures.pop()
+
+    scene.work = fail_if_due
+    for _ in range(2):
+        failures.append(Unavailable("no response"))
+        for _ in range(3):
+            scene.send()
+        account.wait(minutes=30)
+    assert total(account, Metric.RETRIED) == 2
+    assert total(account, Metric.PROCESSED) == 6
+    assert pages(scene) == []
+
+
+@pytest.mark.parametrize("mode", MODES)
 def test_a_redrive_clears_the_dead_letter_alarm_and_raises_no_paging_alarm(account, deploy):
     scene = deploy(apps.pipeline)
     causes.handler_rejects(scene)
@@ -106,6 +131,7 @@ def test_a_redrive_clears_the_dead_letter_alarm_and_raises_no_paging_alarm(accou
     assert changes == [("RedriveRunning", "ALARM", False), ("DeadLetters", "OK", True)]
 
 
+@pytest.mark.parametrize("mode", MODES)
 def test_a_worker_scaling_from_zero_after_an_idle_night_pages_nobody(account, deploy):
     scene = deploy(apps.worker)
     (add_tasks,) = [name for name in account.stack.of_type("AWS::CloudWatch::Alarm") if "Backlog" in name]

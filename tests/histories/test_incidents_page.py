@@ -10,6 +10,7 @@ from tests.support.effort import EVERYTHING
 from tests.support.pages import DOCS
 from tests.support.paging import apps, causes
 from tests.support.paging.scene import TRAFFIC, Scene
+from tests.support.simulation.modes import MODES, in_both_modes
 
 HOUR = 60
 DAY = 24 * HOUR
@@ -212,21 +213,21 @@ CASES = [
 ]
 
 
-@pytest.mark.parametrize("incident, traffic", CASES, ids=name_of)
+@pytest.mark.parametrize("mode, incident, traffic", in_both_modes(CASES, every=5), ids=name_of)
 def test_each_incident_triggers_the_expected_alarm_first_and_after_the_expected_delay(
     account, monkeypatch, incident, traffic
 ):
     check(Scene(account, monkeypatch, incident.app), incident, traffic)
 
 
-@pytest.mark.parametrize("traffic", TRAFFIC)
+@pytest.mark.parametrize("mode, traffic", in_both_modes(TRAFFIC))
 @pytest.mark.parametrize("store_url", ["postgres"], indirect=True)
 def test_read_only_postgres_database_triggers_the_function_errors_alarm(account, monkeypatch, store_url, traffic):
     incident = Incident(apps.pipeline, causes.postgres_is_read_only, "FunctionErrors", (2, 2, 2), ("Unavailable",))
     check(Scene(account, monkeypatch, incident.app, database_url=store_url), incident, traffic)
 
 
-@pytest.mark.parametrize("app, cause, deadlines", SLOW_INCIDENTS, ids=name_of)
+@pytest.mark.parametrize("mode, app, cause, deadlines", in_both_modes(SLOW_INCIDENTS, every=10), ids=name_of)
 def test_incident_with_only_one_message_triggers_each_expected_alarm_within_its_time_limit(
     account, monkeypatch, app, cause, deadlines
 ):
@@ -235,6 +236,7 @@ def test_incident_with_only_one_message_triggers_each_expected_alarm_within_its_
     assert in_time == set(deadlines), changes
 
 
+@pytest.mark.parametrize("mode", MODES)
 def test_a_six_hour_outage_pages_once_per_alarm(account, monkeypatch):
     scene = Scene(account, monkeypatch, apps.retrying_for_a_day)
     end_outage = account.fail("dynamodb", code="InternalServerError", status=500)

@@ -12,6 +12,7 @@ from claim_check.messages.envelope import decode
 from claim_check.webhooks import https
 from tests.support.simulation.clock import MINUTE
 from tests.support.simulation.functions import Invocation
+from tests.support.simulation.hangs import Hangs
 from tests.support.simulation.shop import LARGE, TENANT, Broken
 
 # --- The consumer ---------------------------------------------------------------------------------------------------
@@ -49,6 +50,12 @@ def handler_crashes(scene):
             raise RuntimeError("Runtime exited") from error
 
     scene.consumer._handler = invoke_new_process
+
+
+def handler_hangs(scene):
+    """Only with the flag ``one-message``."""
+    hangs = Hangs(scene.account, scene.monkeypatch)
+    scene.work = lambda *_: hangs.hang(scene.consumer)
 
 
 def condition_fails(scene):

@@ -65,6 +65,7 @@ class Account:
     """One stack, and the services that it uses.
 
     Attributes:
+        one_message: Whether stacks are synthesized with the flag ``claim-check:one-message``.
         metrics: Each `Datum` so far.
         invocations: Each `Invocation` so far.
         before_call: Functions of service, operation, and request. They see each API call, and can raise its error.
@@ -72,10 +73,11 @@ class Account:
         timers: Those from `every`.
     """
 
-    def __init__(self, aws, monkeypatch):
+    def __init__(self, aws, monkeypatch, *, one_message=False):
         """Empty the emulator, and take over the process's clock and AWS calls for one test."""
         aws.reset()
         self.aws = aws
+        self.one_message = one_message
         self.clock = ManualClock()
         self.started_at = self.clock.now()
         self.sqs = Sqs(self.clock)
@@ -103,7 +105,7 @@ class Account:
 
     def deploy(self, source, *, database_url=None, **options):
         """Create or update the stack, from a template or from ``source(stack, **options)``. Stored data stays."""
-        template = source if isinstance(source, dict) else synthesize(source, **options)
+        template = source if isinstance(source, dict) else synthesize(source, one_message=self.one_message, **options)
         self.stack = Stack(template, endpoint_url=self.aws.endpoint_url, database_url=database_url)
         for service in (self.sqs, self.routes, self.buckets, self.tables):
             service.deploy(self.stack)

@@ -1,7 +1,9 @@
 """Lambda: the real entry points with the template's variables, and the mappings that invoke them."""
 
 import base64
+import io
 import math
+import sys
 import uuid
 from dataclasses import dataclass
 from types import SimpleNamespace
@@ -12,12 +14,21 @@ from tests.support.simulation.clock import DAY
 _STREAM_RETENTION = DAY
 
 
+class _Killed(SystemExit):
+    """Unwinds the stack of a process that Lambda has ended."""
+
+
+def _reject_call(*_):
+    raise _Killed
+
+
 @dataclass(kw_only=True)
 class Invocation:
     """One call of a function, which began at ``at``."""
 
     at: float
     function: str
+    event: object = None
     seconds: float = 0
     response: object = None
     error: Exception | None = None
@@ -42,6 +53,7 @@ class Function:
         self._account = account
         self._properties = properties
         self._handler = None
+        self._ends_at = 0
 
     def configuration(self):
         """As Lambda describes it."""
@@ -54,10 +66,11 @@ class Function:
     def invoke(self, event):
         """Call it, and return the `Invocation`."""
         now = self._account.clock.now
-        invocation = Invocation(at=now(), function=self.name)
+        invocation = Invocation(at=now(), function=self.name, event=event)
+        self._ends_at = invocation.at + self.timeout
         context = SimpleNamespace(
             aws_request_id=str(uuid.uuid4()),
-            get_remaining_time_in_millis=lambda: (invocation.at + self.timeout - now()) * 1000,
+            get_remaining_time_in_millis=lambda: self.remaining_seconds() * 1000,
         )
         with self._account.process(self.variables):
             try:
@@ -65,9 +78,24 @@ class Function:
                 invocation.response = self._handler(event, context)
             except Exception as error:  # noqa: BLE001 - Lambda reports any error
                 invocation.error = error
+            except _Killed:
+                invocation.error = TimeoutError(f"Task timed out after {self.timeout} seconds")
+                self._account.before_call.remove(_reject_call)
+                self.restart()
         invocation.seconds = now() - invocation.at
         self._account.invocations.append(invocation)
         return invocation
+
+    def remaining_seconds(self):
+        """Until the current invocation times out."""
+        return self._ends_at - self._account.clock.now()
+
+    def time_out(self):
+        """End the current invocation at its timeout. Cleanup code can neither call AWS nor emit metrics."""
+        self._account.clock.advance(self.remaining_seconds())
+        self._account.before_call.append(_reject_call)
+        sys.stdout = io.StringIO()  # `Account.process` restores it
+        raise _Killed
 
 
 class _Mapping:

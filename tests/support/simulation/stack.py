@@ -3,10 +3,11 @@
 import re
 from functools import cache
 
+from aws_cdk import App
 from aws_cdk.assertions import Template
 
 from claim_check_ops.local.embedded_aws import ACCOUNT_ID, REGION
-from tests.support.templates import make_stack
+from tests.support.templates import flags, make_stack
 
 NAME = "History"
 
@@ -21,9 +22,9 @@ _ARN_PREFIXES = {"lambda": "function:", "dynamodb": "table/", "events": "rule/",
 
 
 @cache
-def synthesize(build, **options):
-    """The template of a stack that ``build(stack, **options)`` fills."""
-    stack = make_stack(NAME)
+def synthesize(build, *, one_message, **options):
+    """The template of a stack that ``build(stack, **options)`` fills, with the flag ``one-message`` on or off."""
+    stack = make_stack(NAME, app=App(context=flags() | {"claim-check:one-message": one_message}))
     build(stack, **options)
     return Template.from_stack(stack).to_json()
 
