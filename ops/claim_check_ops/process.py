@@ -88,6 +88,7 @@ def in_processes(
         raise InvalidSetting(
             f"--processes {count}: not supported on Windows. Fix: omit it, and start the command {count} times"
         )
+    _export_proxies_before_fork()
     context = multiprocessing.get_context("fork")
     closed, keep_running = context.Pipe(duplex=False)
     last_beats = context.RawArray("d", count)
@@ -126,6 +127,15 @@ def in_processes(
             process.join(max(0, ends - time.monotonic()))
             process.kill()
     return max(_exit_code(process.exitcode) for process in processes)
+
+
+def _export_proxies_before_fork() -> None:
+    """Keep the children from asking macOS for its proxies, which crashes a forked process (python/cpython#105912)."""
+    if sys.platform == "darwin":
+        from urllib.request import getproxies  # slow to import
+
+        for scheme, address in (getproxies() or {"no": "localhost"}).items():
+            os.environ.setdefault(f"{scheme}_proxy", address)
 
 
 def _exit_code(status: int | None) -> int:

@@ -6,14 +6,17 @@ import os
 import signal
 import subprocess
 import sys
+import urllib.request
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
+from unittest.mock import patch
 
 import pytest
 from typer.testing import CliRunner
 
 from claim_check.errors import ReceiveRefused
+from claim_check_ops import process
 from claim_check_ops.cli import app
 
 ENVIRONMENT = {
@@ -180,3 +183,11 @@ process.run_until_stopped(types.SimpleNamespace(run=run, stop=print))
 def test_a_worker_that_gives_up_exits_although_its_handler_hangs_in_a_thread_pool():
     ended = subprocess.run([sys.executable, "-c", GIVES_UP], timeout=60, check=False)  # noqa: S603 - our own program
     assert ended.returncode == 42
+
+
+@pytest.mark.parametrize("of_system", [{}, {"https": "http://proxy.test:3128"}])
+def test_on_macos_forked_workers_find_their_proxies_without_asking_the_system(monkeypatch, of_system):
+    monkeypatch.setattr(urllib.request, "getproxies", lambda: of_system)
+    with patch.dict(os.environ, clear=True), patch("sys.platform", "darwin"):
+        process._export_proxies_before_fork()
+        assert urllib.request.getproxies_environment() == (of_system or {"no": "localhost"})
