@@ -94,6 +94,7 @@ def test_no_alarm_fires_if_every_message_is_retried_once(account, deploy, traffi
 
 
 @pytest.mark.parametrize("app", [apps.pipeline, apps.ingest])
+@pytest.mark.parametrize("mode", MODES)
 def test_a_busy_consumer_pages_nobody_if_a_request_fails_twice_in_an_hour(account, deploy, app):
     scene = deploy(app)
     failures = []

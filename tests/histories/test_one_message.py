@@ -56,17 +56,22 @@ def test_a_handler_that_hangs_pages_after_its_second_timeout(account, monkeypatc
     assert scene.pager.pages() == [(7, "FunctionErrors", "ALARM", True)]
 
 
-def test_a_message_that_always_hangs_is_dead_lettered_once_after_its_attempts(account, monkeypatch):
-    scene = Scene(account, monkeypatch, apps.pipeline)
+@pytest.mark.parametrize("app", [apps.pipeline, apps.ingest])
+def test_a_message_that_always_hangs_is_dead_lettered_once_after_its_attempts(account, monkeypatch, app):
+    scene = Scene(account, monkeypatch, app)
     causes.handler_hangs(scene)
     scene.send()
     account.wait(hours=1)
 
-    assert timeouts(account) == DEFAULT_MAX_ATTEMPTS
+    messages = 2 if app is apps.ingest else 1  # the reconciliation queues the missing object again
+    hung = [one.event["Records"][0]["messageId"] for one in account.invocations if isinstance(one.error, TimeoutError)]
+    assert list(Counter(hung).values()) == [DEFAULT_MAX_ATTEMPTS] * messages
     assert scene.queue.messages == []
-    (dead_letter,) = scene.shop.dlq.messages
+    (dlq_url,) = (value for name, value in scene.consumer.variables.items() if name.endswith("_DLQ_URL"))
+    dead_letters = account.sqs.queue(dlq_url).messages
+    assert len(dead_letters) == messages
     on_threads = DEFAULT_MAX_ATTEMPTS * (scene.consumer.timeout + LEASE_SLACK_SECONDS)
-    assert dead_letter.arrived_at - account.started_at <= on_threads + 60
+    assert dead_letters[0].arrived_at - account.started_at <= on_threads + 60
 
 
 @pytest.mark.parametrize("seed", range(effort(3, sample=1)))

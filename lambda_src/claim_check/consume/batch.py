@@ -137,7 +137,8 @@ class Consumer:
         Raises:
             MalformedBatch: The event isn't a batch of SQS records, or a record has no message ID. Nothing was
                 processed.
-            InfrastructureUnavailable: Every record failed because of an outage.
+            InfrastructureUnavailable: Every record failed because of an outage. With the ``one_message`` setting, a
+                first delivery is only reported as failed.
         """
         deliveries, non_sqs_records = _records(event)
         outcomes = self.handle(deliveries, remaining_seconds=remaining_seconds)
@@ -146,7 +147,7 @@ class Consumer:
             for delivery, outcome in zip(deliveries, outcomes, strict=True)
             if not outcome.acknowledged
         ]
-        if outcomes and not non_sqs_records and all(outcome.infrastructure for outcome in outcomes):
+        if not non_sqs_records and self._is_outage(deliveries, outcomes):
             raise InfrastructureUnavailable(f"all {len(outcomes)} records failed because a service was unavailable")
         return {"batchItemFailures": [{"itemIdentifier": name} for name in dict.fromkeys([*failed, *non_sqs_records])]}
 
@@ -170,6 +171,12 @@ class Consumer:
             for group in self._run_groups(groups, batch, meanwhile=shorten):
                 self._run_groups([group], batch, alone=True)
         return self._finish(batch)
+
+    def _is_outage(self, deliveries: Sequence[Delivery], outcomes: Sequence[Outcome]) -> bool:
+        """Whether to fail the invocation. With batches of one, only a retry tells an outage from a stray error."""
+        if takes_one_message(self.processor) and all(delivery.receive_count == 1 for delivery in deliveries):
+            return False
+        return bool(outcomes) and all(outcome.infrastructure for outcome in outcomes)
 
     def _finish(self, batch: _Batch) -> list[Outcome]:
         """Set the messages' retry delays, emit their metrics, and return their outcomes."""
