@@ -3,6 +3,7 @@
 This is an imitation. It has the file system, the sockets and the processes of the machine that it runs on.
 """
 
+import asyncio  # noqa: F401 - like subprocess below
 import io
 import mimetypes
 import os
