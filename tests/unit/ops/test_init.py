@@ -109,6 +109,16 @@ def test_without_the_one_message_flag_a_strict_synthesis_passes_with_a_note(proj
 
 
 @pytest.mark.slow
+def test_the_projects_tests_ignore_bundled_packages_and_survive_a_chdir(project, tmp_path):
+    (tmp_path / "conftest.py").write_text((project / "conftest.py").read_text())
+    (tmp_path / "cdk.out").mkdir()
+    (tmp_path / "cdk.out" / "test_of_numpy.py").write_text("raise ImportError")
+    tests = "import os\ndef test_a(): os.chdir('..')\ndef test_b(): assert os.path.exists('conftest.py')"
+    (tmp_path / "test_own.py").write_text(tests)
+    variables = os.environ | {"PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"}
+    assert subprocess.call([sys.executable, "-m", "pytest"], cwd=tmp_path, env=variables) == 0
+
+
 def test_cdk_watch_observes_sources_and_ignores_build_output(project):
     """Asks the CDK CLI. An app that fails ends its first deployment at once."""
     written = [".build/lambda/1/invoices/handler.py", "cdk.out/asset.1/a.py", "invoices/__pycache__/a.pyc", "watch.log"]
