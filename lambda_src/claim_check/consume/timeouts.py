@@ -27,7 +27,7 @@ if TYPE_CHECKING:
 _Fail: TypeAlias = Callable[[Exception], Outcome]
 
 _ABOUT_TO_TIME_OUT: Final = (
-    "the function is about to time out. Fix: set a timeout on the call that frames ends with, or raise the "
+    "the function is about to time out. Fix: set a timeout on the call that the handler is waiting for, or raise the "
     "pipeline's timeout"
 )
 
