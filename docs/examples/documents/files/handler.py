@@ -5,11 +5,10 @@ import os
 import boto3
 
 from claim_check import Message, Router, Transaction
-
-from .orders import excel_rows, json_rows, load_orders, parquet_rows
-from .pdf import pdf_text
-from .photo import thumbnail
-from .program import first_page
+from files.orders import excel_rows, json_rows, load_orders, parquet_rows
+from files.pdf import pdf_text
+from files.photo import thumbnail
+from files.program import first_page
 
 BUCKET = os.environ["RESULTS_BUCKET"]
 
