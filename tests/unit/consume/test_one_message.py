@@ -181,7 +181,8 @@ def test_a_timeout_that_is_not_the_handlers_fault_spends_no_attempt(cause):
             raise conflicts.pop()
         call.hang()
 
-    world.faults.on("complete", call.hang)
+    if cause == "commit":
+        world.faults.on("complete", call.hang)
     consumer = world.consumer(documents if cause == "commit" else lose_once, one_message=True, max_attempts=1)
     with pytest.raises(SystemExit):
         world.deliver(call.watched(consumer))
