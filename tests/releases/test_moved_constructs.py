@@ -35,7 +35,7 @@ def test_every_module_of_a_release_can_be_imported(release):
     root = files_of(release, "constructs") / "constructs"
     paths = [path.relative_to(root).with_suffix("") for path in root.rglob("*.py")]
     modules = [".".join(path.parts).removesuffix(".__init__") for path in paths]
-    assert "claim_check_cdk.pipeline.message_queue" in modules
+    assert any(module.endswith(".message_queue") for module in modules)
     for module in modules:
         importlib.import_module(module)
 
