@@ -28,7 +28,7 @@ from tests.support.wheels import UseRuntime, make_wheel
 
 pytestmark = pytest.mark.slow
 
-MAX_ZIP_BYTES = 5_000_000
+MAX_ZIP_BYTES = 5 * 2**20  # with bytecode, which the asset has only if the runtime's Python is installed
 HERE = f"{sys.version_info.major}.{sys.version_info.minor}"
 UNCHECKED_HASH = b"\x01\x00\x00\x00"
 
