@@ -174,14 +174,16 @@ def test_send_reports_why_the_function_cannot_start(project, source, reason):
 
 
 def test_send_and_status_report_a_failing_handler_while_it_is_retried(project):
-    project.save("handler.py", "def handle(message, tx):\n    return {}['total']\n")
+    project.save("handler.py", "def handle(message, tx):\n    return [][0]\n")
     command = [sys.executable, "-m", "claim_check_ops", "send", __file__, "--tenant=acme", "--type=Placed", "--wait"]
     variables = project.aws.process_environment()
     with subprocess.Popen(command, env=variables, stderr=subprocess.PIPE, text=True) as sending:  # noqa: S603 - ours
         try:
-            assert sending.stderr.readline().endswith("attempt failed, still waiting: KeyError at handler.py:2\n")
-            assert "KeyError at handler.py:2" in run_command(project.aws, "status").stdout
+            assert sending.stderr.readline().endswith("attempt failed, still waiting: IndexError at handler.py:2\n")
+            assert "IndexError at handler.py:2" in run_command(project.aws, "status").stdout
             assert sending.poll() is None
+            project.save("handler.py", "def handle(message, tx): ...")
+            assert sending.wait(120) == 0
         finally:
             sending.kill()
 
