@@ -45,6 +45,7 @@ def imitate_windows() -> None:
     for name in set(_OF_OS).intersection(dir(os)):
         delattr(os, name)
     os.symlink = _refuse_link
+    os.process_cpu_count = os.cpu_count  # as Python defines it without sched_getaffinity
     os.supports_dir_fd.clear()  # or shutil.rmtree would use O_NONBLOCK
 
     sys.stdout = io.TextIOWrapper(sys.stdout.detach(), encoding="cp1252", line_buffering=True)
