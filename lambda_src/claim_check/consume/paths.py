@@ -4,7 +4,7 @@ Another message that wants the path waits in ``download``. It may hold something
 memory, another path, a row lock, or the application's own lock. If that seems to be the case, the waiting handler is
 aborted. Its message releases everything, waits for its paths, and then calls the handler again.
 
-An aborted handler may delete the file on its way out, typically in a ``finally`` block. If the file changes at such a
+An aborted handler may delete the file as it exits, typically in a ``finally`` block. If the file changes at such a
 time, the message that has the path starts over too, instead of failing or committing.
 
 Waits are in real time, even if the runtime has a fake clock, because a message waits for other threads.
