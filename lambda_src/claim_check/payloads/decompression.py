@@ -21,6 +21,7 @@ from claim_check.errors import ChecksumMismatch
 from claim_check.limits import KIB
 from claim_check.messages.envelope import Claim
 from claim_check.object_keys import METADATA_SHA256
+from claim_check.payloads.objects import can_idle
 from claim_check.wire_format import GZIP
 
 if TYPE_CHECKING:
@@ -94,6 +95,7 @@ class _GzipBody:
     """A `ByteStream` that decompresses a single gzip member, producing only as many bytes as each read asks for."""
 
     def __init__(self, body: ByteStream) -> None:
+        self.can_idle = can_idle(body)
         self._body = body
         self._decompressor = zlib.decompressobj(GZIP_WINDOW_BITS)
 

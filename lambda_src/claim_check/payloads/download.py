@@ -8,7 +8,9 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, Final
 
 from claim_check.errors import ChecksumMismatch
+from claim_check.limits import MIB
 from claim_check.payloads import checksums
+from claim_check.payloads.objects import can_idle
 
 if TYPE_CHECKING:
     from claim_check.payloads.checksums import Checksum
@@ -16,6 +18,9 @@ if TYPE_CHECKING:
 
 CHUNK_BYTES: Final = 1024 * 1024
 """The largest single read from a body. It limits the memory that a reader needs."""
+
+_MAX_IDLE_BYTES: Final = 16 * MIB
+"""For a larger payload, a second request costs little compared with the smaller reads of a resumed stream."""
 
 
 class Download:
@@ -63,6 +68,11 @@ class Download:
     def can_restart(self) -> bool:
         """Whether the object can be requested again."""
         return self._fetch_again is not None
+
+    @property
+    def stays_open(self) -> bool:
+        """Whether to keep the connection during a wait, even though S3 closes idle connections."""
+        return self._body is not None and can_idle(self._body) and self.length <= _MAX_IDLE_BYTES
 
     def read(self, size: int) -> bytes:
         """Read up to ``size`` bytes. An empty result means that the payload has been fully read and verified.

@@ -64,6 +64,11 @@ class ByteStream(Protocol):
         """Release the connection."""
 
 
+def can_idle(body: ByteStream) -> bool:
+    """Return whether a body can be left unread for minutes: it reconnects, and holds nothing that others need."""
+    return getattr(body, "can_idle", False)  # optional, because applications have streams of their own
+
+
 @dataclass(frozen=True, slots=True)
 class OpenedObject:
     """An object that is open for reading: its metadata and its body."""

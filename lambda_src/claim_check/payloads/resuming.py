@@ -30,6 +30,8 @@ class ResumingStream:
     In a forked process, the stream makes a new request instead of sharing the parent's connection.
     """
 
+    can_idle = True
+
     def __init__(self, body: ByteStream, first: int, last: int, open_range: Callable[[int, int], ByteStream]) -> None:
         """Wrap ``body``, which has the object's bytes from offset ``first`` to offset ``last``.
 

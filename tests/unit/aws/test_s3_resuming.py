@@ -14,7 +14,12 @@ from claim_check.aws.s3 import S3ObjectStore
 from claim_check.aws.session import make_client
 from claim_check.limits import KIB, MIB
 from claim_check.payloads import ranges
+from claim_check.payloads.decompression import payload_body
+from claim_check.payloads.download import Download
+from claim_check.payloads.parsing import read_bytes
+from claim_check.payloads.payload import Payload
 from claim_check.payloads.resuming import MAX_RESUMES
+from claim_check.payloads.room import Room
 from claim_check.testing import InMemoryObjects
 from tests.support.forks import FORKS_WITH_THREADS, in_child
 
@@ -151,6 +156,51 @@ def test_an_object_without_a_version_or_etag_is_not_resumed(bucket, objects):
     with pytest.raises(Unavailable), opened(objects):
         pass
     assert len(bucket.requests) == 1
+
+
+class BusyRoom(Room):
+    """Makes every reservation wait."""
+
+    def hold(self, need, *, before_waiting):  # noqa: ARG002 - any amount
+        """Announce a wait, which ends at once."""
+        before_waiting()
+
+
+def read_after_waiting(objects, content=CONTENT):
+    def fetch():
+        return payload_body(objects.open(bucket="bucket", key="key"), len(content))
+
+    download = Download(fetch(), length=len(content), sha256=hashlib.sha256(content).hexdigest(), fetch_again=fetch)
+    assert read_bytes(Payload(download, room=BusyRoom())) == content
+
+
+def test_waiting_for_memory_needs_no_second_request(bucket, objects):
+    read_after_waiting(objects)
+    assert len(bucket.requests) == 1
+
+
+@pytest.mark.parametrize("etag, requests", [('"first"', 1), ("", 2)])
+def test_a_compressed_payload_keeps_its_connection_while_waiting_if_it_can_resume(bucket, objects, etag, requests):
+    content = bytes(2 * MIB)
+    bucket.etag = etag
+    bucket.content = gzip.compress(content, 1)
+    bucket.metadata = {"x-amz-meta-compression": "gzip", "x-amz-meta-uncompressed-length": len(content)}
+    read_after_waiting(objects, content)
+    assert len(bucket.requests) == requests
+
+
+@pytest.mark.parametrize("etag", ['"first"', ""], ids=["resumed", "restarted"])
+def test_a_payload_is_read_even_if_s3_closes_its_connection_while_it_is_waiting(bucket, objects, etag):
+    bucket.etag = etag
+    bucket.cuts = [100_000, None]
+    read_after_waiting(objects)
+    assert ["Range" in request.headers for request in bucket.requests] == [False, bool(etag)]
+
+
+def test_a_large_payload_gives_up_its_connection_while_waiting(bucket, objects, monkeypatch):
+    monkeypatch.setattr("claim_check.payloads.download._MAX_IDLE_BYTES", len(CONTENT) - 1)
+    read_after_waiting(objects)
+    assert len(bucket.requests) == 2
 
 
 def test_a_closed_stream_makes_no_request(bucket, objects):
