@@ -145,8 +145,7 @@ def header_by_shape(records: Sequence[Record]) -> Record:
     if _filled(cells) == 1 and 2 * len(wider) > len(below):
         raise InvalidPayload(
             f"payload: line {wider[0][0]} has several cells, but line {line} names only one column. "
-            "Fix: name each column, or quote cells that contain the separator. If the header is on line "
-            f"{wider[0][0]}, pass {_header_on(wider[0][0])}"
+            f"Fix: {_one_name_advice(records[index], wider)}"
         )
     if below and _has_names(records, index + 1) and _may_be_title(records, index):
         raise InvalidPayload(
@@ -154,6 +153,22 @@ def header_by_shape(records: Sequence[Record]) -> Record:
             f"the first, or {_header_on(below[0][0])} if it is the second"
         )
     return records[index]
+
+
+def _one_name_advice(header: Record, wider: Sequence[Record]) -> str:
+    """Suggest how to read rows of several cells below a single name, which may be a title or follow an index."""
+    line, cells = header
+    wider_line, wider_cells = wider[0]
+    as_title = (
+        "name each column, or quote cells that contain the separator. "
+        f"If the header is on line {wider_line}, pass {_header_on(wider_line)}"
+    )
+    if list(map(bool, cells)) != [False, True] or len(wider_cells) != len(cells):
+        return as_title
+    as_index = f"line {line} is the header and the first column is an unnamed index, pass {_header_on(line)}"
+    if _has_names(wider, 0):
+        return f"{as_title}. If {as_index}"
+    return f"if {as_index}. Otherwise, name each column"
 
 
 def _header_on(line: int) -> str:

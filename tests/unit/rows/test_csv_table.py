@@ -3,12 +3,14 @@
 import csv
 import gzip
 import io
+import re
 from dataclasses import asdict, dataclass
 
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from claim_check import FileFormat
 from tests.support.rows import SECRET, error_of, read, read_with_rejects
 
 
@@ -104,6 +106,22 @@ def test_unnamed_pandas_index_is_ignored_by_a_model_and_becomes_column_1_in_a_di
     assert read(content, Sale) == [Sale("tea", "250")]
     assert read(content) == [{"column_1": "0", "article_name": "tea", "cents": "250"}]
     assert "line 2: column 1 has a value, but no name" in error_of(content + ",jam,5\n", max_rejects=0)
+
+
+@pytest.mark.parametrize(
+    "content, advised, first_row",
+    [
+        (",amount\n0,5\n1,7\n2,9\n", [0], {"column_1": "0", "amount": "5"}),
+        ('"";"city"\n"1";"Rome"\n"2";"Oslo"\n', [0], {"column_1": "1", "city": "Rome"}),
+        (",amount\ntea,5\njam,7\n", [0], {"column_1": "tea", "amount": "5"}),
+        (",Staff\nname,city\nAnn,Rome\n", [1, 0], {"name": "Ann", "city": "Rome"}),
+        ("Staff,\nname,city\nAnn,Rome\n", [1], {"name": "Ann", "city": "Rome"}),
+        (",Staff\nname,city,team\nAnn,Rome,red\n", [1], {"name": "Ann", "city": "Rome", "team": "red"}),
+    ],
+)
+def test_the_advice_for_a_line_with_one_name_tells_an_index_from_a_title(content, advised, first_row):
+    assert list(map(int, re.findall(r"title_rows=(\d+)", error_of(content)))) == advised
+    assert read(content, format=FileFormat(title_rows=advised[0]))[0] == first_row
 
 
 @pytest.mark.parametrize("model", [None, Sale])
