@@ -218,7 +218,7 @@ class Permit(Room):
         self._wanted = advance
         self._in_use = False
 
-    def check(self, need: Amount) -> None:
+    def check(self, need: Amount, *, is_minimum: bool = False) -> None:
         """Raise `PayloadTooLarge` if ``need`` exceeds the memory or disk budget.
 
         The memory check is skipped if the ``payload_access`` setting is ``"memory"``. In that mode, memory is reserved
@@ -226,11 +226,16 @@ class Permit(Room):
         """
         settings = self._permits.settings
         if need.memory > settings.memory_budget_bytes and settings.payload_access != "memory":
+            needed = f"{_mib(need.memory)} MiB of memory"
+            fix = "raise memory_size_mib"
+            if is_minimum:
+                needed += " or several times that, depending on its content"
+            else:
+                fix += f" to {_mib(need.memory) + FUNCTION_BASE_MEMORY_MIB} or more"
             raise PayloadTooLarge(
-                f"payload: needs {_mib(need.memory)} MiB of memory, but only {settings.memory_budget_bytes // MIB} "
-                "MiB are available for payloads. Fix: raise memory_size_mib to "
-                f"{_mib(need.memory) + FUNCTION_BASE_MEMORY_MIB} or more (outside Lambda: "
-                f"{settings.variable('memory_budget_bytes')}), or stream it with open()"
+                f"payload: needs {needed}, but only {settings.memory_budget_bytes // MIB} MiB are available for "
+                f"payloads. Fix: {fix} (outside Lambda: {settings.variable('memory_budget_bytes')}), or stream it "
+                "with open(). For JSON, use a streaming parser such as ijson"
             )
         if need.disk > settings.temp_budget_bytes:
             raise PayloadTooLarge(

@@ -70,8 +70,11 @@ class Room:
     concurrency = 1
     paths = Paths()
 
-    def check(self, need: Amount) -> None:
-        """Raise `PayloadTooLarge` if ``need`` exceeds the consumer's total budget of memory or temporary storage."""
+    def check(self, need: Amount, *, is_minimum: bool = False) -> None:
+        """Raise `PayloadTooLarge` if ``need`` exceeds the consumer's total budget of memory or temporary storage.
+
+        With ``is_minimum``, the payload may need much more memory than ``need``, so the error suggests no size.
+        """
 
     def hold(self, need: Amount, *, before_waiting: Callable[[], None]) -> None:
         """Reserve memory and temporary storage for a payload, waiting until enough of both is free.

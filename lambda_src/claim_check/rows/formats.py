@@ -17,7 +17,10 @@ from claim_check.rows.models import Model
 from claim_check.rows.rejects import Rejects
 from claim_check.rows.text_file import TextFile, sample
 
-_JSON_DOCUMENT_FIX: Final = "Fix: write one object on each line, or read it with json() or parse()"
+_JSON_DOCUMENT_FIX: Final = (
+    "Fix: write one object on each line, or read it with json() or parse(). Those need about ten times the file's size "
+    "in memory, so for a large file, use open() with a streaming parser such as ijson"
+)
 
 _ELEMENT: Final = r"<([\w:.-]+)(?: [^<>]*)?>(?:<|[ \t]*\n\s*<|[^<]*</\1>\s*$)"
 """Matches an XML element with content, but not a CSV header such as ``<DATE>,<OPEN>``."""

@@ -155,15 +155,22 @@ def test_parse_without_pydantic_says_what_to_install(monkeypatch):
     )
 
 
-@pytest.mark.parametrize("method, needs", [("read", 20), ("text", 40), ("json", 40)])
-def test_a_payload_too_large_for_memory_is_rejected_before_it_is_downloaded(world, method, needs):
+@pytest.mark.parametrize(
+    "method, needs, size",
+    [
+        ("read", "20 MiB of memory", " to 212 or more"),
+        ("text", "40 MiB of memory or several times that, depending on its content", ""),
+        ("json", "40 MiB of memory or several times that, depending on its content", ""),
+    ],
+)
+def test_a_payload_too_large_for_memory_is_rejected_before_it_is_downloaded(world, method, needs, size):
     sent = world.send(world.envelope(bytes(20 * MIB)))
     world.deliver(world.consumer(lambda message, _: getattr(message, method)(), memory_budget_bytes=16 * MIB))
     assert world.dead_lettered() == [(sent.sqs_message_id, ErrorCode.PAYLOAD_TOO_LARGE)]
     assert world.row(sent).last_message.startswith(
-        f"payload: needs {needs} MiB of memory, but only 16 MiB are available for payloads. "
-        f"Fix: raise memory_size_mib to {needs + 192}"
+        f"payload: needs {needs}, but only 16 MiB are available for payloads. Fix: raise memory_size_mib{size} ("
     )
+    assert world.row(sent).last_message.endswith("a streaming parser such as ijson")
     assert world.calls("read") == []
 
 
@@ -177,6 +184,12 @@ def test_the_memory_size_suggested_for_large_json_is_exactly_enough():
     advice = int(str(error).partition("memory_size_mib to ")[2].split()[0])
     assert results_of(read, records, memory_size_mib=advice - 1) == []
     assert results_of(read, records, memory_size_mib=advice) == [records.count(b"{")]
+
+
+@pytest.mark.parametrize("read", [lambda message: message.json(), lambda message: list(message.rows())])
+def test_errors_for_a_large_json_array_suggest_a_streaming_parser(read):
+    result = run(lambda message, _: read(message), orders_json(4 * MIB), memory_size_mib=208)
+    assert "a streaming parser such as ijson" in str(result.error)
 
 
 def test_the_memory_budget_is_ignored_when_a_read_limit_is_given_or_access_is_set_to_memory(world):
