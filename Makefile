@@ -144,8 +144,15 @@ format: setup ## Apply the formatter and the safe fixes
 	@$(BIN)/ruff format .
 
 .PHONY: bench
-bench: setup $(VENV_BENCH)/.installed ## Run the speed and memory benchmarks, and write docs/benchmarks.md
-	@$(BIN)/python -m benchmarks --page
+bench: $(VENV_LAMBDA)/.created $(VENV_BENCH)/.installed ## Run the speed and memory benchmarks on Lambda's Python, and write docs/benchmarks.md
+	@$(MAKE) --no-print-directory benchmarks PYTHON=$(VENV_LAMBDA)/bin/python VENV=.build/venv-$(LAMBDA_PYTHON)
+
+BENCH_OPTIONS := --page
+
+# A separate target, so that `setup` and the path apply to the environment that `bench` chooses.
+.PHONY: benchmarks
+benchmarks: setup
+	@$(BIN)/python -m benchmarks $(BENCH_OPTIONS)
 
 .PHONY: synth
 synth: setup ## Synthesize the CloudFormation templates into cdk.out
