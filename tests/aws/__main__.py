@@ -8,11 +8,9 @@ import tempfile
 import time
 from pathlib import Path
 
-from botocore.exceptions import BotoCoreError, ClientError
-
 from claim_check_ops.signals import uninterrupted
 from tests.aws import removal, report
-from tests.aws.account import Rejected, confirmed_account, require_bootstrap
+from tests.aws.account import Rejected, confirmed_account, require_bootstrap, require_lasting_credentials
 from tests.aws.checks import PHASES
 from tests.aws.deployed_app import DeployedApp
 from tests.aws.deployment import deploy
@@ -38,6 +36,7 @@ def main():
         if arguments.remove:
             removal.require_run(account, arguments.remove)
             return int(_remove(account, arguments.remove).outcome == FAILED)
+        require_lasting_credentials()
         require_bootstrap(account)
         _interrupt_only_once()
         with tempfile.TemporaryDirectory(prefix="test-aws-") as folder:
@@ -98,7 +97,7 @@ def _test(runner, app):
     if any(result.outcome == FAILED for result in runner.results.values()):
         try:
             say(f"\n{report.error_list(logged_errors(app))}\n")
-        except (BotoCoreError, ClientError, ValueError) as error:
+        except Exception as error:  # noqa: BLE001 - the results matter more than the logs
             say(f"The functions' logs can't be read: {error}")
 
 
@@ -107,7 +106,9 @@ def _remove(account, name):
     with uninterrupted():
         remaining = "; ".join(removal.remove(account, name))
     if remaining:
-        say(f"Not removed: {remaining}\nFix: remove the cause, and run {_removal_command(account, name)}")
+        command = _removal_command(account, name)
+        say(f"Not removed: {remaining}")
+        say(f"Fix: remove the cause, or sign in again if your credentials have expired. Then run {command}")
     else:
         say(f"Nothing remains of {name} in {account.region}. {removal.KEPT_BY_AWS}")
     return Result("everything is removed", FAILED if remaining else PASSED, time.monotonic() - began, remaining)

@@ -4,14 +4,19 @@ import re
 from dataclasses import dataclass
 from urllib.parse import urlsplit
 
+from botocore.credentials import RefreshableCredentials
 from botocore.exceptions import BotoCoreError, ClientError
 
 from claim_check.aws.failures import code_of
+from claim_check.aws.session import shared
 from claim_check_ops.aws import client, explained
 from claim_check_ops.local.embedded_aws import ACCOUNT_ID
 
 _QUALIFIER = "hnb659fds"  # the default of `cdk bootstrap`
 _AWS_HOST = re.compile(r".*\.(amazonaws\.(com|com\.cn|eu)|api\.aws|api\.amazonwebservices\.com\.cn)")
+
+_RUN_MINUTES = 45
+"""Enough for a run that passes, and less than the hour that new credentials last by default."""
 
 
 class Rejected(Exception):
@@ -47,6 +52,8 @@ def confirmed_account(wanted):
         actual = sts.get_caller_identity()["Account"]
     except (BotoCoreError, ClientError) as error:
         raise Rejected(f"Your account can't be identified: {explained(error)}") from error
+    except RuntimeError as error:  # how botocore reports that exported credentials have expired
+        raise Rejected(f"Your account can't be identified: {error} Fix: sign in again") from error
     if actual != wanted:
         raise Rejected(
             f"Your credentials belong to account {actual}, not {wanted}. Fix: change the credentials or ACCOUNT"
@@ -58,6 +65,18 @@ def confirmed_account(wanted):
             "Fix: remove the custom endpoint from your shell or profile"
         )
     return account
+
+
+def require_lasting_credentials():
+    """Reject exported credentials that would expire before the cleanup. Nothing can renew them during a run."""
+    credentials = shared().session.get_credentials()
+    has_fixed_expiry = credentials.method == "env" and isinstance(credentials, RefreshableCredentials)
+    if has_fixed_expiry and credentials.refresh_needed(_RUN_MINUTES * 60):
+        raise Rejected(
+            f"Your credentials expire within {_RUN_MINUTES} minutes (AWS_CREDENTIAL_EXPIRATION), so the run might not "
+            "be able to remove its stack. Fix: sign in again and export the new credentials, or unset them and use a "
+            "profile"
+        )
 
 
 def require_bootstrap(account):

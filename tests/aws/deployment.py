@@ -9,6 +9,7 @@ from botocore.exceptions import ClientError
 
 from claim_check_ops.aws import client, listed
 from claim_check_ops.local.batch_calls import allow_batch_calls
+from tests.aws.clients import persistent_client
 from tests.aws.output import say
 
 _CDK = Path(__file__).parents[2] / "node_modules" / ".bin" / "cdk"
@@ -32,7 +33,7 @@ def deploy(account, name, assembly):
 def find_stack(name):
     """Return a stack's description, or None if it doesn't exist."""
     try:
-        (stack,) = client("cloudformation").describe_stacks(StackName=name)["Stacks"]
+        (stack,) = persistent_client("cloudformation").describe_stacks(StackName=name)["Stacks"]
     except ClientError as error:
         if "does not exist" in str(error):  # CloudFormation has no error code for this
             return None
@@ -42,7 +43,9 @@ def find_stack(name):
 
 def stack_resources(stack, kind):
     """Return a stack's resources of one type."""
-    resources = listed(client("cloudformation"), "list_stack_resources", "StackResourceSummaries", StackName=stack)
+    resources = listed(
+        persistent_client("cloudformation"), "list_stack_resources", "StackResourceSummaries", StackName=stack
+    )
     return [resource for resource in resources if resource["ResourceType"] == kind]
 
 
@@ -74,7 +77,9 @@ def _run_cdk(assembly, *arguments):
 
 
 def _first_failure(stack):
-    events = listed(client("cloudformation"), "describe_stack_events", "StackEvents", StackName=stack["StackId"])
+    events = listed(
+        persistent_client("cloudformation"), "describe_stack_events", "StackEvents", StackName=stack["StackId"]
+    )
     for event in reversed(events):
         if event["ResourceStatus"] == "CREATE_FAILED":
             return f"{event['LogicalResourceId']}: {event.get('ResourceStatusReason')}"

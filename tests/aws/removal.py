@@ -6,9 +6,10 @@ from contextlib import suppress
 from botocore.exceptions import BotoCoreError, ClientError
 
 from claim_check.aws.failures import code_of
-from claim_check_ops.aws import client, listed
+from claim_check_ops.aws import listed
 from demo.waiting import wait_until
 from tests.aws.account import Rejected
+from tests.aws.clients import persistent_client
 from tests.aws.deployment import find_stack, is_busy, stack_resources
 from tests.aws.names import DESCRIPTION, RUN_NAME, asset_prefix
 from tests.aws.output import say
@@ -21,7 +22,6 @@ KEPT_BY_AWS = (
 
 _ATTEMPTS = 3
 _STACK_SECONDS = 30 * 60
-_ERRORS = (BotoCoreError, ClientError, TimeoutError)
 
 
 class NotRemoved(Exception):
@@ -38,7 +38,7 @@ def require_run(account, name):
         return
     if stack["StackStatus"] == "REVIEW_IN_PROGRESS":  # it has no template or resources yet
         return
-    if client("cloudformation").get_template_summary(StackName=name).get("Description") != DESCRIPTION:
+    if persistent_client("cloudformation").get_template_summary(StackName=name).get("Description") != DESCRIPTION:
         raise Rejected(f"The stack {name} wasn't created by make test-aws. Fix: copy the command that the run printed")
 
 
@@ -47,13 +47,15 @@ def remove(account, name):
     steps = {
         "the stack": lambda: _delete_stack(name, interval=0.5 if account.is_emulator else 5),
         "the uploaded code": lambda: _empty(account.asset_bucket, asset_prefix(name)),
-        "log groups": lambda: _delete_log_groups(name, quiet_seconds=3 if account.is_emulator else 30),
+        "log groups": lambda: _delete_log_groups(
+            _log_prefixes(account, name), quiet_seconds=3 if account.is_emulator else 30
+        ),
     }
     remaining = []
     for part, step in steps.items():
         try:
             step()
-        except (*_ERRORS, NotRemoved) as error:
+        except Exception as error:  # noqa: BLE001 - the user must learn what remains, whatever the cause
             remaining.append(f"{part}: {error}")
     return remaining
 
@@ -64,7 +66,7 @@ def _delete_stack(name, *, interval):
         return
     stack_id = stack["StackId"]
     say(f"Removing the stack {name}, which is {stack['StackStatus']}. This takes a few minutes, and ignores Ctrl-C.")
-    cloudformation = client("cloudformation")
+    cloudformation = persistent_client("cloudformation")
 
     def settled():
         (current,) = cloudformation.describe_stacks(StackName=stack_id)["Stacks"]
@@ -95,13 +97,13 @@ def _empty_buckets(stack_id):
         if resource["ResourceStatus"] in {"CREATE_COMPLETE", "DELETE_FAILED"}:
             try:
                 _empty(resource["PhysicalResourceId"], "")
-            except (*_ERRORS, NotRemoved) as error:
+            except (BotoCoreError, ClientError, NotRemoved) as error:
                 say(f"A bucket wasn't emptied, so CloudFormation will try: {error}")
 
 
 def _empty(bucket, prefix):
     """Delete every version, delete marker, and unfinished upload under a prefix."""
-    s3 = client("s3")
+    s3 = persistent_client("s3")
     try:
         uploads = listed(s3, "list_multipart_uploads", "Uploads", Bucket=bucket, Prefix=prefix)
     except ClientError as error:
@@ -117,18 +119,24 @@ def _empty(bucket, prefix):
             raise NotRemoved(f"{len(errors)} objects in {bucket}: {errors[0]['Code']}")
 
 
-def _delete_log_groups(name, *, quiet_seconds):
-    """Delete the run's log groups until none has appeared for a while.
+def _log_prefixes(account, name):
+    """Return the prefixes of the log groups that a run causes, but that aren't deleted with its stack."""
+    # Only the CDK's function for emptying buckets has permission to create a log group.
+    prefixes = [f"/aws/lambda/{name}-CustomS3AutoDeleteObjects"]
+    if account.is_emulator:  # it recreates the stack's own log groups too, whatever a role allows
+        prefixes.append(f"/aws/cloudformation/{name}/")
+    return prefixes
 
-    Lambda creates one outside the stack for the function that empties buckets, and recreates it for late log lines.
-    """
-    logs = client("logs")
+
+def _delete_log_groups(prefixes, *, quiet_seconds):
+    """Delete log groups until none has appeared for a while, because Lambda recreates one for late log lines."""
+    logs = persistent_client("logs")
     last_deletion = time.monotonic()
 
     def stay_deleted():
         nonlocal last_deletion
-        for group in listed(logs, "describe_log_groups", "logGroups", logGroupNamePattern=name):
-            if name in group["logGroupName"]:  # an emulator may ignore the pattern
+        for prefix in prefixes:
+            for group in listed(logs, "describe_log_groups", "logGroups", logGroupNamePrefix=prefix):
                 with suppress(logs.exceptions.ResourceNotFoundException):
                     logs.delete_log_group(logGroupName=group["logGroupName"])
                 last_deletion = time.monotonic()
