@@ -17,7 +17,9 @@ concurrency: aws # a new account's Lambda quota has room for one run
 jobs:
   test-aws:
     runs-on: ubuntu-latest
-    timeout-minutes: 120
+    timeout-minutes: 90
+    outputs:
+      run: ${{ steps.name.outputs.run }}
     environment: aws
     permissions:
       contents: read
@@ -40,22 +42,46 @@ jobs:
         with:
           role-to-assume: ${{ secrets.AWS_ROLE_ARN }}
           aws-region: ${{ inputs.region }}
-      - id: test
-        timeout-minutes: 80 # leaves the rest of the job's time for the cleanup
+      # The credentials last an hour, which is a role's default maximum. An interrupted run still prints its results.
+      - name: Test
         shell: bash # fails the step if make fails, despite the pipe
-        run: make test-aws ACCOUNT="$ACCOUNT" | tee "$RUNNER_TEMP/test-aws.log"
+        run: timeout 55m make test-aws ACCOUNT="$ACCOUNT" | tee "$RUNNER_TEMP/test-aws.log"
+      - if: always()
+        id: name
+        name: Pass the run's name to the cleanup
+        run: |
+          if name=$(grep --only-matching --max-count 1 'REMOVE=cc-test-[0-9a-f]*' "$RUNNER_TEMP/test-aws.log"); then
+            echo "run=${name#REMOVE=}" >> "$GITHUB_OUTPUT"
+          fi
 
-      # A canceled run is killed before it can clean up, and a long one outlasts its credentials.
-      - if: always() && (steps.test.outcome == 'failure' || steps.test.outcome == 'cancelled')
-        id: renew
-        uses: aws-actions/configure-aws-credentials@v5
+  # GitHub ends a canceled job within five minutes, which is too soon to remove a stack. This job isn't canceled
+  # with it, gets new credentials, and can be rerun alone.
+  clean-up:
+    needs: test-aws
+    if: always() && needs.test-aws.result != 'success' && needs.test-aws.outputs.run != ''
+    runs-on: ubuntu-latest
+    timeout-minutes: 75
+    environment: aws
+    permissions:
+      contents: read
+      id-token: write
+    env:
+      ACCOUNT: ${{ secrets.AWS_ACCOUNT }}
+      RUN: ${{ needs.test-aws.outputs.run }}
+    steps:
+      - uses: actions/checkout@v6
+        with:
+          persist-credentials: false
+      - uses: actions/setup-python@v6
+        with:
+          python-version: "3.11"
+      - uses: actions/setup-node@v6
+        with:
+          node-version: "22"
+          package-manager-cache: false
+      - run: make setup
+      - uses: aws-actions/configure-aws-credentials@v5
         with:
           role-to-assume: ${{ secrets.AWS_ROLE_ARN }}
           aws-region: ${{ inputs.region }}
-          unset-current-credentials: true
-      - if: always() && steps.renew.outcome == 'success'
-        name: Remove what the run left behind
-        run: |
-          if name=$(grep --only-matching --max-count 1 'REMOVE=cc-test-[0-9a-f]*' "$RUNNER_TEMP/test-aws.log"); then
-            make test-aws ACCOUNT="$ACCOUNT" "$name"
-          fi
+      - run: make test-aws ACCOUNT="$ACCOUNT" REMOVE="$RUN"
