@@ -164,6 +164,7 @@ class AwsTestStack(cdk.Stack):
             MovedFromQueue=sqs.Queue(self, "MovedFrom", fifo=True, dead_letter_queue=after_one_receive).queue_url,
             RepeatedQueue=sqs.Queue(self, "Repeated", fifo=True).queue_url,
             DirectQueue=sqs.Queue(self, "Direct").queue_url,
+            HiddenQueue=sqs.Queue(self, "Hidden").queue_url,
         )
 
     def _function(self, name, handler, **options):
