@@ -40,12 +40,16 @@ aren't shown here. The code is in `benchmarks/figures`.
 - **Machine:** {machine}
 - **Packages:** {packages}
 
-Consumers and producers use the settings that the constructs deploy. Times and rates are measured against stand-ins: \
+Consumers and producers use the settings that the constructs deploy. Unless a heading says otherwise, consumers \
+handle messages on threads, as they do without the `claim-check:one-message` flag. \
+Times and rates are measured against stand-ins: \
 local servers that respond after a fixed delay and accept any number of concurrent requests. Unless noted otherwise, \
 SQS responds in 20 ms and DynamoDB in 5 ms. Where the machine's CPU would limit a rate, both sides get longer delays.
 
 The stand-ins show how many calls each side makes, which calls overlap, and how much CPU time and memory each side \
-needs. They don't reproduce throttling, latency spikes, or the fraction of a core that a small Lambda function gets.
+needs. They don't reproduce throttling, latency spikes, or Lambda's own time to poll and invoke. Only the times that \
+name a memory size are measured on a function's share of a core. The others can use the whole machine, so the same \
+work takes longer on a small function.
 
 Behind a proxy, or when another library traces boto3, \
 [every call goes through boto3](internals/decisions.md#frequent-calls-bypass-the-boto3-clients). The library then \

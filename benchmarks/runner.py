@@ -24,6 +24,7 @@ from benchmarks.figures import (
     cost,
     edit,
     fanferro,
+    function_sizes,
     growth,
     ingest,
     instructions,
@@ -47,6 +48,7 @@ from benchmarks.stand import Stand
 Measure: TypeAlias = Callable[[Stand], Iterable[Figure]]
 
 GROUPS: Final[Mapping[str, Measure]] = {
+    "sizes": function_sizes.measure,
     "peers": peers.measure,
     "worker": worker.measure,
     "fanferro": fanferro.measure,

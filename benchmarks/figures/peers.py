@@ -55,10 +55,10 @@ Records = list[dict[str, Any]]
 
 def measure(stand: Stand) -> Iterator[Figure]:
     """Compare wall time, CPU time, and cold starts."""
-    environment = stand.bare_environment() | SETTINGS | _IN_LAMBDA
+    environment = lambda_environment(stand)
     with far_services(sqs_seconds=SQS_SECONDS) as endpoint:
         stand.say("times")
-        yield from _times(environment | {"AWS_ENDPOINT_URL": endpoint})
+        yield _time_of_one_message(environment | {"AWS_ENDPOINT_URL": endpoint})
     with far_services(other_seconds=0) as endpoint:
         stand.say("CPU times")
         yield from _cpu_times(environment | {"AWS_ENDPOINT_URL": endpoint})
@@ -66,26 +66,21 @@ def measure(stand: Stand) -> Iterator[Figure]:
     yield from _cold_starts(environment, stand.folder)
 
 
-def _times(environment: dict[str, str]) -> Iterator[Figure]:
+def lambda_environment(stand: Stand) -> dict[str, str]:
+    """Return the environment variables of a consumer function, without an endpoint."""
+    return stand.bare_environment() | SETTINGS | _IN_LAMBDA
+
+
+def _time_of_one_message(environment: dict[str, str]) -> Figure:
     how = (
-        "The other side uses the batch and idempotency utilities of Powertools for AWS Lambda, which process one "
-        "record at a time. Each message holds 1 KiB of JSON, which the handler parses. SQS responds in "
-        f"{SQS_SECONDS * 1000:g} ms and DynamoDB in {DYNAMODB_SECONDS * 1000:g} ms. For a batch, this library also "
-        "makes one call to shorten the visibility timeout; a single new message doesn't need it. Each result is the "
-        f"median of {ROUNDS} invocations, alternating between the two sides."
+        "In these rows, this library uses threads, and neither side has a CPU limit. Each message holds 1 KiB of JSON, "
+        f"which the handler parses. SQS responds in {SQS_SECONDS * 1000:g} ms and DynamoDB in "
+        f"{DYNAMODB_SECONDS * 1000:g} ms. Each result is the median of {ROUNDS} invocations, alternating between the "
+        "two sides."
     )
     wall, _ = child.run(f"{__name__}:batches", environment=environment, size=1, receive_count=1)
     figure = Figure.at_most("time of one message : Powertools", _ratio(wall), 1.1, unit="x", how=how)
-    yield figure.on_page(_TOPIC, _row("Time for one message", wall))
-    wall, _ = child.run(f"{__name__}:batches", environment=environment, size=10, receive_count=2)
-    figure = Figure.noted("time of a batch of ten : Powertools", _ratio(wall), unit="x", how=how)
-    yield figure.on_page(_TOPIC, _row("Time for a batch of ten", wall))
-    wall, _ = child.run(f"{__name__}:batches", environment=environment, size=1, receive_count=2)
-    how = (
-        "One message whose visibility timeout is shortened at once, as on FIFO queues and in retries: "
-        f"{wall[0] * 1000:.1f} ms : {wall[1] * 1000:.1f} ms."
-    )
-    yield Figure.noted("time of one FIFO or retried message : Powertools", _ratio(wall), unit="x", how=how)
+    return figure.on_page(_TOPIC, _row("Time for a batch of one", wall))
 
 
 def _cpu_times(environment: dict[str, str]) -> Iterator[Figure]:
@@ -100,7 +95,7 @@ def _cpu_times(environment: dict[str, str]) -> Iterator[Figure]:
     if pinned is None:
         one_core = "The result for one core is left out, because this platform can't pin a process to a core."
     how = (
-        f"CPU time is measured on the same batches, with SQS and DynamoDB responding immediately. {one_core} "
+        f"CPU time is measured with SQS and DynamoDB responding immediately. {one_core} "
         "With a tracer or proxy, every call goes through boto3; the tracer's or proxy's own work isn't included. "
         "Powertools runs the same code with the same settings in the rows with and without a tracer. Each row is "
         "measured in a new process at a different time, so the difference between its two results "
@@ -204,8 +199,7 @@ def start(name: str, records: Records) -> float:
     sys.modules["awscrt"] = None  # type: ignore[assignment]  # Lambda lacks awscrt, so botocore must not import it
     began = time.process_time()
     entry = ours() if name == "ours" else powertools(has_claims=True)
-    if entry({"Records": records}, _CONTEXT)["batchItemFailures"]:
-        raise RuntimeError("a record failed")
+    invoke(entry, records)
     return time.process_time() - began
 
 
@@ -222,8 +216,7 @@ def batches(*, size: int, receive_count: int) -> list[list[float]]:
             record["attributes"]["ApproximateReceiveCount"] = str(receive_count)
         wall = time.perf_counter()
         cpu = time.process_time()
-        if entry({"Records": records}, _CONTEXT)["batchItemFailures"]:
-            raise RuntimeError("a record failed")
+        invoke(entry, records)
         return time.perf_counter() - wall, time.process_time() - cpu
 
     entries = (ours(), powertools())
@@ -244,11 +237,17 @@ def cpu_on_one_core() -> list[float] | None:
     return batches(size=10, receive_count=2)[1]
 
 
+def invoke(entry: Entry, records: Records) -> None:
+    """Call an entry point as Lambda would, and raise an error if a record fails."""
+    if entry({"Records": records}, _CONTEXT)["batchItemFailures"]:
+        raise RuntimeError("a record failed")
+
+
 def ours() -> Entry:
     """Create this library's Lambda entry point, with a handler that parses the payload."""
     import claim_check
 
-    return claim_check.lambda_handler(lambda message, _: message.json())
+    return claim_check.lambda_handler(lambda message, _: len(message.json()))
 
 
 def powertools(*, has_claims: bool = False) -> Entry:

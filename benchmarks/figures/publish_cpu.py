@@ -1,27 +1,32 @@
 """Measures the log volume and the CPU time of publishing small events.
 
-The CPU time is compared with that of fanferro, a third-party SQS library.
+The CPU time is compared with that of plain boto3, and of fanferro, a third-party SQS library.
 """
 
 from __future__ import annotations
 
+import json
 import statistics
 import subprocess
 import sys
 import time
 import uuid
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
 from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any, Final
+
+import boto3
 
 from benchmarks import child
 from benchmarks.far_services import SQS_SECONDS, far_services
 from benchmarks.figure import BenchmarkError, Figure
 from benchmarks.figures import fanferro
-from benchmarks.figures.publish_batch import PRODUCER_SETTINGS, QUEUE, publish_all
+from benchmarks.figures.publish_batch import PRODUCER_SETTINGS, QUEUE, THREADS, publish_all
 from benchmarks.page_rows import Row, Section, Topic, Unit
 from benchmarks.pipeline import small_event
 from claim_check import Producer, handlers
+from claim_check.limits import SQS_MAX_BATCH_ENTRIES
 
 if TYPE_CHECKING:
     from benchmarks.stand import Stand
@@ -53,7 +58,7 @@ def measure(stand: Stand) -> Iterator[Figure]:
     """Measure the log output per ``publish`` call, and the CPU time per small event in ``publish_batch``.
 
     Log output is measured in a long-running service and in a `ProducerFunction`. CPU time is compared with that of
-    fanferro, a third-party library.
+    plain boto3 and of fanferro.
     """
     with far_services(sqs_seconds=SQS_SECONDS) as endpoint:
         environment = stand.bare_environment() | PRODUCER_SETTINGS | {"AWS_ENDPOINT_URL": endpoint}
@@ -63,8 +68,11 @@ def measure(stand: Stand) -> Iterator[Figure]:
         how = "One event for each invocation, whose metrics cannot wait for the next; without Lambda's own lines"
         written = _kilobytes_per_call("invoke_in_a_loop", environment | {"AWS_LAMBDA_FUNCTION_NAME": "bench"})
         yield Figure.at_most("logs per publish() in a ProducerFunction", written, 0.1, unit="kB", how=how).as_goal()
+        stand.say("boto3")
+        wall, cpu = child.run(f"{__name__}:seconds_per_event", environment=environment)
+        yield _beside_boto3(wall, cpu)
         stand.say("fanferro")
-        yield _beside_fanferro(stand, environment)
+        yield _beside_fanferro(stand, environment, ours=cpu[0])
 
 
 def _kilobytes_per_call(function: str, environment: dict[str, str]) -> float:
@@ -90,13 +98,26 @@ def invoke_in_a_loop() -> None:
         entry({"tenantId": "bench", "eventType": "Measured", "payload": {"text": "x" * 1000}}, context)
 
 
-def _beside_fanferro(stand: Stand, environment: dict[str, str]) -> Figure:
+def _beside_boto3(wall: list[float], cpu: list[float]) -> Figure:
+    how = (
+        f"Each side encodes {EVENTS:,} JSON documents of {EVENT_BYTES} bytes and sends them ten at a time, on "
+        f"{THREADS} threads. This library's `publish_batch` also validates each event and wraps it in an envelope, "
+        f"while boto3 sends the bare documents. SQS responds in {SQS_SECONDS * 1000:g} ms. Each result is the median "
+        f"of {ROUNDS} alternating rounds."
+    )
+    topic = Topic(Section.PUBLISHING, "Small events vs. plain `send_message_batch`", "boto3")
+    rate = Row("Events published per second", Unit.RATE, 1 / wall[0], 1 / wall[1])
+    row = Row("CPU time per event", Unit.MICROSECONDS, cpu[0] * 1e6, cpu[1] * 1e6)
+    name = "CPU for a small event in `publish_batch` : `send_message_batch`"
+    return Figure.noted(name, round(row.ratio, 2), unit="x", how=how).on_page(topic, rate, row)
+
+
+def _beside_fanferro(stand: Stand, environment: dict[str, str], *, ours: float) -> Figure:
     command = [fanferro.install(stand), "-c", _PROGRAM]
     output = child.execute(
         command, environment=environment, timeout=child.TIMEOUT_SECONDS, what="fanferro", given="", log=stand.folder
     )
     theirs = float(output.split()[-1])
-    ours = child.run(f"{__name__}:seconds_per_event", environment=environment)
     how = (
         f"Each side encodes {EVENTS:,} JSON documents of {EVENT_BYTES} bytes and sends them in batches, this library "
         f"with `publish_batch`. SQS responds in {SQS_SECONDS * 1000:g} ms. Each result is the median of {ROUNDS} "
@@ -108,13 +129,33 @@ def _beside_fanferro(stand: Stand, environment: dict[str, str]) -> Figure:
     return Figure.at_most(name, round(row.ratio, 2), 3, unit="x", how=how).on_page(topic, row)
 
 
-def seconds_per_event() -> float:
-    """Return the median CPU time to create and publish one event."""
+def seconds_per_event() -> list[list[float]]:
+    """Return the median wall time and CPU time to create and send an event, each for this library and for boto3."""
     producer = Producer.from_environment()
+    sqs = boto3.client("sqs")
 
-    def seconds() -> float:
-        began = time.process_time()
+    def ours() -> None:
         publish_all(producer, [small_event(EVENT_BYTES, str(number)) for number in range(EVENTS)])
-        return (time.process_time() - began) / EVENTS
 
-    return statistics.median(seconds() for _ in range(ROUNDS))
+    def send_batch(first: int) -> None:
+        entries: list[Any] = [
+            {"Id": str(number), "MessageBody": json.dumps({"text": "x" * EVENT_BYTES})}
+            for number in range(first, first + SQS_MAX_BATCH_ENTRIES)
+        ]
+        if sqs.send_message_batch(QueueUrl=QUEUE, Entries=entries).get("Failed"):
+            raise BenchmarkError("not every message was sent")
+
+    def plain() -> None:
+        with ThreadPoolExecutor(THREADS) as pool:
+            list(pool.map(send_batch, range(0, EVENTS, SQS_MAX_BATCH_ENTRIES)))
+
+    rounds = [(_timed(ours), _timed(plain)) for _ in range(ROUNDS)]
+    sides = list(zip(*rounds, strict=True))
+    return [[statistics.median(times[clock] for times in side) / EVENTS for side in sides] for clock in (0, 1)]
+
+
+def _timed(send: Callable[[], None]) -> tuple[float, float]:
+    wall = time.perf_counter()
+    cpu = time.process_time()
+    send()
+    return time.perf_counter() - wall, time.process_time() - cpu

@@ -34,11 +34,11 @@ def measure(stand: Stand) -> Iterator[Figure]:
 
     stand.say("one FIFO group")
     run = work_off(stand, WORKER, 400, slowdown=1, queue_url=f"{QUEUE_URL}.fifo")
-    batch_seconds = 2 * SQS_SECONDS + SQS_MAX_BATCH_ENTRIES * 2 * DYNAMODB_SECONDS
+    batch_seconds = SQS_SECONDS + SQS_MAX_BATCH_ENTRIES * 2 * DYNAMODB_SECONDS
     how = (
         f"The worker drains a backlog in a single message group; {latencies(1)}. The limit assumes no CPU time at all, "
-        "only the calls that must run in sequence: one receive, two inbox writes for each of ten messages, and one "
-        "delete."
+        "only the calls that must run in sequence: two inbox writes for each of ten messages, and one round trip to "
+        "SQS. The next receive is already waiting when the delete arrives, so those two calls overlap."
     )
     name = "messages/s of a worker in one FIFO group : limit of sequential calls"
     row = Row("Messages per second", Unit.RATE, run.rate, SQS_MAX_BATCH_ENTRIES / batch_seconds)
