@@ -172,14 +172,20 @@ def with_sqlalchemy(tx):
         session.execute(sa.text("INSERT INTO written VALUES (1)"))
 
 
+def with_copy(tx):
+    with tx.connection.cursor().copy("COPY written FROM STDIN") as copy:
+        copy.write_row([1])
+
+
 HARMLESS = {
+    "COPY": with_copy,
     "SQLAlchemy": with_sqlalchemy,
     "type lookup": lambda tx: TypeInfo.fetch(tx.connection, "vector"),
 }
 
 
 @pytest.mark.parametrize("use", HARMLESS)
-def test_psycopg_type_lookup_behind_a_proxy_does_not_reset_the_session_settings(open_pool, monkeypatch, use):
+def test_a_harmless_statement_behind_a_proxy_does_not_reset_the_session_settings(open_pool, monkeypatch, use):
     monkeypatch.setattr(psycopg.ConnectionInfo, "backend_pid", 1)
     pool = open_pool("SET app.pool = shared")
     assert deliver_to(pool, HARMLESS[use])

@@ -62,6 +62,18 @@ def test_an_ending_that_the_text_conceals_is_not_mistaken_for_a_reset(database, 
     assert (run_once(url, use).dead_lettered, written(database)) == ("CommitFailed", rows)
 
 
+@pytest.mark.parametrize("ending", ["COMMIT", "COMMIT AND CHAIN"])
+def test_a_rollback_does_not_hide_an_earlier_commit(database, url, ending):
+    def handle(_, tx):
+        insert(tx, 1)
+        psycopg.ClientCursor(tx.connection).execute(ending)
+        tx.connection.rollback()
+        raise KeyError  # a retry would commit the row again
+
+    result = run(handle, database=url, interruptions=0, max_attempts=2)
+    assert (result.dead_lettered, result.attempts, written(database)) == ("CommitFailed", 1, [1])
+
+
 def in_a_pipeline(tx):
     with tx.connection.pipeline():
         tx.connection.execute("RESET ALL")
