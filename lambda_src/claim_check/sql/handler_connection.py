@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 
 RETURNED: Final = "the handler has returned, so this write would be lost. Fix: wait for threads and tasks"
 _STUCK_SECONDS: Final = 0.5
-"""How long the server must be silent before a statement counts as waiting for a lock."""
+"""How long the server must be silent before each check of whether a statement waits for a lock."""
 
 CONSUMER_COMMITS: Final = (
     "the consumer commits the transaction. Fix: leave out commit(), COMMIT, ROLLBACK, autocommit and "
@@ -194,7 +194,7 @@ class HandlerConnection(psycopg.Connection[tuple[Any, ...]]):
             raise
 
     def _giving_way(self, request: Generator[Any, Any, Any]) -> Generator[Any, Any, Any]:
-        """Run a request, and cancel it if it seems to be stuck in the deadlocks that other messages have lost.
+        """Run a request, and cancel it if it waits for a lock while other messages keep losing deadlocks.
 
         While the server is silent, psycopg resumes the request ten times a second, with nothing ready. Some 3.2
         releases don't, and PostgreSQL then ends the deadlocks one by one.
@@ -208,8 +208,11 @@ class HandlerConnection(psycopg.Connection[tuple[Any, ...]]):
                 if ready:
                     heard_at = time.monotonic()
                 elif time.monotonic() - heard_at >= _STUCK_SECONDS and state.must_give_way():
-                    state.interruptions.give_way()
-                    heard_at = math.inf
+                    if state.may_wait_for_lock():
+                        state.interruptions.give_way()
+                        heard_at = math.inf
+                    else:
+                        heard_at = time.monotonic()
                 awaited = request.send(ready)
         except StopIteration as end:
             return end.value

@@ -95,8 +95,9 @@ class Reset:
         self._harmless_texts = 0
         self._has_doubtful_text = False
         self._has_reset_setting = False
-        self._is_shared = self._statements == _FOR_SHARED_SESSION
-        self._must_read_search_path = self._is_shared and not database.dsql
+        self.is_session_shared = self._statements == _FOR_SHARED_SESSION
+        """Whether a proxy may give the session to other clients between transactions."""
+        self._must_read_search_path = self.is_session_shared and not database.dsql
 
     def begin(self, statements: str) -> None:
         """Run the statements that begin a transaction.
@@ -124,7 +125,7 @@ class Reset:
             self._has_doubtful_text = True
             return
         names = names_reset_by(text)
-        if self._is_shared:  # nothing else can be restored there
+        if self.is_session_shared:  # nothing else can be restored there
             names &= _MAY_BE_SEARCH_PATH
         if names:
             self._has_reset_setting = True

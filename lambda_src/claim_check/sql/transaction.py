@@ -30,7 +30,7 @@ from claim_check.sql.handler_connection import (
 )
 from claim_check.sql.interruptions import error_for, is_conflict_or_timeout
 from claim_check.sql.sessions import Sessions
-from claim_check.sql.transaction_state import TransactionState, mark_of_handler
+from claim_check.sql.transaction_state import TransactionState
 
 if TYPE_CHECKING:
     from claim_check.runtime import Deadline
@@ -282,7 +282,7 @@ class Transaction(BaseTransaction):
                 begin += f"; {_set_timeout(name, seconds)}"
             self._state.interruptions.lock_seconds = timeouts["lock_timeout"]
         if self._of_handler and not self._database.dsql:
-            begin += f"; {mark_of_handler(connection)}"
+            begin += f"; {self._state.mark_of_handler()}"
         self._state.reset.begin(begin)
 
     def _timeouts(self, connection: Connection) -> dict[str, float]:

@@ -19,6 +19,7 @@ from claim_check._former import load
 from claim_check.consume.commit_checks import check_process
 from claim_check.errors import CommitFailed
 from claim_check.sql.interruptions import Interruptions
+from claim_check.sql.lock_waits import may_wait_for_lock
 from claim_check.sql.reset import Reset
 from claim_check.sql.statements import names_reset_by
 
@@ -65,12 +66,6 @@ SELECT EXISTS (
 """Checks for writes outside the outbox tables. Locks also reveal writes by functions, triggers, and other threads."""
 
 
-def mark_of_handler(connection: Connection) -> str:
-    """Return the statement that marks a handler's transaction, so that `TransactionState` can detect its end."""
-    name = f"{connection.info.parameter_status('application_name') or ''} (handler)"
-    return f"SET LOCAL application_name = {Literal(name).as_string(connection)}"
-
-
 class TransactionState:
     """The state of the transaction that all of a handler's connections share.
 
@@ -97,7 +92,7 @@ class TransactionState:
         users: The globals of each module that has accessed ``tx.connection``, by module name.
         is_shared: Returns whether the handler has used ``tx.join()`` or begun a resumable load. In both cases, other
             code writes in this transaction, and a rollback would undo that code's writes.
-        must_give_way: Returns whether a statement that's waiting for the server should be canceled.
+        must_give_way: Returns whether a statement that's waiting for a lock should be canceled.
         log: The message's log, if this is a handler's transaction.
     """
 
@@ -142,7 +137,7 @@ class TransactionState:
         self._begin = begin
         self._beginning = Lock()
         self._deadline = deadline
-        self._dsql = database.dsql
+        self._database = database
 
     @property
     def status(self) -> TransactionStatus:
@@ -153,6 +148,20 @@ class TransactionState:
     def counted_statements(self) -> int:
         """A counter that increases with each statement that wrote, or may have written."""
         return self.writes + self.possible_writes
+
+    def mark_of_handler(self) -> str:
+        """Return the statement that marks a handler's transaction, so that `check_not_ended` can detect its end.
+
+        Behind a proxy, the mark differs for each connection, so that `may_wait_for_lock` can find the session.
+        """
+        info = self.connection.info
+        mark = f"handler {info.backend_pid}" if self.reset.is_session_shared else "handler"
+        name = f"{info.parameter_status('application_name') or ''} ({mark})"
+        return f"SET LOCAL application_name = {Literal(name).as_string(self.connection)}"
+
+    def may_wait_for_lock(self) -> bool:
+        """Return whether the running statement is waiting for a lock, or True if the server can't be asked."""
+        return may_wait_for_lock(self.connection, self._database, is_behind_proxy=self.reset.is_session_shared)
 
     def is_in_block(self) -> bool:
         """Return whether the handler is inside a savepoint, a pipeline, or a running statement."""
@@ -258,7 +267,7 @@ class TransactionState:
             return
         if self._is_another_transaction():
             with self.lock:
-                self.connection.execute(mark_of_handler(self.connection).encode())
+                self.connection.execute(self.mark_of_handler().encode())
         if "all" in names_reset_by(text):
             with self.lock:
                 self.after_reset_all(text)
@@ -300,7 +309,7 @@ class TransactionState:
 
     def effects(self) -> str | None:
         """Describe what the transaction did besides reading, such as ``written or locked rows``, or return None."""
-        if self._dsql:  # DSQL doesn't support the query below
+        if self._database.dsql:  # DSQL doesn't support the query below
             return "written" if self.writes else None
         with self.lock:
             [(effects,)] = self.connection.execute(_EFFECTS).fetchall()
@@ -326,14 +335,14 @@ class TransactionState:
         """
         if self.status is TransactionStatus.IDLE:
             return False
-        if self._dsql or self.is_in_block() or self.status is not TransactionStatus.INTRANS:
+        if self._database.dsql or self.is_in_block() or self.status is not TransactionStatus.INTRANS:
             return self.has_writes()
         with self.lock:
             return self.connection.execute(_WRITES_OUTSIDE_OUTBOX).fetchone() == (True,)
 
     def has_id(self) -> bool:
         """Return whether the transaction has an ID, which PostgreSQL assigns on the first write or row lock."""
-        if self._dsql:  # DSQL can't tell us, and libraries call functions whenever they connect
+        if self._database.dsql:  # DSQL can't tell us, and libraries call functions whenever they connect
             return False
         with self.lock:
             if self.status is not TransactionStatus.INTRANS or self.connection.pgconn.pipeline_status:
