@@ -3,8 +3,15 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator
-from typing import Final
+from collections.abc import Callable, Iterator
+from functools import lru_cache, wraps
+from typing import Any, Final, TypeVar
+
+_Fact = TypeVar("_Fact")
+
+_CACHED_TEXTS: Final = 256
+_MAX_CACHED_CHARACTERS: Final = 16_384
+"""Limits the cache to about 4 MiB of ASCII. Longer SQL usually contains its values, and so is rarely repeated."""
 
 _ENDING_WORD: Final = re.compile(r"\b(?:COMMIT|END|ROLLBACK|ABORT|PREPARE)\b", re.IGNORECASE)
 _ENDING_STATEMENT: Final = re.compile(
@@ -70,6 +77,28 @@ _LOCAL_TAGS: Final = ("SET", "LOCK")
 _LOCAL_CALL: Final = re.compile(r"_advisory_xact_lock|\bset_config\s*\((?!.*,\s*false\s*\))", re.IGNORECASE | re.DOTALL)
 
 
+@lru_cache(maxsize=_CACHED_TEXTS)
+def _facts_about(_text: str) -> dict[object, Any]:
+    """Return the results of the `_cached` functions for a text. They share one cache, so each text is kept once."""
+    return {}
+
+
+def _cached(find: Callable[[str], _Fact]) -> Callable[[str], _Fact]:
+    """Cache a function of a statement's SQL, because handlers run the same few statements many times."""
+
+    @wraps(find)
+    def find_once(text: str) -> _Fact:
+        if len(text) > _MAX_CACHED_CHARACTERS:
+            return find(text)
+        facts: dict[object, _Fact] = _facts_about(text)
+        if find not in facts:
+            facts[find] = find(text)
+        return facts[find]
+
+    return find_once
+
+
+@_cached
 def ends_transaction(text: str) -> bool:
     """Return whether any statement in ``text`` commits or rolls back the whole transaction."""
     if not _ENDING_WORD.search(text):
@@ -90,9 +119,15 @@ def has_written(tag: str | None) -> bool:
 
 def has_only_read(text: str, tag: str | None) -> bool:
     """Return whether a statement certainly wrote nothing."""
-    return not has_written(tag) and not _HIDDEN_WRITE.search(_PLACEHOLDER.sub("", " ".join(_code_of(text))))
+    return not has_written(tag) and not _may_hide_write(text)
 
 
+@_cached
+def _may_hide_write(text: str) -> bool:
+    return _HIDDEN_WRITE.search(_PLACEHOLDER.sub("", " ".join(_code_of(text)))) is not None
+
+
+@_cached
 def may_change_session(text: str) -> bool:
     """Return whether the effects of ``text`` could outlast the transaction, ignoring any functions that it calls."""
     if not _SESSION_WORD.search(text):
@@ -109,13 +144,15 @@ def _outlasts_transaction(statement: str) -> bool:
     return bool(_SESSION_STATEMENT.match(statement) or _SESSION_LOCK.search(statement))
 
 
-def names_reset_by(text: str) -> set[str]:
+@_cached
+def names_reset_by(text: str) -> frozenset[str]:
     """Return the lowercase word after each ``RESET`` in ``text``, such as ``all``. A quoted name is an empty string."""
     if not _RESET_WORD.search(text):
-        return set()
-    return {name.lower() for name in _RESET.findall(" ".join(_code_of(text)))}
+        return frozenset()
+    return frozenset(name.lower() for name in _RESET.findall(" ".join(_code_of(text))))
 
 
+@_cached
 def notifies(text: str) -> bool:
     """Return whether ``text`` sends a notification, ignoring any functions of the application that it calls."""
     return bool(_NOTIFY_WORD.search(text) and _NOTIFICATION.search(" ".join(_code_of(text))))
@@ -125,7 +162,12 @@ def has_lasting_setting(text: str, tag: str | None) -> bool:
     """Return whether a statement certainly changed a setting for the whole session."""
     if tag in {"SET", "LISTEN"}:
         return not _PASSING.search(text)
-    return tag is not None and tag.startswith("SELECT") and _LASTING_CALL.search(text) is not None
+    return tag is not None and tag.startswith("SELECT") and _has_lasting_call(text)
+
+
+@_cached
+def _has_lasting_call(text: str) -> bool:
+    return _LASTING_CALL.search(text) is not None
 
 
 def has_local_effects(text: str, tag: str | None) -> bool:
@@ -134,7 +176,12 @@ def has_local_effects(text: str, tag: str | None) -> bool:
         return False
     if tag.startswith(_LOCAL_TAGS):
         return not has_lasting_setting(text, tag)
-    return tag.startswith("SELECT") and _LOCAL_CALL.search(text) is not None
+    return tag.startswith("SELECT") and _has_local_call(text)
+
+
+@_cached
+def _has_local_call(text: str) -> bool:
+    return _LOCAL_CALL.search(text) is not None
 
 
 def _code_of(text: str) -> Iterator[str]:

@@ -40,6 +40,9 @@ _ENDED_BY_STATEMENT: Final = (
 _HEARTBEAT_SECONDS: Final = 2
 """The longest that a heartbeat is expected to hold the lock. A longer wait means that a statement is running."""
 
+_STATUSES: Final = {status.value: status for status in TransactionStatus}
+"""Several times faster than ``connection.info``, which matters because every statement reads the status repeatedly."""
+
 _HAS_WRITTEN: Final = b"SELECT txid_current_if_assigned() IS NOT NULL"
 
 _EFFECTS: Final = b"""
@@ -133,7 +136,7 @@ class TransactionState:
         self.must_give_way: Callable[[], bool] = lambda: False
         self.log: MessageLog | None = None
         self._process = os.getpid()
-        self._name_outside: str | None = None
+        self._name_outside: bytes | None = None
         self._begin = begin
         self._beginning = Lock()
         self._deadline = deadline
@@ -142,7 +145,7 @@ class TransactionState:
     @property
     def status(self) -> TransactionStatus:
         """The transaction status that the server last reported."""
-        return self.connection.info.transaction_status
+        return _STATUSES[self.connection.pgconn.transaction_status]
 
     @property
     def counted_statements(self) -> int:
@@ -304,8 +307,8 @@ class TransactionState:
             return False
         return self._application_name() == self._name_outside
 
-    def _application_name(self) -> str | None:
-        return self.connection.info.parameter_status("application_name")
+    def _application_name(self) -> bytes | None:
+        return self.connection.pgconn.parameter_status(b"application_name")
 
     def effects(self) -> str | None:
         """Describe what the transaction did besides reading, such as ``written or locked rows``, or return None."""

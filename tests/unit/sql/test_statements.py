@@ -1,7 +1,11 @@
 """Which texts end a transaction, and which may outlast it."""
 
+import tracemalloc
+
 import pytest
 
+from claim_check.limits import MIB
+from claim_check.sql import statements
 from claim_check.sql.statements import ends_transaction, may_change_session
 
 
@@ -87,3 +91,33 @@ def test_statements_that_may_change_the_session_are_detected(text):
 def test_transaction_scoped_statements_do_not_count_as_changing_the_session(text):
     """A reset would pin the connection in RDS Proxy."""
     assert not may_change_session(text)
+
+
+def test_a_repeated_statement_is_not_searched_again_even_if_its_row_count_differs(monkeypatch):
+    text = "SELECT set_config('app.tenant', 'acme', false), pg_notify('loads', 'END')"
+    of_text = [ends_transaction, may_change_session, statements.notifies, statements.names_reset_by]
+    of_result = [statements.has_only_read, statements.has_lasting_setting, statements.has_local_effects]
+
+    def facts(tag):
+        return [find(text) for find in of_text] + [find(text, tag) for find in of_result]
+
+    first = facts("SELECT 1")
+    for name, value in vars(statements).items():
+        if hasattr(value, "search"):
+            monkeypatch.setattr(statements, name, None)
+    assert facts("SELECT 2") == first == [False, True, True, set(), False, True, False]
+
+
+@pytest.mark.parametrize("count, length", [(600, 16_000), (10, MIB)], ids=["many", "huge"])
+def test_past_statements_keep_little_memory(count, length):
+    tracemalloc.start()
+    try:
+        assert not any(statements.notifies(f"SELECT {number}".ljust(length)) for number in range(count))
+        kept, _ = tracemalloc.get_traced_memory()
+    finally:
+        tracemalloc.stop()
+    assert kept < 5 * MIB
+
+
+def test_a_statement_that_is_too_long_for_the_cache_is_still_checked():
+    assert ends_transaction(f"SELECT '{'x' * 20_000}'; COMMIT")
