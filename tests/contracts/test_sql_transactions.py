@@ -430,6 +430,23 @@ def test_expired_rows_are_deleted(pipeline: Pipeline, monkeypatch: pytest.Monkey
     assert pipeline.row[0] == "COMPLETED"
 
 
+def test_a_message_does_not_wait_for_a_sweep_that_has_run_out_of_time(
+    pipeline: Pipeline, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("claim_check.sql.inbox._SWEEP_SECONDS", 0)
+    pipeline.deliver(insert)
+    pipeline.database.execute(b"""
+        INSERT INTO claim_check.inbox
+        SELECT copy.* FROM (TABLE claim_check.inbox LIMIT 1) AS original, generate_series(1, 500) AS number,
+          json_populate_record(original::claim_check.inbox, json_build_object('key', 'old-' || number)) AS copy
+    """)
+    pipeline.world.clock.advance(TTL_SECONDS + 1)
+    pipeline.deliver(insert)
+    left = pipeline.database.execute(b"DELETE FROM claim_check.inbox WHERE starts_with(key, 'old-') RETURNING key")
+    assert 0 < len(left) < 500
+    assert pipeline.row[0] == "COMPLETED"
+
+
 def test_a_canceled_statement_counts_as_an_attempt(pipeline: Pipeline) -> None:
     def sleep(_: Message, tx: Transaction) -> None:
         tx.connection.execute("SET LOCAL statement_timeout = 1")

@@ -12,6 +12,7 @@ from aws_cdk import aws_s3 as s3
 from aws_cdk import aws_s3_notifications as notifications
 from aws_cdk import aws_sns as sns
 from aws_cdk.assertions import Annotations, Match, Template
+from constructs import Construct
 
 from claim_check_cdk import ClaimCheckPipeline, FifoOptions, ForeignMessages, InvalidSettingsError, S3Ingest
 from tests.support.fargate import make_service
@@ -43,6 +44,17 @@ def load_from_variable(template):
     functions = resources(template, "AWS::Lambda::Function").values()
     (variables,) = [function["Environment"]["Variables"] for function in functions if "Environment" in function]
     return json.loads(variables["CLAIM_CHECK_LOAD_FROM"])
+
+
+def test_the_routes_of_two_buckets_with_the_same_construct_id_keep_their_ids():
+    """Another ID would replace a deployed rule and its queue of undelivered events."""
+    stack = make_stack()
+    pipeline = make_pipeline(stack)
+    second = s3.Bucket.from_bucket_name(Construct(stack, "Globex"), "Drops", "other-drops")
+    pipeline.load_from(imported(stack), **ACME)
+    pipeline.load_from(second, **GLOBEX)
+    ids = {child.node.id for child in pipeline.node.children}
+    assert {"LoadFromDrops", f"LoadFromDrops{second.node.addr[-8:]}"} <= ids
 
 
 def test_prefixes_in_one_bucket_share_a_rule_and_the_consumer_reads_only_those_prefixes():

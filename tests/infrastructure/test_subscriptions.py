@@ -173,6 +173,7 @@ def test_an_encrypted_queue_lets_the_topic_use_its_key() -> None:
 # --- Other accounts, Regions and stacks -----------------------------------------------------------------------------
 
 HOME = cdk.Environment(account="111122223333", region="eu-west-1")
+HOME_BUS = "arn:aws:events:eu-west-1:111122223333:event-bus/default"
 
 
 def imported(stack: cdk.Stack, arn: str) -> Any:
@@ -202,11 +203,18 @@ def test_a_topic_in_another_account_can_be_subscribed_to():
 
 
 @pytest.mark.parametrize(
-    "env, bus", [(HOME, "default"), (None, "arn:aws:events:eu-west-1:111122223333:event-bus/default")]
+    "env, bus",
+    [
+        (HOME, "default"),
+        (None, HOME_BUS),
+        (cdk.Environment(region=HOME.region), HOME_BUS),
+        (cdk.Environment(account=HOME.account), HOME_BUS),
+    ],
+    ids=["both known", "neither known", "account unknown", "region unknown"],
 )
-def test_a_rule_refers_to_an_event_bus_by_arn_when_the_account_and_region_of_the_stack_are_unknown(env, bus):
+def test_a_rule_refers_to_an_event_bus_by_arn_when_the_account_or_region_of_the_stack_is_unknown(env, bus):
     stack = make_stack(env=env)
-    pipeline(stack).subscribe(imported(stack, "arn:aws:events:eu-west-1:111122223333:event-bus/default"))
+    pipeline(stack).subscribe(imported(stack, HOME_BUS))
     assert only(Template.from_stack(stack), "AWS::Events::Rule")["EventBusName"] == bus
 
 

@@ -74,6 +74,10 @@ class Sources(ExitStack):
         """Name a pipe, as a shell's process substitution does."""
         return Path(f"/dev/fd/{self.pipe(content).fileno()}")
 
+    def opened_pipe_path(self, content):
+        """Open a pipe by its name, so that it looks like an ordinary file object."""
+        return self.enter_context(self.pipe_path(content).open("rb"))
+
     def download(self, content, missing=0):
         """Receive the response that `urlopen` returns. The server leaves out the last ``missing`` bytes."""
         client, server = socket.socketpair()

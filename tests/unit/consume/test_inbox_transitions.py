@@ -1,8 +1,10 @@
 """Each change of an inbox row: exactly what it writes, and that it writes nothing once the row has changed."""
 
+import json
 from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import replace
+from datetime import UTC, datetime
 from typing import NamedTuple
 from unittest.mock import ANY
 
@@ -10,6 +12,8 @@ import pytest
 
 from claim_check import tables
 from claim_check.consume.inbox import HeldLease, Inbox, InboxRow, Lease, Position, Verdict
+from claim_check.consume.inbox.kept_messages import kept_message, message_of
+from claim_check.consume.inbox.message_copies import encode_copy
 from claim_check.consume.inbox.rows import (
     DELETED,
     ERASED,
@@ -25,6 +29,7 @@ from claim_check.consume.inbox.rows import (
 from claim_check.errors import ErrorCode, LostLease, Unavailable, UnsupportedVersion, WorkerStopped
 from claim_check.limits import DAY_SECONDS
 from claim_check.messages.delivery import Delivery
+from claim_check.messages.envelope import from_document, inline_of
 from claim_check.testing.clock import START
 from tests.support.harness import TTL_SECONDS, Fakes
 from tests.support.inbox_rows import row_of
@@ -135,6 +140,9 @@ TRANSITIONS = {
     ),
     "delete that of a load": Transition(mark_deleted, row_of("DEAD_LETTERED", fingerprint=PARTIAL, ttl=7), NOTED),
     "delete that of a file": Transition(mark_deleted, row_of("DEAD_LETTERED", message_id=FILE_ID, ttl=7), NOTED),
+    "delete one whose move was never confirmed": Transition(
+        mark_deleted, row_of("DEAD_LETTERING", message=encode_copy(None, DELIVERY)), {"message": None}
+    ),
     "delete one that SQS has moved": Transition(
         mark_deleted,
         row_of("IN_PROGRESS", fingerprint=PARTIAL, message_id=FILE_ID, lease_until=START - 1),
@@ -202,6 +210,11 @@ def test_replacing_a_payload_with_an_inline_one_clears_the_s3_location_but_not_t
     replaced = world.inbox().replace_payload(row, world.envelope(b"{}", inline=True), exists=False)
     assert (replaced.payload_bucket, replaced.payload_key, replaced.payload_version) == (None, None, None)
     assert (replaced.attempts_spent, world.table.rows) == (3, {row.key: replaced})
+
+
+def test_the_inbox_row_records_the_s3_version_that_was_delivered(world):
+    """The reconciler checks this version, and deletes it after the event has completed."""
+    assert completed_row(world, world.envelope(version_id="v7")).payload_version == "v7"
 
 
 def test_replacing_a_payload_records_the_new_s3_version_in_the_inbox_row(world):
@@ -382,6 +395,16 @@ def test_a_later_duplicate_extends_the_ttl_and_updates_the_payload_version(world
     later = world.table.rows[row.key]
     assert later == replace(row, ttl=row.ttl + DAY_SECONDS, payload_version="v2", message=ANY)
     assert later.message not in {None, "kept"}
+
+
+def test_a_later_duplicate_renews_a_stored_message_whose_payload_is_binary(world):
+    first = replace(world.envelope(), payload=inline_of(b"\xff", "application/octet-stream"))
+    row = completed_row(world, first)
+    store(world, replace(row, message=kept_message(first, row)))
+    world.clock.advance(DAY_SECONDS)
+    later = replace(first, published_at=datetime.fromtimestamp(world.clock.now(), UTC))
+    duplicate(world, later)
+    assert from_document(json.loads(message_of(world.table.rows[row.key])), binary=True) == later
 
 
 def test_a_duplicate_delivery_does_not_update_the_inbox_row_when_no_time_has_passed(world):

@@ -128,7 +128,7 @@ WAYS = LAZY | {"list": partial(batch, list), "async": gathered}
 
 
 @pytest.mark.parametrize("way", WAYS)
-@pytest.mark.parametrize("kind", FILES + STREAMS)
+@pytest.mark.parametrize("kind", [*FILES, *STREAMS, "opened_pipe_path"])
 def test_each_kind_of_source_is_published_intact(way, kind, sources, contents):
     assert WAYS[way](map(getattr(sources, kind), contents)) == contents
 

@@ -118,3 +118,10 @@ def test_csv_can_sniff_and_rewind():
         dialect = csv.Sniffer().sniff(text.read(1000), ",;")
         text.seek(0)
         assert list(csv.reader(text, dialect)) == [["café", "250"], ["two\r\nlines", "€"]]
+
+
+def test_reading_no_bytes_in_the_middle_of_a_character_is_not_the_end_of_the_text():
+    store = PayloadStore("bucket", objects=InMemoryObjects())
+    with store.open(store.put("€".encode())) as stream:
+        text = stream.open_text()
+        assert b"".join(text.buffer.read(size) for size in (1, 0, -1)) == "€".encode()
