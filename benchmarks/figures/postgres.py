@@ -1,4 +1,4 @@
-"""Counts the PostgreSQL inbox's round trips per message, and compares its speed with a minimal psycopg inbox."""
+"""Counts the PostgreSQL inbox's round trips, and compares the speed of batches and statements with plain psycopg."""
 
 from __future__ import annotations
 
@@ -40,10 +40,16 @@ DATABASE_SECONDS: Final = 0.0005
 ROUNDS: Final = 20
 WARM_UP: Final = 3
 
+STATEMENTS: Final = 100
+"""The number of statements of each kind in a round."""
+
+STATEMENT_GOAL: Final = 1.5
+
 STORE: Final = "PostgreSQL"
 PLAIN: Final = "plain psycopg"
 DYNAMODB: Final = "DynamoDB"
 
+_INSERT: Final = "INSERT INTO upload (id, bytes) VALUES (%s, %s)"
 _BUCKET: Final = "bench-postgres"
 _QUEUE: Final = "https://sqs.us-east-1.amazonaws.com/000000000000/bench"
 
@@ -51,6 +57,12 @@ Batch: TypeAlias = Sequence[dict[str, Any]]
 
 
 def measure(stand: Stand) -> Iterator[Figure]:
+    """Measure what the library adds to each message, and to each SQL statement of a handler."""
+    yield from _measure_inbox(stand)
+    yield from _measure_statements(stand)
+
+
+def _measure_inbox(stand: Stand) -> Iterator[Figure]:
     """Count the PostgreSQL inbox's database round trips per message, and time a batch of ten messages.
 
     The batch time is compared with that of a minimal inbox written with psycopg.
@@ -69,7 +81,8 @@ def measure(stand: Stand) -> Iterator[Figure]:
     how = (
         "Both sides process ten messages of 1 KiB concurrently, and commit one row together with each message's inbox "
         f"record. PostgreSQL is a real server {1000 * DATABASE_SECONDS:g} ms away, and S3 responds in "
-        f"{1000 * S3_SECONDS:g} ms. Only this library counts attempts and shortens the visibility timeout. Each result "
+        f"{1000 * S3_SECONDS:g} ms. Only this library validates the envelope, logs each message, commits a lease "
+        "before the handler runs so that a crash counts as an attempt, and resets the session afterward. Each result "
         f"is the median of {ROUNDS} rounds. With its inbox in DynamoDB instead, this library takes "
         f"{claims[DYNAMODB]:.0f} ms for payloads in S3 and {inline[DYNAMODB]:.0f} ms for inline payloads."
     )
@@ -79,6 +92,24 @@ def measure(stand: Stand) -> Iterator[Figure]:
         Row("Time for ten messages, payloads in S3", Unit.MILLISECONDS, claims[STORE], claims[PLAIN]),
         Row("Time for ten messages, inline payloads", Unit.MILLISECONDS, inline[STORE], inline[PLAIN]),
     )
+
+
+def _measure_statements(stand: Stand) -> Iterator[Figure]:
+    stand.say("statements in a handler and in plain psycopg in turn")
+    with far_services(KIB, sqs_seconds=SQS_SECONDS) as endpoint:
+        environment = stand.bare_environment() | {"AWS_ENDPOINT_URL": endpoint}
+        times = child.run(f"{__name__}:statement_microseconds", environment=environment, url=stand.postgres.url)
+    how = (
+        "Each side inserts or selects one row at a time in an open transaction, without prepared statements. The "
+        "server is on the same machine, so no network latency hides the library's checks. Each result is the median "
+        f"of {ROUNDS} rounds of {STATEMENTS} rows."
+    )
+    topic = Topic(Section.CONSUMING, "A handler's SQL statements vs. plain psycopg", "Plain psycopg")
+    for kind, sides in times.items():
+        name = f"time for a row of {kind} in a handler : psycopg without prepared statements"
+        figure = Figure.at_most(name, round(sides[STORE] / sides[PLAIN], 2), STATEMENT_GOAL, unit="x", how=how)
+        row = Row(f"Time per row, {kind}", Unit.MICROSECONDS, sides[STORE], sides[PLAIN])
+        yield figure.as_goal().on_page(topic, row)
 
 
 def round_trips(url: str) -> dict[str, int]:
@@ -143,6 +174,45 @@ def milliseconds(url: str, kind: str) -> dict[str, float]:
     return {way: 1000 * statistics.median(rounds[WARM_UP:]) for way, rounds in timings.items()}
 
 
+def statement_microseconds(url: str) -> dict[str, dict[str, float]]:
+    """Return the median time per row for each kind of statement, in a handler and in plain psycopg."""
+    kinds = {"`INSERT` with `execute`": _insert_each, "`SELECT`": _select_each, "`executemany`": _insert_together}
+    timings: dict[str, dict[str, list[float]]] = {kind: {STORE: [], PLAIN: []} for kind in kinds}
+
+    def handler(message: Message, tx: Transaction) -> None:
+        with plain.transaction(), tx.connection.cursor():  # both transactions begin before the clock starts
+            for kind, run in kinds.items():
+                for side, connection in {STORE: tx.connection, PLAIN: plain}.items():
+                    names = [f"{message.message_id}-{side}-{index}" for index in range(STATEMENTS)]
+                    began = time.perf_counter()
+                    run(connection, names)
+                    timings[kind][side].append((time.perf_counter() - began) / STATEMENTS)
+
+    consumer = _consumer(url, handler)
+    with psycopg.connect(url, prepare_threshold=None) as plain:
+        for number in range(WARM_UP + ROUNDS):
+            handle(consumer, [inline_record(f"statements-{number}", KIB)])
+    return {
+        kind: {side: 1e6 * statistics.median(rounds[WARM_UP:]) for side, rounds in sides.items()}
+        for kind, sides in timings.items()
+    }
+
+
+def _insert_each(connection: Connection, names: Sequence[str]) -> None:
+    for name in names:
+        connection.execute(_INSERT, [name, KIB])
+
+
+def _select_each(connection: Connection, names: Sequence[str]) -> None:
+    for name in names:
+        if connection.execute("SELECT bytes FROM upload WHERE id = %s", [name]).fetchone() != (KIB,):
+            raise BenchmarkError(f"the row {name} is missing")
+
+
+def _insert_together(connection: Connection, names: Sequence[str]) -> None:
+    connection.cursor().executemany(_INSERT, [(f"{name}-together", KIB) for name in names])
+
+
 class _PlainFunction:
     """The simplest exactly-once consumer: it inserts the message's ID in the same transaction as the handler's row."""
 
@@ -172,7 +242,7 @@ class _PlainFunction:
 
 
 def _insert(connection: Connection, message_id: str, content: bytes) -> None:
-    connection.execute("INSERT INTO upload (id, bytes) VALUES (%s, %s)", [message_id, len(content)])
+    connection.execute(_INSERT, [message_id, len(content)])
 
 
 def _consumer(url: str, handler: Handler) -> Consumer:
