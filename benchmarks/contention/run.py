@@ -14,6 +14,7 @@ from dataclasses import asdict, dataclass
 from http import HTTPStatus
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from multiprocessing.connection import Connection
+from pathlib import Path
 from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any, Final, cast
 
@@ -42,6 +43,7 @@ POSTGRES_SECONDS: Final = 0.001
 DYNAMODB_SECONDS: Final = 0.010
 """Twice the usual latencies. Longer ones would flatter the ratios, because the delays after a conflict don't scale."""
 
+_LIBRARY: Final = child.ROOT / "lambda_src"
 _START_SECONDS: Final = 60.0
 _FORK: Final = multiprocessing.get_context("fork")
 
@@ -90,8 +92,12 @@ class Result:
     total: int
 
 
-def drain(stand: Stand, workload: str, setting: str, *, messages: int, limit_seconds: float) -> Result:
+def drain(
+    stand: Stand, workload: str, setting: str, *, messages: int, limit_seconds: float, library: Path = _LIBRARY
+) -> Result:
     """Run consumers on a new backlog and empty tables, until the queue is empty or the time limit is reached.
+
+    ``library`` is the folder that the consumers import ``claim_check`` from.
 
     Raises:
         BenchmarkError: A consumer crashed, or the final total is wrong.
@@ -100,7 +106,7 @@ def drain(stand: Stand, workload: str, setting: str, *, messages: int, limit_sec
         url = stack.enter_context(_database(stand)) if WORKLOADS[workload].store == "PostgreSQL" else None
         fields = child.run(
             f"{__name__}:drain_here",
-            environment=stand.bare_environment(),
+            environment=stand.bare_environment() | {"PYTHONPATH": str(library)},
             timeout=limit_seconds + 2 * _START_SECONDS,
             workload=workload,
             setting=setting,

@@ -21,6 +21,9 @@ CREATE_TABLE: Final = b"CREATE TABLE totals (key int PRIMARY KEY, amount int NOT
 WORK_SECONDS: Final = 0.05
 """How long a control's handler waits between its read and its write, as if it called another service."""
 
+SLOW_WORK_SECONDS: Final = 0.4
+"""The same wait in the partly contended workloads."""
+
 _TOTALS: Final = Table(TABLE, "pk")
 _ROWS: Final = Table("rows", "pk")
 _ADD: Final = "INSERT INTO totals VALUES (%s, 1) ON CONFLICT (key) DO UPDATE SET amount = totals.amount + 1"
@@ -34,26 +37,44 @@ class Workload:
     Attributes:
         store: The database that holds the inbox and the totals.
         handler: The handler.
-        keys: The number of distinct keys, or None if each message has its own.
-        keys_per_message: How many of them each message picks at random.
+        keys: The number of distinct keys to pick from at random, or a function from a message's number to its keys.
+        keys_per_message: How many keys each message has.
         message_seconds: Roughly how long one message takes on its own, for sizing a backlog.
     """
 
     store: Literal["PostgreSQL", "DynamoDB"]
     handler: Callable[[Message, Any], None]
-    keys: int | None
+    keys: int | Callable[[int], list[int]]
     keys_per_message: int
     message_seconds: float
 
     def payload(self, number: int) -> list[int]:
         """Return the keys of a message, which are the same in every run."""
-        if self.keys is None:
-            return [number]
+        if callable(self.keys):
+            return self.keys(number)
         return random.Random(number).sample(range(self.keys), self.keys_per_message)  # noqa: S311 - not for secrets
 
     def messages_for(self, seconds: float) -> int:
         """Return the size of a backlog that takes about this long at concurrency 1."""
         return max(1, round(seconds / self.message_seconds))
+
+
+def _own_key(number: int) -> list[int]:
+    return [number]
+
+
+def _ten_in_a_hundred_share_a_key(number: int) -> list[int]:
+    return [0 if number % 100 in range(10) else number]
+
+
+def _three_share_each_key(number: int) -> list[int]:
+    return [number // 3]
+
+
+def _one_pair_in_fifty_deadlocks(number: int) -> list[int]:
+    if number % 50 == 1:
+        return [2 * number - 1, 2 * number - 2]  # the previous message's keys, reversed
+    return [2 * number, 2 * number + 1]
 
 
 def _upsert(keys: list[int], tx: sql.Transaction) -> None:
@@ -63,6 +84,13 @@ def _upsert(keys: list[int], tx: sql.Transaction) -> None:
 
 def _upsert_all(message: Message, tx: sql.Transaction) -> None:
     _upsert(message.json(), tx)
+
+
+def _upsert_two_slowly(message: Message, tx: sql.Transaction) -> None:
+    first, second = message.json()
+    _upsert([first], tx)
+    time.sleep(SLOW_WORK_SECONDS)
+    _upsert([second], tx)
 
 
 def _upsert_in_batches(message: Message, tx: sql.Transaction) -> None:
@@ -117,9 +145,14 @@ CONTENDED: Final[Mapping[str, Workload]] = {
     "get-put": Workload("DynamoDB", _increment_item(0), 1, 1, 0.04),
 }
 CONTROLS: Final[Mapping[str, Workload]] = {
-    "independent-postgres": Workload("PostgreSQL", _SLOW_ROW, None, 1, 0.062),
+    "independent-postgres": Workload("PostgreSQL", _SLOW_ROW, _own_key, 1, 0.062),
     "rare-postgres": Workload("PostgreSQL", _SLOW_ROW, 300, 1, 0.062),
-    "independent-dynamodb": Workload("DynamoDB", _SLOW_ITEM, None, 1, 0.09),
+    "independent-dynamodb": Workload("DynamoDB", _SLOW_ITEM, _own_key, 1, 0.09),
     "rare-dynamodb": Workload("DynamoDB", _SLOW_ITEM, 300, 1, 0.09),
 }
-WORKLOADS: Final = {**CONTENDED, **CONTROLS}
+PARTLY_CONTENDED: Final[Mapping[str, Workload]] = {
+    "bursts": Workload("DynamoDB", _increment_item(SLOW_WORK_SECONDS), _ten_in_a_hundred_share_a_key, 1, 0.44),
+    "orders": Workload("DynamoDB", _increment_item(SLOW_WORK_SECONDS), _three_share_each_key, 1, 0.44),
+    "few-deadlocks": Workload("PostgreSQL", _upsert_two_slowly, _one_pair_in_fifty_deadlocks, 2, 0.42),
+}
+WORKLOADS: Final = {**CONTENDED, **CONTROLS, **PARTLY_CONTENDED}

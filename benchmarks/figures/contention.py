@@ -8,7 +8,7 @@ from typing import Final
 
 from benchmarks.contention.comparison import SECONDS, Comparison, compare, described
 from benchmarks.contention.run import DYNAMODB_SECONDS, POSTGRES_SECONDS, Result, drain
-from benchmarks.contention.workloads import CONTENDED, WORK_SECONDS, WORKLOADS
+from benchmarks.contention.workloads import CONTENDED, CONTROLS, WORK_SECONDS, WORKLOADS
 from benchmarks.figure import Figure
 from benchmarks.page_rows import Row, Section, Topic, Unit
 from benchmarks.stand import Stand
@@ -58,7 +58,7 @@ def measure(stand: Stand) -> Iterator[Figure]:
         backlog = threads.submit(
             drain, stand, "get-put", "ten", messages=BACKLOG_MESSAGES, limit_seconds=BACKLOG_LIMIT_SECONDS
         )
-        runs = [run for of_workload in threads.map(runs_of, WORKLOADS) for run in of_workload]
+        runs = [run for of_workload in threads.map(runs_of, [*CONTENDED, *CONTROLS]) for run in of_workload]
         yield from figures_of(runs, backlog.result())
     finally:
         threads.shutdown(cancel_futures=True)
