@@ -11,6 +11,7 @@ from claim_check.aws.dynamodb import DynamoDbItems
 from claim_check.sql import Database
 from claim_check.testing import InMemoryOutbox, run, run_ingest
 from tests.support.sql_loads import insert, url_with_empty_table, written
+from tests.support.sql_outbox_world import SqlWorld
 from tests.support.tables import create_table
 
 ROWS = Table("rows", partition_key="pk")
@@ -56,8 +57,31 @@ def test_no_row_is_dropped_after_a_throttled_read(clients, table, where):
 
 
 def test_an_event_is_not_redelivered_when_the_handler_successfully_retries_a_failed_read(clients, table):
-    result = run(lambda _, tx: create(table, ["7", "7"], tx), dynamodb=clients.dynamodb)
-    assert (result.attempts, result.rows(table)) == (1, [{"pk": "7"}])
+    last_errors = set()
+
+    def handle(message, tx):
+        last_errors.add(message.last_error)
+        create(table, ["7", "7"], tx)
+
+    result = run(handle, dynamodb=clients.dynamodb)
+    assert (last_errors, result.rows(table)) == ({None}, [{"pk": "7"}])
+
+
+@pytest.mark.parametrize("where", ["handler", "load", "ingest"])
+def test_a_later_read_of_an_item_does_not_hide_the_row_that_was_skipped_without_it(clients, table, where):
+    def book(orders, tx):
+        for order in orders:
+            with suppress(Exception):
+                tx.get(table, {"pk": "7" if order in "de" else "8"})
+                tx.put(table, {"pk": order})
+
+    if where == "ingest":
+        result = run_ingest(lambda _, __, tx: book("abcde", tx), print, ("a", b""), dynamodb=clients.dynamodb)
+    elif where == "load":
+        result = run(lambda _, tx: tx.load(list("abcde"), book, size=5), dynamodb=clients.dynamodb, interruptions=0)
+    else:
+        result = run(lambda _, tx: book("abcde", tx), dynamodb=clients.dynamodb, max_attempts=1)
+    assert [row["pk"] for row in result.rows(table)] == list("abcde")
 
 
 def run_in(where, table, keys, client):
@@ -180,3 +204,16 @@ def test_a_later_connection_does_not_hide_the_rows_that_were_skipped_without_one
 
     result = run(handle, database=url, max_attempts=1, interruptions=0)
     assert (refusals, result.dead_lettered, written(database)) == ([], None, list(range(20)))
+
+
+def test_an_outbox_transaction_that_connects_on_its_second_try_commits_and_logs_an_error(database, monkeypatch):
+    url_with_empty_table(database)
+    database.execute(b"CREATE TABLE IF NOT EXISTS orders (id text)")
+    world = SqlWorld(database)
+    with world.outbox().transaction() as tx:
+        fail_once(monkeypatch, Database, "take", psycopg.OperationalError("too many connections"))
+        for _ in range(2):
+            with suppress(psycopg.Error):
+                insert(tx, 1)
+    [error] = world.telemetry.events("error")
+    assert (written(database), "retry the whole block" in error) == ([1], True)

@@ -12,6 +12,7 @@ from collections.abc import Hashable, Iterator, Mapping
 from contextlib import contextmanager
 from typing import TYPE_CHECKING, Any, Final
 
+from claim_check.consume.races import LostRace
 from claim_check.errors import AlreadyStaged, CommitFailed, InvalidSetting, TransactionLimit, Unavailable
 
 if TYPE_CHECKING:
@@ -26,6 +27,10 @@ _CAUGHT_OUTAGE: Final = (
     "{} failed during an outage, and the error was caught, so nothing was committed. "
     "Fix: catch only the errors that you expect"
 )
+_MAY_BE_INCOMPLETE: Final = (
+    "{} failed and later succeeded in one outbox.transaction() block, so anything that the block skipped after the "
+    "error is missing from its commit. Fix: don't catch that error inside the block, and retry the whole block instead"
+)
 _CAUGHT_DENIAL: Final = "an error was caught, so nothing was committed: {}"
 _OTHER_PROCESS: Final = (
     "the transaction belongs to the process that forked this one, so this write would be lost. Fix: return the data "
@@ -39,21 +44,26 @@ LEFT_OUT: Final = "the commit is incomplete"
 class Outages:
     """Tracks calls in a transaction that failed because of an outage or denied access.
 
-    A recorded failure prevents the commit, even if the handler caught the error. The failure is cleared if the handler
-    repeats the call successfully.
+    A recorded failure prevents the commit, even if the handler caught the error. If the same call succeeds later,
+    that may be a retry, or the next row's call after a row was skipped, so the handler is called again at once.
     """
 
     def __init__(self) -> None:
         self._calls: dict[tuple[str, Hashable], str | None] = {}
         """The error message for each call that was denied, or None if the call failed because of an outage."""
+        self._repeated_call: str | None = None
 
     @contextmanager
-    def watching(self, call: str, subject: Hashable, *outages: type[Exception]) -> Iterator[None]:
+    def watching(
+        self, call: str, subject: Hashable, *outages: type[Exception], is_write: bool = False
+    ) -> Iterator[None]:
         """Record a failure in this tracker if the ``with`` block raises one of the ``outages`` exceptions.
 
         ``call`` names the operation, such as ``"tx.get()"``. ``subject`` identifies what the operation acts on, such as
-        a DynamoDB item. Entering the block clears any earlier failure of the same operation on the same subject.
+        a DynamoDB item. Repeating a write clears its failure, because the write is then no longer missing.
         """
+        if (call, subject) in self._calls and not is_write:
+            self._repeated_call = call
         self._calls.pop((call, subject), None)
         try:
             yield
@@ -66,7 +76,7 @@ class Outages:
         self._calls[call, subject] = str(error)
 
     def check(self) -> None:
-        """Raise if a call in this transaction hit an outage or was denied, and wasn't repeated successfully.
+        """Raise if a call in this transaction hit an outage or was denied.
 
         The handler may have caught the original error. The transaction still must not commit, because the writes that
         depended on the call are missing.
@@ -75,7 +85,19 @@ class Outages:
             Unavailable: The first failed call hit an outage.
             CommitFailed: The first failed call was denied. This uses up one of the message's attempts, just as if the
                 handler hadn't caught the error.
+            LostRace: Each failed call succeeded later, so calling the handler again is likely to succeed.
         """
+        self._check_unrepeated()
+        if self._repeated_call:
+            raise LostRace(Unavailable(_CAUGHT_OUTAGE.format(self._repeated_call)))
+
+    def check_standalone(self, telemetry: Telemetry) -> None:
+        """Like `check`, for a block that the library can't repeat. It commits if its code may have retried the call."""
+        self._check_unrepeated()
+        if self._repeated_call:
+            telemetry.log("error", _MAY_BE_INCOMPLETE.format(self._repeated_call))
+
+    def _check_unrepeated(self) -> None:
         if not self._calls:
             return
         (call, _), denial = next(iter(self._calls.items()))
