@@ -30,7 +30,13 @@ def url(database):
 @pytest.fixture(autouse=True)
 def no_time_limits(monkeypatch):
     """A wait that would never end must fail its test, instead of ending at one of these limits."""
-    for name in ("MIN_TURN_SECONDS", "MAX_CONGESTION_SECONDS", "_CONGESTION_PER_LOSS", "_TANGLED_CALLS"):
+    for name in (
+        "MIN_TURN_SECONDS",
+        "MAX_CONGESTION_SECONDS",
+        "MAX_CONGESTION_SECONDS_AFTER_DEADLOCK",
+        "_CONGESTION_PER_LOSS",
+        "_TANGLED_CALLS",
+    ):
         monkeypatch.setattr(congestion, name, 1000 * FOREVER)
 
 
@@ -237,6 +243,7 @@ def test_a_message_that_runs_out_of_time_after_waiting_spends_no_attempt(databas
         assert failed.result(PATIENCE_SECONDS) == 1
         process.settle(lambda: process.function)
     assert (stock(database), process.dead_lettered()) == ({0: 1, 1: 1}, [])
+    assert sum("taking turns" in line for line in process.telemetry.events("info")) == 1
 
 
 @pytest.mark.usefixtures("one_loss_is_enough")
@@ -295,13 +302,14 @@ def test_a_message_that_gets_no_turn_spends_no_attempt(database, url, pool, end,
             deadlines[0].stopping = True
         else:
             deadlines[0].close()
-        failed = b"SELECT attempts, last_message FROM claim_check.inbox WHERE state = 'FAILED'"
+        failed = b"SELECT attempts, last_code, last_message FROM claim_check.inbox WHERE state = 'FAILED'"
         wait_for(lambda: database.execute(failed), "it has given up")
-        [(attempts, reason)] = database.execute(failed)
+        [(attempts, code, reason)] = database.execute(failed)
         hanging.resumes.set()
         assert sum(failures.result(PATIENCE_SECONDS) for failures in invocations) == 1
         waiter.settle(lambda: waiter.function)
     assert (attempts, "turn" in reason, stock(database)) == (0, True, {0: 1, 1: 1})
+    assert code == ("WorkerStopped" if end == "the worker stops" else "DeadlineExceeded")
 
 
 @pytest.mark.usefixtures("one_loss_is_enough")

@@ -40,7 +40,7 @@ from typing import Any, Final, TypeAlias
 from claim_check._former import former, forward
 from claim_check.consume.contexts import without_cache_clients
 from claim_check.consume.outcomes import MessageProcessor, Outcome, Reading, takes_one_message
-from claim_check.consume.timeouts import WatchedDeadline
+from claim_check.consume.timeouts import WatchedDeadline, abandon
 from claim_check.errors import InfrastructureUnavailable, InvalidEnvelope, MalformedBatch, PermanentError
 from claim_check.limits import LEASE_SLACK_SECONDS, SQS_MAX_BATCH_ENTRIES, START_SECONDS, STOP_SECONDS
 from claim_check.messages.delivery import Delivery, MessageQueue, VisibilityChange, from_lambda, is_fifo
@@ -319,8 +319,7 @@ class Consumer:
             finally:
                 done, late = wait(running, timeout=max(0.0, give_up_at - time.monotonic()))
                 if late:
-                    for deadline in batch.deadlines:
-                        deadline.close()
+                    abandon(batch.deadlines)
                 if self._concurrency == 1:
                     self._overdue.get().extend(future for future in late if future.running())
         set_aside = [future.result() for future in running if future in done]
@@ -368,8 +367,9 @@ class Consumer:
         self._wait_for_overdue_handler(batch)
         if batch.is_postponed:
             return _NOT_STARTED
-        left = batch.ends_at - self._runtime.monotonic()
-        deadline = WatchedDeadline(self._runtime, left - STOP_SECONDS, reading.delivery)
+        now = self._runtime.monotonic()
+        left = batch.ends_at - now
+        deadline = WatchedDeadline(self._runtime, left - STOP_SECONDS, reading.delivery, now - batch.began)
         batch.deadlines.append(deadline)
         lease_seconds = max(0.0, left) + LEASE_SLACK_SECONDS
         with span("process", received=reading.delivery):

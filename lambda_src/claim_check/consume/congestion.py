@@ -12,10 +12,21 @@ from typing import Final
 
 _RECENT_CALLS: Final = 10
 
+_LOSING_SHARE: Final = 0.75
+"""While a quarter of ten concurrent calls win, they still commit faster than they would in turns."""
+
 _CONGESTION_PER_LOSS: Final = 8
 """The seconds of congestion for each second of lost work, so that trying concurrency again wastes little time."""
 
-MAX_CONGESTION_SECONDS: Final = 30
+MAX_CONGESTION_SECONDS: Final = 1
+"""Unrelated messages wait too, so this is short. Messages that keep losing take turns without a congestion."""
+
+MAX_CONGESTION_SECONDS_AFTER_DEADLOCK: Final = 30
+"""Trying concurrency again can then stall the process for several seconds."""
+
+_MIN_WINS: Final = 20
+_MAX_WINS: Final = 1000
+"""The range of the number of calls between two deadlocks from which a call's usual duration is estimated."""
 
 MIN_TURN_SECONDS: Final = 5
 
@@ -45,29 +56,43 @@ class Congestion:
         self._long_turns_until = -math.inf
         self._deadlocked_at = -math.inf
         self._deadlock_seconds = 0.0
+        self._wins_since_deadlock = deque[float](maxlen=_MAX_WINS)
 
-    def note_win(self, *, had_turn: bool) -> None:
+    def note_win(self, seconds: float = 0, *, had_turn: bool) -> None:
+        """Record that a call committed after running for ``seconds``."""
         if had_turn:
             self.losses_in_turn = 0
         else:
             self._have_lost.append(False)
+            self._wins_since_deadlock.append(seconds)
 
     def note_loss(self, seconds: float, now: float, *, had_turn: bool, is_deadlock: bool) -> None:
         """Record that a call lost a conflict after running for ``seconds``."""
         self._have_lost.append(True)
         period = _CONGESTION_PER_LOSS * seconds
-        have_most_lost = 2 * sum(self._have_lost) > _RECENT_CALLS
-        is_repeated_deadlock = is_deadlock and now < max(self._deadlocked_at, self.until) + period
-        if now < self.until or have_most_lost or is_repeated_deadlock:
-            self.until = min(max(self.until, now) + period, now + MAX_CONGESTION_SECONDS)
+        have_most_lost = sum(self._have_lost) > _LOSING_SHARE * _RECENT_CALLS
+        calm_seconds = now - max(self._deadlocked_at, self.until)
+        is_repeated_deadlock = is_deadlock and calm_seconds < period and not self._has_outrun_turns(calm_seconds)
         if is_deadlock:
             self._deadlocked_at = now
             self._deadlock_seconds = seconds
+            self._wins_since_deadlock.clear()
+        if now < self.until or have_most_lost or is_repeated_deadlock:
+            longest = MAX_CONGESTION_SECONDS_AFTER_DEADLOCK if self.has_deadlocks(now) else MAX_CONGESTION_SECONDS
+            self.until = min(max(self.until, now) + period, now + longest)
         if had_turn:
             self.losses_in_turn += 1
         if had_turn and _TURN_PER_LOSS * seconds > self.turn_seconds(now):
             self._long_turn_seconds = _TURN_PER_LOSS * seconds
             self._long_turns_until = now + self._long_turn_seconds + _MEMORY_SECONDS
+
+    def _has_outrun_turns(self, seconds: float) -> bool:
+        """Whether the calls that committed since the last deadlock would have taken more than ``seconds`` in turns.
+
+        This uses their median, because some of them spent their time waiting for a deadlock to end.
+        """
+        wins = sorted(self._wins_since_deadlock)
+        return len(wins) >= _MIN_WINS and len(wins) * wins[len(wins) // 2] > seconds
 
     def turn_seconds(self, now: float) -> float:
         """Return how long a message may keep the turn."""

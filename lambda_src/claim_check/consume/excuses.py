@@ -22,3 +22,8 @@ def excusing_timeout(deadline: Deadline, excuse: Excuse) -> Iterator[None]:
         yield
     finally:
         excuses.remove(excuse)
+
+
+def seconds_before_start(deadline: Deadline) -> float:
+    """Return how much of a message's time had passed before it started. In a worker, none has."""
+    return getattr(deadline, "seconds_before_start", 0.0)

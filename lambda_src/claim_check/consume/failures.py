@@ -85,7 +85,7 @@ def is_outage(error: Exception) -> bool:
 
     If every message in a batch fails with such an error, the Lambda invocation fails, or the worker backs off.
     """
-    return is_refunded(error) and not isinstance(error, RetryLater | errors.NoTurn | NoTimeAfterRace)
+    return is_refunded(error) and not isinstance(error, RetryLater | errors.DeadlineExceeded | NoTimeAfterRace)
 
 
 def is_permanent(error: Exception) -> bool:

@@ -47,6 +47,7 @@ from claim_check.consume.own_failures import OwnFailures
 from claim_check.consume.payload_reader import PayloadReader
 from claim_check.consume.permits import Permit, Permits, read_ahead_bytes
 from claim_check.consume.progress import Paused
+from claim_check.consume.races import NoTimeAfterRace
 from claim_check.consume.replacement import is_compared_file
 from claim_check.consume.retry_time import RetryTime, ScheduledRetry, failing_since
 from claim_check.consume.timeouts import Timeout
@@ -364,6 +365,8 @@ class Processor:
         lease = attempt.held.close()
         if task.deadline.stopped:  # the handler may have wrapped WorkerStopped in its own error
             error = errors.WorkerStopped()
+        elif task.deadline.stopping and isinstance(error, errors.NoTurn | NoTimeAfterRace):
+            error = errors.WorkerStopped("the worker was asked to stop before the message had its turn")
         retry_time = self._retry_time(lease, task)
         since = None
         failing_for = None

@@ -30,13 +30,15 @@ if TYPE_CHECKING:
     from claim_check.consume.turns import Turn
     from claim_check.runtime import Runtime
 
-_LOSSES_BEFORE_TURN: Final = 2
+_LOSSES_BEFORE_TURN: Final = 3
+"""A process has only one turn, so small groups of rivals, such as one order's events, are faster without it."""
 
 _SHORTEST_CALL_SECONDS: Final = 0.02
 _LONGEST_DELAY_IN_CALLS: Final = 4
 _LONGEST_DELAY_SECONDS: Final = 1.0
 """After a race, the delay can exceed this, up to `_LONGEST_DELAY_IN_CALLS` times a call's duration."""
 
+_TAKING_TURNS: Final = "messages are taking turns, because they keep conflicting"
 _NO_TURN: Final = (
     "the message ran out of time because of conflicts, or while it waited for its turn; it will be redelivered. Fix: "
     "if this persists, shorten the handler's transactions, or raise the timeout"
@@ -121,7 +123,10 @@ class Repeats:
         Raises:
             NoTurn: The turn didn't come in time.
         """
-        if not self._turn.take(is_required=self._losses_to_rivals >= _LOSSES_BEFORE_TURN):
+        may_call = self._turn.take(is_required=self._losses_to_rivals >= _LOSSES_BEFORE_TURN)
+        if self._turn.is_first_to_wait:
+            self._runtime.telemetry.log("info", _TAKING_TURNS, **self._log_fields)
+        if not may_call:
             raise NoTurn(_NO_TURN)
 
     def wait_after(self, error: LostRace | TransactionConflict, began: float) -> None:
@@ -175,4 +180,6 @@ class Repeats:
         if race.condition is None:
             text = "an item changed after tx.get(), and no time is left to call the handler again"
             raise NoTimeAfterRace(text) from None
+        if self._turn.has_waited:
+            raise NoTurn(_NO_TURN) from None
         raise race.error from None

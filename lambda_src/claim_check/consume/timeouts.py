@@ -9,14 +9,16 @@ from __future__ import annotations
 import sys
 import threading
 import traceback
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
+from contextlib import suppress
 from types import TracebackType
 from typing import TYPE_CHECKING, Final, TypeAlias
 
 from claim_check.consume.frames import frames_of
 from claim_check.consume.message_log import MessageLog
 from claim_check.consume.outcomes import Outcome
-from claim_check.errors import DeadlineExceeded, LostLease
+from claim_check.errors import ConsumeError, DeadlineExceeded, LostLease, NoTurn
+from claim_check.limits import STOP_SECONDS
 from claim_check.metrics import Metric
 from claim_check.runtime import Deadline, Runtime
 
@@ -40,13 +42,15 @@ class WatchedDeadline(Deadline):
     """The deadline of a message that's processed on the current thread, and whose timeout another thread can report.
 
     Attributes:
+        seconds_before_start: How long the batch had been running when this message started.
         fail: Records the failure of the attempt that's running, if there is one.
         excuses: Reasons why a timeout may not be the handler's fault, innermost last.
         reporting: Held while the timeout is being reported.
     """
 
-    def __init__(self, runtime: Runtime, seconds: float, delivery: Delivery) -> None:
+    def __init__(self, runtime: Runtime, seconds: float, delivery: Delivery, seconds_before_start: float = 0) -> None:
         super().__init__(runtime, seconds)
+        self.seconds_before_start = seconds_before_start
         self.fail: _Fail | None = None
         self.excuses: list[Excuse] = []
         self.reporting = threading.Lock()
@@ -61,10 +65,19 @@ class WatchedDeadline(Deadline):
         with self.reporting:
             return self._report()
 
+    def excuse(self) -> ConsumeError | None:
+        """Return the error to report in place of a timeout, or None if the handler would be to blame."""
+        return next(filter(None, [excuse() for excuse in self.excuses[::-1]]), None)
+
+    def refund(self, error: NoTurn) -> None:
+        """Fail the running attempt without counting it. Close the deadline first, so that its handler can't commit."""
+        with self.reporting, suppress(LostLease):
+            if self.fail is not None:
+                self.fail(error)
+
     def _report(self) -> Outcome:
         self.close()
-        excuses = filter(None, [excuse() for excuse in self.excuses[::-1]])
-        error = next(excuses, TimedOut()).with_traceback(_stack_of(self._thread))
+        error = (self.excuse() or TimedOut()).with_traceback(_stack_of(self._thread))
         telemetry = self._runtime.telemetry
         fields = MessageLog(telemetry, self._delivery, None).fields
         telemetry.log("error", _ABOUT_TO_TIME_OUT, errorCode=error.code, frames=frames_of(error), **fields)
@@ -102,6 +115,27 @@ class Timeout:
     def _record(self, error: Exception) -> Outcome:
         self.outcome = self._fail(error)
         return self.outcome
+
+
+def abandon(deadlines: Iterable[WatchedDeadline]) -> None:
+    """Close the deadlines of a batch on threads, and refund the running attempts whose time went on others' turns.
+
+    Their handlers may never get to do that, because Lambda freezes the process. The refunds have a thread of their own,
+    so that a slow inbox can't delay the batch's response past the timeout.
+    """
+    excused = []
+    for deadline in deadlines:
+        deadline.close()
+        if isinstance(error := deadline.excuse(), NoTurn):
+            excused.append((deadline, error))
+
+    def refund() -> None:
+        for deadline, error in excused:
+            deadline.refund(error)
+
+    refunding = threading.Thread(target=refund, name="refunds", daemon=True)
+    refunding.start()
+    refunding.join(STOP_SECONDS / 4)
 
 
 def _stack_of(thread: int) -> TracebackType | None:

@@ -12,6 +12,7 @@ See docs/internals/decisions.md#after-a-conflict-messages-take-turns.
 
 from __future__ import annotations
 
+import math
 import threading
 from collections.abc import Callable
 from random import SystemRandom
@@ -19,6 +20,7 @@ from time import monotonic, sleep
 from typing import TYPE_CHECKING, Final, TypeAlias
 
 from claim_check.consume.congestion import Congestion
+from claim_check.consume.excuses import seconds_before_start
 
 if TYPE_CHECKING:
     from claim_check.runtime import Deadline
@@ -29,6 +31,9 @@ _SHARE_IF_OPTIONAL: Final = 0.1
 
 _POLL_SECONDS: Final = 0.1
 """How often a waiting message checks its deadline, and tries the lock in the database."""
+
+_QUIET_SECONDS: Final = 60
+"""After this long without a wait, messages are no longer considered to be taking turns."""
 
 Unlock: TypeAlias = Callable[[], None]
 
@@ -46,6 +51,7 @@ class Line:
         self.waiting: dict[Turn, threading.Condition] = {}
         self.holder: Turn | None = None
         self.held_since = 0.0
+        self.waited_at = -math.inf
 
     def is_free(self) -> bool:
         """Whether the turn is available. A slow or hung handler keeps running, but loses its turn."""
@@ -62,12 +68,15 @@ class Turn:
 
     Attributes:
         deadline: When the message's handler must stop.
-        has_waited: Whether the message has spent any of its time waiting for other messages.
+        has_waited: Whether the message has spent any of its time waiting for other messages' turns. That includes
+            waiting for a thread while earlier messages of its batch took turns.
+        is_first_to_wait: Whether the process began to take turns during the last call of `take`.
     """
 
     def __init__(self, line: Line, deadline: Deadline) -> None:
         self.deadline = deadline
-        self.has_waited = False
+        self.has_waited = line.waited_at > monotonic() - seconds_before_start(deadline)
+        self.is_first_to_wait = False
         self._line = line
         self._began: float | None = None
         self._has_turn = False
@@ -77,6 +86,7 @@ class Turn:
         """Wait for the turn if it's required, or while the process is congested. Return whether to call the handler."""
         line = self._line
         self.leave()
+        self.is_first_to_wait = False
         if is_required or monotonic() < line.congestion.until:
             share = _SHARE_IF_REQUIRED if is_required else _SHARE_IF_OPTIONAL
             ends_at = monotonic() + share * self.deadline.remaining()
@@ -96,7 +106,7 @@ class Turn:
         """Record that the call has committed."""
         if self._began is not None:
             with self._line.lock:
-                self._line.congestion.note_win(had_turn=self._has_turn)
+                self._line.congestion.note_win(monotonic() - self._began, had_turn=self._has_turn)
 
     def lose(self, *, is_deadlock: bool) -> int:
         """Record that the call was undone by a conflict.
@@ -140,7 +150,7 @@ class Turn:
                 while not (line.is_free() and next(iter(line.waiting)) is self):
                     if not may_wait():
                         return False
-                    self.has_waited = True
+                    self._note_wait()
                     called.wait(_POLL_SECONDS)
                 line.holder = self
                 line.held_since = monotonic()
@@ -164,8 +174,15 @@ class Turn:
                 return True
             if not may_wait():
                 return False
-            self.has_waited = True
+            with line.lock:
+                self._note_wait()
             sleep(_POLL_SECONDS * SystemRandom().random())
+
+    def _note_wait(self) -> None:
+        now = monotonic()
+        self.has_waited = True
+        self.is_first_to_wait |= now > self._line.waited_at + _QUIET_SECONDS
+        self._line.waited_at = now
 
     def _unlock_other_processes(self) -> None:
         with self._line.lock:  # a load can run in a thread that outlives its handler

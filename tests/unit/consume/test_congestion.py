@@ -2,7 +2,7 @@
 
 import pytest
 
-from claim_check.consume.congestion import MAX_CONGESTION_SECONDS, MIN_TURN_SECONDS, Congestion
+from claim_check.consume.congestion import MIN_TURN_SECONDS, Congestion
 
 NOW = 1000
 
@@ -19,15 +19,31 @@ def after(calls, seconds=1):
 
 
 @pytest.mark.parametrize("seconds", [0.01, 600])
-@pytest.mark.parametrize("calls", ["l", "d", "wl" * 20, "lwwwwwwwww" * 20, "ld"])
-def test_a_single_conflict_or_a_minority_of_losses_delays_no_other_message(calls, seconds):
+@pytest.mark.parametrize("calls", ["l", "d", "wl" * 20, "lwwwwwwwww" * 20, "ld", "wll" * 20])
+def test_a_single_conflict_or_small_groups_of_rivals_delay_no_other_message(calls, seconds):
     assert after(calls, seconds).until < NOW
 
 
 @pytest.mark.parametrize("seconds", [0.01, 600])
-@pytest.mark.parametrize("calls", ["wlllllllll", "w" * 100 + "llllll", "dwwwwwwwwwwwd"])
+@pytest.mark.parametrize("calls", ["wlllllllll", "w" * 100 + "llllllll", "dwwwwwwwwwwwd"])
 def test_many_losses_or_a_second_deadlock_cause_a_short_congestion(calls, seconds):
-    assert NOW + 0.01 < after(calls, seconds).until <= NOW + min(MAX_CONGESTION_SECONDS, 100 * seconds)
+    longest = 30 if "d" in calls else 1
+    assert NOW + 0.01 < after(calls, seconds).until <= NOW + min(longest, 100 * seconds)
+
+
+@pytest.mark.parametrize(
+    "wins, is_congested",
+    [([0.4] * 50, False), ([0.01] * 50, True), ([0.01] * 40 + [3] * 10, True), ([3] * 9, True)],
+    ids=["slow handlers", "quick handlers", "some were blocked", "all were blocked"],
+)
+def test_a_second_deadlock_causes_a_congestion_unless_turns_would_have_been_slower(wins, is_congested):
+    congestion = after("d")
+    for seconds in wins:
+        congestion.note_win(seconds, had_turn=False)
+    congestion.note_loss(1, NOW + 4, had_turn=False, is_deadlock=True)
+    assert (congestion.until > NOW + 10) is is_congested
+    congestion.note_loss(1, NOW + 5, had_turn=False, is_deadlock=True)
+    assert congestion.until > NOW + 10
 
 
 def test_deadlocks_that_are_far_apart_cause_no_congestion():

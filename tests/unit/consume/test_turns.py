@@ -66,6 +66,30 @@ def test_messages_get_the_turn_one_at_a_time_in_order(process):
     assert [turn.has_waited for turn in (first, second, third)] == [False, True, True]
 
 
+def test_only_the_first_wait_after_a_quiet_minute_begins_the_turns(process):
+    began = []
+    for quiet_seconds in (0, 59, 59, 61):
+        process.clock.advance(quiet_seconds)
+        holder, turn = process.holder(), process.turn()
+        taken = process.waiting(turn)
+        holder.leave()
+        assert taken.result(PATIENCE_SECONDS)
+        turn.leave()
+        began.append(turn.is_first_to_wait)
+    assert began == [True, False, False, True]
+
+
+def test_slow_commits_between_two_deadlocks_keep_the_messages_concurrent(process):
+    first, *winners, last = calls = [process.turn() for _ in range(50)]
+    assert all(turn.take(is_required=False) for turn in calls)
+    process.clock.advance(1)
+    first.lose(is_deadlock=True)
+    for turn in winners:
+        turn.win()
+    last.lose(is_deadlock=True)
+    assert process.line.congestion.until < process.clock.monotonic()
+
+
 def test_other_messages_wait_only_during_a_congestion(process):
     holder = process.holder()
     assert process.asks(process.turn(), is_required=False).result(PATIENCE_SECONDS)
