@@ -14,7 +14,7 @@ from claim_check.telemetry.spans import trace_error
 if TYPE_CHECKING:
     from claim_check.messages.delivery import Delivery
     from claim_check.messages.envelope import Envelope
-    from claim_check.telemetry import Telemetry
+    from claim_check.telemetry import Level, Telemetry
 
 
 @dataclass(frozen=True, slots=True)
@@ -44,6 +44,7 @@ class MessageLog:
 
     def __init__(self, telemetry: Telemetry, delivery: Delivery, envelope: Envelope | None) -> None:
         self.telemetry = telemetry
+        self._is_taken_over = False
         self.fields: dict[str, str | float | None] = {
             "queue": delivery.queue,
             "sqsMessageId": delivery.sqs_message_id,
@@ -64,31 +65,39 @@ class MessageLog:
 
         An interruption by a worker's shutdown is only logged, because it isn't a real failure.
         """
+        self._log_failure(reason)
+        self._count_failure(reason)
+
+    @contextmanager
+    def failure_unless_taken_over(self, reason: Reason, *, blocks_group: bool = False) -> Iterator[None]:
+        """Log a failure at once, and count it after the ``with`` block has tried to record it in the inbox.
+
+        If the lease turns out to be lost, the failure has no effect on the message, so it must not raise an alarm.
+        """
+        self._log_failure(reason)
+        try:
+            yield
+        except LostLease:
+            self._is_taken_over = True
+            raise
+        finally:
+            if self._is_taken_over:
+                self.note(f"{reason.code} is ignored, because the lease was lost: {reason.text}")
+            else:
+                self._count_failure(reason)
+                if blocks_group:
+                    self.telemetry.count(Metric.GROUP_BLOCKED)
+
+    def _log_failure(self, reason: Reason) -> None:
         if reason.code == WorkerStopped.code:
             self.note(reason.text)
             return
         trace_error(reason.code)
-        self.telemetry.count(reason.code)
+        level: Level = "warning" if self._is_taken_over else "error"  # the attempt already has its one error line
         self.telemetry.log(
-            "error", reason.text, errorCode=reason.code, frames=reason.frames, traceback=reason.traceback, **self.fields
+            level, reason.text, errorCode=reason.code, frames=reason.frames, traceback=reason.traceback, **self.fields
         )
 
-    @contextmanager
-    def failure_unless_taken_over(self, reason: Reason, *, blocks_group: bool = False) -> Iterator[None]:
-        """Report a failure after the ``with`` block has tried to record it in the inbox.
-
-        If the lease turns out to be lost, the failure has no effect on the message, so it must not raise an alarm.
-        """
-        is_taken_over = False
-        try:
-            yield
-        except LostLease:
-            is_taken_over = True
-            raise
-        finally:
-            if is_taken_over:
-                self.note(f"{reason.code} is ignored, because the lease was lost: {reason.text}")
-            else:
-                self.failure(reason)
-                if blocks_group:
-                    self.telemetry.count(Metric.GROUP_BLOCKED)
+    def _count_failure(self, reason: Reason) -> None:
+        if reason.code != WorkerStopped.code:
+            self.telemetry.count(reason.code)
