@@ -99,6 +99,29 @@ def event(payload: bytes = b"content", **fields: Any) -> Event:
     return Event(tenant_id=TENANT, event_type=EVENT_TYPE, payload=payload, content_type="a/b", **fields)
 
 
+@pytest.mark.parametrize(
+    "header, sampled",
+    [
+        (HEADER, [True]),
+        (f"Sampled=0;Parent=53995c3f42cd8ad8;Root={TRACE_ID};Lineage=a", [False]),
+        (f"Root={TRACE_ID}", []),
+        (f"Root={TRACE_ID};Parent={'0' * 16}", []),
+        ("Root=1-x;Parent=53995c3f42cd8ad8", []),
+    ],
+    ids=["sampled", "not sampled", "no parent", "invalid parent", "invalid root"],
+)
+def test_a_span_links_to_the_x_ray_header(spans: Spans, header: str, sampled: list[bool]) -> None:
+    world = Fakes()
+    world.send(trace_header=header)
+    world.deliver(world.consumer(documents))
+    (processed,) = spans.named("process documents")
+    linked = [link.context for link in processed.links]
+    assert [(one.trace_id, one.span_id, one.trace_flags.sampled) for one in linked] == [
+        (0x6B0CE1E38C6D02DAAB7CD9289EFA3C10, 0x53995C3F42CD8AD8, flag) for flag in sampled
+    ]
+    assert processed.parent is None
+
+
 def test_publishing_and_processing_are_one_trace(spans: Spans) -> None:
     world = ForeignWorld()
     world.producer("claim-check", parallel=2).publish_batch([event(), event()])

@@ -2,18 +2,20 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from typing import TYPE_CHECKING, Final
 
 from opentelemetry import trace
-from opentelemetry.trace import Link, SpanKind, StatusCode
+from opentelemetry.trace import Link, SpanContext, SpanKind, StatusCode, TraceFlags
 from opentelemetry.trace.propagation.tracecontext import TraceContextTextMapPropagator
 
 if TYPE_CHECKING:
     from claim_check.messages.delivery import Delivery
 
 _W3C: Final = TraceContextTextMapPropagator()
+_X_RAY_IDS: Final = re.compile("1-([0-9a-f]{8})-([0-9a-f]{24}) ([0-9a-f]{16})")
 
 
 @contextmanager
@@ -26,8 +28,8 @@ def span(
     neither argument, it's an internal span.
 
     A consumer span belongs to the trace in which its message was created. It links to the span that created the
-    message, and to the invocation's span. Exception messages aren't recorded, because they may contain confidential
-    data.
+    message, to the span in its ``AWSTraceHeader``, and to the invocation's span. Exception messages aren't recorded,
+    because they may contain confidential data.
     """
     kind = SpanKind.INTERNAL
     parent = None
@@ -42,7 +44,9 @@ def span(
         if creation.is_valid:
             parent = sent
         invocation = trace.get_current_span().get_span_context()
-        links = [Link(linked) for linked in (creation, invocation) if linked.is_valid]
+        for linked in (creation, _x_ray_span(received.trace_header or ""), invocation):
+            if linked.is_valid and all(link.context.span_id != linked.span_id for link in links):
+                links.append(Link(linked))
     elif queue is not None:
         kind = SpanKind.PRODUCER
     if count is not None:
@@ -68,6 +72,16 @@ def span(
         except BaseException as error:
             fail(type(error).__qualname__)
             raise
+
+
+def _x_ray_span(header: str) -> SpanContext:
+    """Return the span that an X-Ray trace header names, or an invalid context if it names none."""
+    fields = dict(field.strip().split("=", 1) for field in header.split(";") if "=" in field)
+    ids = _X_RAY_IDS.fullmatch(f"{fields.get('Root')} {fields.get('Parent')}")
+    if ids is None:
+        return trace.INVALID_SPAN_CONTEXT
+    flags = TraceFlags.SAMPLED if fields.get("Sampled") == "1" else TraceFlags.DEFAULT
+    return SpanContext(int(ids[1] + ids[2], 16), int(ids[3], 16), is_remote=True, trace_flags=TraceFlags(flags))
 
 
 def fail(error_type: str) -> None:
