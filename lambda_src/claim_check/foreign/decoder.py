@@ -14,10 +14,14 @@ from claim_check.foreign.envelopes import envelope_of
 from claim_check.foreign.json_text import BYTE_ORDER_MARK
 from claim_check.messages.delivery import reason_attributes
 from claim_check.messages.envelope import Claim, Envelope, Inline, inline_of, payload_document
+from claim_check.messages.event import id_text
 from claim_check.wire_format import ATTRIBUTE_REDRIVE
 
 if TYPE_CHECKING:
+    from enum import Enum
+
     from claim_check.foreign.extended_client import Received
+    from claim_check.messages.event import Id
     from claim_check.settings import ForeignMessages
 
 
@@ -46,6 +50,8 @@ class RawMessage:
 class Decoded:
     """The event that your decoder extracted from a message.
 
+    As with `Event`, you can pass the tenant and the other IDs as UUIDs or integers; they're converted to strings.
+
     Attributes:
         message_id: The event's ID, unique within its tenant. It must be the same in every copy of the message.
         payload: A claim that points to the payload in S3, or the payload itself.
@@ -65,6 +71,25 @@ class Decoded:
     event_version: int | None = None
     content_type: str | None = None
     correlation_id: str | None = None
+
+    if TYPE_CHECKING:  # The constructor accepts more types than the attributes can hold.
+
+        def __init__(
+            self,
+            *,
+            message_id: Id,
+            payload: Claim | bytes | str,
+            event_type: str | Enum | None = None,
+            tenant_id: Id | None = None,
+            event_version: int | None = None,
+            content_type: str | None = None,
+            correlation_id: Id | None = None,
+        ) -> None: ...
+
+    def __post_init__(self) -> None:
+        for name in ("message_id", "event_type", "tenant_id", "correlation_id"):
+            if not isinstance(value := getattr(self, name), str):
+                object.__setattr__(self, name, id_text(value))
 
 
 Decoder: TypeAlias = Callable[[RawMessage], Decoded | None]

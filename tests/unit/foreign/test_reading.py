@@ -5,6 +5,8 @@ import json
 import subprocess
 import sys
 from dataclasses import replace
+from http import HTTPStatus
+from uuid import UUID
 
 import pytest
 
@@ -257,6 +259,16 @@ def test_a_decoder_can_return_the_payload(payload, content):
     assert Run("a", "b", attributes={"id": text("1"), "eventType": text("A")}, decoder=decoder).payloads == [content]
 
 
+@pytest.mark.parametrize(
+    "given, expected", [(4711, "4711"), (0, "0"), (UUID(int=1), str(UUID(int=1))), (HTTPStatus.OK, "200")]
+)
+def test_a_decoder_may_return_the_ids_that_an_event_takes(given, expected):
+    names = ("message_id", "tenant_id", "event_type", "correlation_id")
+    decoded = Decoded(payload=CONTENT, **dict.fromkeys(names, given))
+    assert {getattr(decoded, name) for name in names} == {expected}
+    assert Run("a", decoder=lambda _: decoded).payloads == [CONTENT]
+
+
 class Unwanted(PermanentError):
     """An error of a decoder."""
 
@@ -273,7 +285,9 @@ def refuse(message):
         (lambda message: {}[message.body], "InvalidEnvelope", "KeyError at test_reading.py"),
         (lambda _: sys.exit(), "InvalidEnvelope", "sys.exit"),
         (lambda _: {"message_id": "1"}, "InvalidEnvelope", "a dict. Fix"),
-        (lambda _: Decoded(message_id=1, payload=b"", event_type="A"), "InvalidEnvelope", "messageId"),
+        (lambda _: Decoded(message_id=None, payload=b"", event_type="A"), "InvalidEnvelope", "messageId"),
+        (lambda _: Decoded(message_id=True, payload=b"", event_type="A"), "InvalidEnvelope", "messageId"),
+        (lambda _: Decoded(message_id=1.5, payload=b"", event_type="A"), "InvalidEnvelope", "messageId"),
         (lambda _: Decoded(message_id="1", payload={}), "InvalidEnvelope", "payload: a dict"),
         (
             lambda _: Decoded(message_id="1", payload=b"", event_type="A", tenant_id="t#1"),
