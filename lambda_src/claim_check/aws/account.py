@@ -27,6 +27,7 @@ _LOG: Final = logging.getLogger(__name__)
 _NOT_FOUND: Final = frozenset({"NoSuchBucket", "NonExistentQueue", "QueueDoesNotExist", "ResourceNotFoundException"})
 
 _SIGN_IN: Final = "sign in again, for example with `aws login` or `aws sso login`"
+_EXPORT_AGAIN: Final = "If you exported the credentials, unset AWS_ACCESS_KEY_ID first, because it takes precedence"
 
 _FIXES: Final = {
     "NoRegionError": "set AWS_REGION, or `region` in your profile",
@@ -35,7 +36,7 @@ _FIXES: Final = {
     "ProfileNotFound": "set AWS_PROFILE to a name that `aws configure list-profiles` prints",
     **dict.fromkeys(("LoginRefreshRequired", "LoginTokenLoadError", "SSOTokenLoadError"), _SIGN_IN),
     **dict.fromkeys(("TokenRetrievalError", "UnauthorizedSSOTokenError"), _SIGN_IN),
-    **dict.fromkeys(("ExpiredToken", "ExpiredTokenException"), _SIGN_IN),
+    **dict.fromkeys(("ExpiredToken", "ExpiredTokenException"), f"{_SIGN_IN}. {_EXPORT_AGAIN}"),
 }
 """The fix for each error code. Codes are used instead of classes, because older botocore versions lack some classes."""
 

@@ -51,7 +51,7 @@ _STATUS_KINDS: Final[dict[int, Kind]] = {
     HTTPStatus.TOO_MANY_REQUESTS: "transient",
 }
 
-_EXPIRED: Final = ("have expired", "renew them, or restart the process with new ones")
+_EXPIRED: Final = ("have expired", "sign in again to renew them, or restart the process with new ones")
 _SIGNED_OUT: Final = ("could not be renewed", "sign in again")
 _PASSING_CREDENTIAL_FAULTS: Final = {
     "CredentialRetrievalError": ("could not be renewed", "if this lasts, check their source"),
@@ -72,6 +72,7 @@ _KEY_FIXES: Final = {
     "KMS.DisabledException": _ENABLE_KEY,
     "KMSDisabled": _ENABLE_KEY,
     "KmsDisabled": _ENABLE_KEY,
+    "KMS.InvalidStateException": _RECOVER_KEY,
     "KMS.KMSInvalidStateException": _RECOVER_KEY,
     "KMSInvalidState": _RECOVER_KEY,
     "KmsInvalidState": _RECOVER_KEY,

@@ -84,7 +84,9 @@ def test_reading_an_archived_dead_letter(s3, code):
     assert_key_fix(raised.value, code)
 
 
-@pytest.mark.parametrize("code", ["KMS.DisabledException", "KmsDisabled", "KmsInvalidState"])
+@pytest.mark.parametrize(
+    "code", ["KMS.DisabledException", "KMS.InvalidStateException", "KmsDisabled", "KmsInvalidState"]
+)
 def test_sending_and_receiving_messages(code):
     with stubbed("sqs") as sqs:
         sqs.add_client_error("send_message_batch", code, http_status_code=400)

@@ -11,8 +11,12 @@ import typer
 from typer.testing import CliRunner
 
 from claim_check import EventStates, InvalidSetting, Producer
+from claim_check.aws.s3 import S3ObjectStore
 from claim_check.aws.session import Clients
+from claim_check.aws.sqs import SqsQueue
+from claim_check.errors import PublishError, Unavailable
 from claim_check_ops.cli import app
+from tests.support.outbox_world import OutboxWorld
 from tests.support.scripted_aws import scripted_aws
 
 LOCATION = "account 111122223333, Region eu-west-1"
@@ -223,6 +227,55 @@ def test_library_says_to_install_awscrt_if_a_login_profile_needs_it(monkeypatch)
 @pytest.mark.parametrize("command", ["status", "dlq list --dlq-url https://sqs/1/dlq"])
 def test_error_after_logout_says_to_sign_in_again(command):
     assert "Fix: sign in again" in failure_of(command)
+
+
+@pytest.fixture
+def expired(aws, monkeypatch):
+    """Credentials from ``aws configure export-credentials`` whose time is up."""
+    monkeypatch.setenv("AWS_CREDENTIAL_EXPIRATION", "2020-01-01T00:00:00+00:00")
+    yield
+    assert aws.requests == []
+
+
+@pytest.mark.usefixtures("expired")
+@every_command
+def test_cli_says_to_sign_in_again_if_exported_credentials_have_expired(command):
+    assert "Fix: sign in again" in failure_of(command)
+
+
+@pytest.mark.usefixtures("expired")
+@pytest.mark.parametrize(
+    "command",
+    [
+        "dlq list --dlq-url",
+        "send file.txt --tenant t --type A --bucket payloads --queue-url",
+        "send file.json --tenant t --type A --bucket payloads --queue-url",
+    ],
+)
+def test_expired_credentials_are_explained_without_a_lookup_too(aws, command):
+    Path("file.json").write_text("{}")
+    assert "sign in again" in failure_of(f"{command} http://127.0.0.1:{aws.server_port}/111122223333/queue")
+
+
+@pytest.mark.usefixtures("expired")
+def test_expired_credentials_are_an_outage_for_a_consumer():
+    with pytest.raises(Unavailable, match="have expired"):
+        S3ObjectStore(Clients().s3).head(bucket="payloads", key="key")
+
+
+@pytest.mark.usefixtures("expired")
+def test_expired_credentials_stop_a_relay_without_using_an_attempt():
+    world = OutboxWorld()
+    world.stage("o-1")
+    with pytest.raises(PublishError, match="sign in again"):
+        world.deliver(world.relay(queue=SqsQueue(Clients().sqs)))
+    assert world.row("o-1").attempts == 0
+
+
+@pytest.mark.usefixtures("expired")
+def test_expired_credentials_are_still_a_runtime_error_for_a_client():
+    with pytest.raises(RuntimeError, match="credentials have expired"):
+        Clients().dynamodb.list_tables()
 
 
 # --- Responses that do not come from AWS ----------------------------------------------------------------------------
