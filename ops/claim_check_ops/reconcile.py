@@ -28,6 +28,7 @@ from claim_check.tables import is_database_url
 from claim_check_ops import terminal
 from claim_check_ops.deployments import BY_HAND, reconciler_settings
 from claim_check_ops.former_retention import SHORTEST_PLAN_SECONDS, former_retention_of
+from claim_check_ops.inbox.republishing import REPEAT_CALL
 from claim_check_ops.inventory import current_inventory
 from claim_check_ops.options import parse_duration, parse_whole_seconds
 from claim_check_ops.signals import exit_on_sigterm
@@ -100,7 +101,7 @@ def reconcile(
     them again could apply them twice.
 
     Exits with 0 if no payload is missing, 1 if one is missing or couldn't be checked, 2 on a usage or AWS error, and
-    130 if interrupted. A skipped outbox doesn't change the exit code or the JSON, so check for warnings on stderr.
+    130 if interrupted. A skipped outbox doesn't change the exit code, but makes `complete` false in the JSON.
     """
     if consumer is not None and not reveal:
         raise typer.BadParameter(
@@ -152,7 +153,7 @@ def reconcile(
     lists = {"unreceived": recent, "mayHaveBeenProcessed": old} if reveal else {}
     revealed = {name: list(map(_unreceived_document, payloads)) for name, payloads in lists.items()}
     terminal.show(
-        {"bucket": settings.bucket, **counts, "samples": documents, **revealed},
+        {"bucket": settings.bucket, "complete": not skipped, **counts, "samples": documents, **revealed},
         _payloads_table(counts),
         _samples_table(findings, reveal=reveal),
         *_unreceived_parts(recent, old),
@@ -301,8 +302,8 @@ def _unreceived_parts(recent: Sequence[UnreceivedPayload], old: Sequence[Unrecei
     if recent:
         yield _events_table("Events that may have been lost", recent)
         yield (
-            f"Ask the senders to check {counted(len(recent), 'event')} against their own records, and to publish the "
-            "valid ones again with the same IDs. A payload doesn't prove that its event happened: the sender may have "
+            f"Ask the senders to check {counted(len(recent), 'event')} against their own records. For each valid one, "
+            f"{REPEAT_CALL}. A payload doesn't prove that its event happened: the sender may have "
             "rolled back. Leave out any that you removed with `dlq delete`, whose rows expire after a day. "
             "A sender with an outbox must publish them with a Producer, because staging an event again sends nothing."
         )
@@ -337,7 +338,7 @@ def _hints(counts: Mapping[str, int], *, reveal: bool) -> Iterator[str]:
             "This leaves out dead-lettered events, even if you have redriven them. If `inbox list --state "
             "DEAD_LETTERED` shows one that isn't in the DLQ, process it with `inbox rerun --id ID --go`."
         )
-    if not reveal and counts["unknown"]:
+    if not reveal and (counts["unknown"] or counts["open"]):
         yield "To list the events that may have been lost, add --reveal."
 
 

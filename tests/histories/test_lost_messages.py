@@ -113,6 +113,7 @@ def test_a_sender_with_an_outbox_repeats_a_purged_event_with_a_producer(account,
     account.function("consumer").enabled = True
 
     assert lost(account) == lost(account, "--consumer", "orders") == ["order"]
+    assert "add --reveal" in account.cli("reconcile --grace 0").output
     assert "Producer" in account.cli(CHECK).output
     with pytest.raises(AlreadyStaged):
         stage()

@@ -217,7 +217,7 @@ def _dispatch_error(error: Exception) -> Exception:
     if isinstance(error, InvalidEvent):
         return InvalidEnvelope(
             f"domainRef: the message for an endpoint is too large. Allowed: {error.limit}. "
-            "Fix: move data from domainRef into the payload, and publish the event again"
+            "Fix: move data from domainRef into the payload, and publish it as a new event"
         )
     return error
 

@@ -17,6 +17,7 @@ from claim_check_ops.aws import Queue, find_queue, location
 from claim_check_ops.dlq import uploads
 from claim_check_ops.former_retention import former_retention
 from claim_check_ops.inbox.lookup import is_given_up
+from claim_check_ops.inbox.republishing import NEW_IDENTITY
 
 if TYPE_CHECKING:
     from claim_check_ops.dlq.messages import DeadLetteredMessage, PayloadCheck, PayloadState
@@ -36,7 +37,7 @@ MAY_BE_REPEATED: Final = (
 _RESTORE: Final = "restore it with `claim-check dlq replace`"
 
 _REUSED_ID: Final = (
-    "If this is a new event that reuses the ID, publish it under a new ID, and then delete this message. It is then "
+    f"If this is a new event that reuses the ID, publish it {NEW_IDENTITY}, and then delete this message. It is then "
     "processed in addition to the first event"
 )
 

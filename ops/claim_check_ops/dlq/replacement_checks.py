@@ -14,6 +14,7 @@ from claim_check.limits import SQS_MAX_VISIBILITY_SECONDS
 from claim_check.messages.envelope import Claim
 from claim_check.wire_format import is_webhook_delivery
 from claim_check_ops.dlq.replacement_message import dropped_original
+from claim_check_ops.inbox.republishing import how_to_finish
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -50,8 +51,8 @@ def messages_of_one_event(named: Sequence[DeadLetteredMessage]) -> list[DeadLett
     if not accepted:
         raise cannot(
             "the message was rejected because the inbox already has other content under its ID",
-            "name the event's own dead-lettered message. If that was deleted, publish the event's original file "
-            "again with the same ID, and run this command once it is dead-lettered",
+            "name the event's own dead-lettered message. If that was deleted, the original event must be sent again: "
+            f"{how_to_finish(own[0].row)}. If it is dead-lettered, run this command again",
         )
     return sorted(accepted, key=lambda message: (message.replaced, -message.dead_lettered_at))
 

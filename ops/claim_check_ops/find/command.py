@@ -30,7 +30,7 @@ _COMMANDS_PER_STATE: Final = 3
 _GAP_KEYS: Final = ("kind", "place", "text", "count", "command")
 _RERUN_FIRST: Final = (
     "To correct the file of an event that is no longer in the DLQ, first send the event again with `claim-check inbox "
-    "rerun --id ID --go` or, if the inbox has no copy, have it published again with the same ID and content. Once it's "
+    "rerun --id ID --go` or, if the inbox has no copy, as the note beside its state says. Once it's "
     "back in the DLQ, use `claim-check dlq replace`."
 )
 

@@ -27,7 +27,7 @@ from claim_check_ops.inbox.copies import has_message, why_no_copy
 from claim_check_ops.inbox.loads import committed_items, shown_state
 from claim_check_ops.inbox.lookup import tenant_of
 from claim_check_ops.inbox.originals import address_of, location_with, object_of_message, object_of_row
-from claim_check_ops.inbox.rerun import PUBLISH_AGAIN
+from claim_check_ops.inbox.republishing import how_to_finish
 from claim_check_ops.terminal import counted
 
 if TYPE_CHECKING:
@@ -181,7 +181,7 @@ class ConsumerSearch:
         if event.dlq_message_id or key not in self._why_no_copy or not self._has_read_all_dead_letters:
             return event
         if why := self._why_no_copy[key]:
-            return replace(event, note=f"{LEFT_DLQ}, and the inbox has no copy because {why}; {PUBLISH_AGAIN}")
+            return replace(event, note=f"{LEFT_DLQ}, and the inbox has no copy because {why}")
         name = as_argument(event.event_id, key)
         command = self.command("inbox", "rerun", "--tenant", event.tenant_id or "", "--id", name)
         return replace(event, note=LEFT_DLQ, command=command)
@@ -215,7 +215,9 @@ class ConsumerSearch:
 
     def _of_row(self, row: InboxRow) -> FoundEvent:
         if row.state == "DEAD_LETTERED" and is_dead_letter(row):
-            self._why_no_copy[row.key] = None if has_message(row) else why_no_copy(row, self.settings)
+            self._why_no_copy[row.key] = (
+                None if has_message(row) else f"{why_no_copy(row, self.settings)}; {how_to_finish(row)}"
+            )
         decision = _DECISIONS.get((row.state, row.last_code or ""))
         is_replaced = decision is None and awaits_replacement(row)
         event = FoundEvent(

@@ -29,6 +29,7 @@ from claim_check.messages.delivery import is_fifo
 from claim_check.messages.envelope import PINNED_FINGERPRINT
 from claim_check_ops.inbox.copies import has_message
 from claim_check_ops.inbox.lookup import is_given_up, tenant_of
+from claim_check_ops.inbox.republishing import NEW_IDENTITY
 from claim_check_ops.inbox.scans import changed_rows
 from claim_check_ops.inbox.skip import can_be_skipped
 
@@ -47,7 +48,7 @@ _DEAD_LETTERED: Final = "it was dead-lettered. Redrive it or, if it has left the
 _UNFINISHED: Final = "it was unfinished, so its message should still be in the queue or the DLQ"
 ID_REUSED: Final = (
     "its ID has been used for other content since the restore. Fix: nothing, if a handler staged the same event again. "
-    "If they are two events, have this one published under a new ID"
+    f"If they are two events, have this one published {NEW_IDENTITY}"
 )
 _FORGOTTEN: Final = "its row in the live inbox may have expired. If your tables lack the event, name it with --id"
 

@@ -18,7 +18,8 @@ from claim_check.publish.parallel import ParallelCalls
 from claim_check_ops.dlq import uploads
 from claim_check_ops.dlq.messages import PARALLEL
 from claim_check_ops.dlq.planner import Planned
-from claim_check_ops.inbox.rerun import ALREADY_COMPLETED, PUBLISH_AGAIN, KeptMessages, Rerun, RerunPlanner
+from claim_check_ops.inbox.republishing import how_to_finish
+from claim_check_ops.inbox.rerun import ALREADY_COMPLETED, KeptMessages, Rerun, RerunPlanner
 
 if TYPE_CHECKING:
     from claim_check.consume.inbox import InboxRow, InboxStore
@@ -61,8 +62,8 @@ class RecoveryPlanner(RerunPlanner):
             return current is not None and current.claim.etag != claim.etag
         return False
 
-    def _remedy(self, message: DeadLetteredMessage) -> str:  # noqa: ARG002 - overrides a method
-        return PUBLISH_AGAIN
+    def _remedy(self, message: DeadLetteredMessage) -> str:
+        return how_to_finish(self._events.row_with(message))
 
 
 class Recovery(Rerun):

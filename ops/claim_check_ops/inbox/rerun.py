@@ -34,6 +34,7 @@ from claim_check_ops.dlq.queue import DeadLetterQueue
 from claim_check_ops.dlq.redrive import Redrive
 from claim_check_ops.inbox.copies import kept_delivery
 from claim_check_ops.inbox.lookup import END_OF_TIME, is_given_up
+from claim_check_ops.inbox.republishing import NEW_IDENTITY, how_to_finish, how_to_republish
 from claim_check_ops.selection import Selection
 
 if TYPE_CHECKING:
@@ -48,22 +49,10 @@ if TYPE_CHECKING:
 _IN_PROGRESS: Final = ("InProgress", "it is being processed again")
 ALREADY_COMPLETED: Final = ("AlreadyCompleted", "its event is already completed")
 
-PUBLISH_AGAIN: Final = "publish it again with the same ID and content"
-"""The remedy for an event that isn't completed. Under the same ID, a partial load resumes."""
-
 _FOR_GOOD: Final = frozenset(
     {ErrorCode.MISSING_PAYLOAD, ErrorCode.CHECKSUM_MISMATCH, ErrorCode.STALE, "SizeDiffers", "ShortLived"}
 )
 """Problems that only a new event can solve. ``dlq replace`` can't help, because the message isn't dead-lettered."""
-
-
-def how_to_republish(row: InboxRow | None) -> str:
-    """Return advice, as the end of a sentence, on how to process an event that can't be rerun."""
-    if row is not None and is_dead_letter(row):
-        return PUBLISH_AGAIN
-    if row is not None and row.position.items:
-        return f"publish only the items after the {row.position.items:,} committed ones, under a new ID"
-    return "publish its content under a new ID"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -138,7 +127,7 @@ class CompletedEvents:
         if is_erased(row):
             return "it was erased"
         if is_deleted(row):
-            return f"an operator deleted its dead letter. To process it after all, {PUBLISH_AGAIN}"
+            return f"an operator deleted its dead letter. To process it after all, {how_to_finish(row)}"
         if row.state == "COMPLETED" and self.before is None:
             return "it is completed. To process it again, add --before"
         if row.state == "COMPLETED" or is_dead_letter(row):
@@ -277,7 +266,7 @@ class RerunPlanner(RedrivePlanner):
 
     def _decide_rejected(self, message: DeadLetteredMessage, payload: PayloadCheck) -> Planned:
         if message.is_conflict:
-            text = "a different event has the same idempotency key; export it, and publish its content with a new ID"
+            text = f"a different event has the same idempotency key; export it, and publish its content {NEW_IDENTITY}"
             return Planned(message, "stay", None, ErrorCode.CONFLICT, text)
         if message.row is not None and is_given_up(message.row):
             text = "its event was erased"

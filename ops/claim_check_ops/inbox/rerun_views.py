@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import shlex
+from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Final
@@ -15,7 +16,7 @@ from claim_check_ops.deployments import for_consumer
 from claim_check_ops.inbox.copies import has_message
 from claim_check_ops.inbox.loads import what_stays
 from claim_check_ops.inbox.lookup import tenant_of
-from claim_check_ops.inbox.rerun import PUBLISH_AGAIN
+from claim_check_ops.inbox.republishing import how_to_finish, how_to_republish
 from claim_check_ops.terminal import counted, iso, wrapped_command
 
 if TYPE_CHECKING:
@@ -48,15 +49,14 @@ def name_not_kept(rows: Sequence[InboxRow], events: KeptMessages) -> list[dict[s
     lost = [row for row in rows if not has_message(row)]
     unfinished = [row for row in lost if events.is_former or is_dead_letter(row)]
     completed = [row for row in lost if not (events.is_former or is_dead_letter(row))]
+    by_advice: dict[tuple[str, str], list[InboxRow]] = defaultdict(list)
+    for row in completed:
+        by_advice["processed again", how_to_republish(row)].append(row)
+    redrive = "" if events.is_former else "redrive it or, if it has expired, "
+    for row in unfinished:
+        by_advice["sent", redrive + how_to_finish(row)].append(row)
     named = []
-    for some, verb, fix in (
-        (completed, "processed again", "publish a new event"),
-        (
-            unfinished,
-            "sent",
-            PUBLISH_AGAIN if events.is_former else f"redrive it or, if it has expired, {PUBLISH_AGAIN}",
-        ),
-    ):
+    for (verb, fix), some in by_advice.items():
         heading = f"cannot be {verb}, because the inbox has not kept the message. Fix: {fix}"
         named += name_events(heading, [(row, why_not_kept(row)) for row in some])
     if warning := what_stays(completed, replaceable=False):

@@ -19,6 +19,7 @@ from claim_check.consume.inbox.rows import (
     PAUSED,
     RERUN,
     is_dead_letter,
+    is_of_file,
     is_overdue,
     is_paused,
     is_rejection,
@@ -30,6 +31,7 @@ from claim_check.messages.delivery import is_fifo
 from claim_check.retry import DEFAULT_BACKOFF
 from claim_check.settings import ConsumerSettings
 from claim_check.webhooks.endpoints import FAILURES, Endpoint
+from claim_check_ops.inbox.republishing import how_to_finish
 from claim_check_ops.status import next_steps
 from claim_check_ops.status.causes import extrapolated, inbox_causes, outbox_causes
 from claim_check_ops.status.facts import (
@@ -293,7 +295,8 @@ def lost_messages(facts: QueueFacts) -> Iterator[Finding]:
         is_confirmed = bool(_rows_without_messages(facts, at=reported_at, messages=depth))
     left = f"only {counted(facts.waiting, 'message')}" if facts.waiting else "no message"
     what = f"{counted(len(rows), 'unfinished event has', 'unfinished events have')} {left} left in the queue"
-    advice = ". Fix: if it was purged, send them again with the same IDs and content"
+    remedies = dict.fromkeys(how_to_finish(row) for row in sorted(rows, key=is_of_file))
+    advice = f". Fix: if it was purged, {'. For a dropped file, '.join(remedies)}"
     yield Finding(
         what + (advice if is_confirmed else ", by SQS's approximate count; check again in a few minutes"),
         next_steps.claim_check("inbox list", facts.functions.selector),

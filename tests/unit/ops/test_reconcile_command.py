@@ -337,3 +337,4 @@ def test_the_summary_says_whether_an_outbox_was_skipped(
     deploy(monkeypatch, relay("First", documents=BUCKET), second)
     result = without_reconciler.run(variables={})
     assert (result.exit_code, "incomplete" in closing_summary(result)) == (0, is_skipped)
+    assert json.loads(without_reconciler.run("--json", variables={}).stdout)["complete"] is not is_skipped

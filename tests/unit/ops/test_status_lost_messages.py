@@ -1,7 +1,10 @@
 """When ``claim-check status`` concludes from approximate counts that messages are gone."""
 
+from dataclasses import replace
+
 import pytest
 
+from claim_check.consume.inbox.rows import FILE_ID_PREFIX
 from claim_check.testing.clock import START
 from tests.support.status_world import DELAYED, DLQ, IN_FLIGHT, QUEUE, VISIBLE, row
 from tests.unit.ops.test_status_checks import seen
@@ -80,3 +83,11 @@ def test_purge_is_detected_despite_a_few_new_messages():
     assert lost(rows, visible=[4] * 9, **world) == [("problem", 22)]
     (finding,) = seen(*rows, **world).findings
     assert finding.what.startswith("22 unfinished events have only 3 messages left")
+
+
+def test_published_events_and_dropped_files_each_get_their_own_advice():
+    dropped, published = failed(2)
+    dropped = replace(dropped, message_id=FILE_ID_PREFIX + "0" * 32)
+    findings = seen(dropped, published, metrics={("documents", "ApproximateNumberOfMessagesVisible"): EMPTY}).findings
+    (what,) = [one.what for one in findings if "left in the queue" in one.what]
+    assert "its own call, with the same ID and content. For a dropped file, upload the file again" in what
