@@ -24,8 +24,13 @@ from benchmarks import child
 from benchmarks.figure import BenchmarkError, Figure
 from benchmarks.pipeline import Pipeline, claim_record, event, handle
 
-EXPECTED: Final = {"publish": 1.2, "consume": 4.55}
-"""The ratios measured with Python 3.11. Update them if a change saves instructions, or is worth the extra ones."""
+EXPECTED: Final = (
+    {"publish": 1.41, "consume": 5.2} if sys.version_info >= (3, 14) else {"publish": 1.2, "consume": 4.55}
+)
+"""The ratios measured with Python 3.14, which speeds up the fixed task more than the library, and with Python 3.11.
+
+Update them if a change saves instructions, or is worth the extra ones.
+"""
 
 TOLERANCE: Final = 1.15
 ROUNDS: Final = 10
