@@ -13,13 +13,13 @@ from typing import TYPE_CHECKING, Final
 from claim_check.consume.inbox.rows import is_replaced_record, is_withdrawn
 from claim_check.errors import InvalidSetting
 from claim_check.object_keys import parse_object_key, tenant_prefix
-from claim_check_ops.inbox.lookup import EventIds, idempotency_keys, tenant_of
+from claim_check_ops.events.lookup import EventIds, idempotency_keys, tenant_of
 from claim_check_ops.terminal import counted
 
 if TYPE_CHECKING:
     from claim_check.consume.inbox import InboxRow
     from claim_check.outbox.rows import OutboxRow
-    from claim_check_ops.dlq.messages import DeadLetteredMessage
+    from claim_check_ops.events.dead_letters import DeadLetteredMessage
 
 
 __all__ = ["Selection", "idempotency_keys"]

@@ -30,7 +30,7 @@ from claim_check.runtime import Runtime
 from claim_check.settings import ProducerSettings, WireFormat
 from claim_check_ops import terminal
 from claim_check_ops.deployments import producer_settings
-from claim_check_ops.inbox.loads import LOADED_TWICE
+from claim_check_ops.events.loads import LOADED_TWICE
 from claim_check_ops.inventory import current_inventory
 from claim_check_ops.options import parse_duration
 from claim_check_ops.send_outcomes import Awaited, awaited_behind, outcomes, state_document, state_text

@@ -9,7 +9,7 @@ import pytest
 import trustme
 
 from claim_check.aws import postgres
-from claim_check_ops.inbox.same_inbox import sameness
+from claim_check_ops.inbox.restore.same_inbox import sameness
 from claim_check_ops.local.postgres import EmbeddedPostgres
 from claim_check_ops.local.postgres_programs import programs_folder, server_user
 from tests.support.postgres_front import tls_front

@@ -10,7 +10,7 @@ from claim_check.consume.replacement import replacement_note
 from claim_check.messages.envelope import Inline
 
 if TYPE_CHECKING:
-    from claim_check_ops.dlq.messages import DeadLetteredMessage
+    from claim_check_ops.events.dead_letters import DeadLetteredMessage
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -21,10 +21,10 @@ from claim_check.messages.delivery import Delivery, queue_name
 from claim_check.messages.envelope import ComparedClaim
 from claim_check.publish.parallel import ParallelCalls
 from claim_check.tables import dead_letter_keys
-from claim_check_ops.dlq.messages import PARALLEL, DeadLetteredMessage
+from claim_check_ops.dlq.inbox_copies import has_message, kept_delivery
 from claim_check_ops.dlq.queue import DeadLetterQueue, Sample, Source
-from claim_check_ops.inbox.copies import has_message, kept_delivery
-from claim_check_ops.inbox.lookup import MAX_ROWS
+from claim_check_ops.events.dead_letters import PARALLEL, DeadLetteredMessage
+from claim_check_ops.events.lookup import MAX_ROWS
 from claim_check_ops.selection import Selection
 from claim_check_ops.terminal import operator, printable
 

@@ -42,8 +42,8 @@ if TYPE_CHECKING:
     from claim_check.ingest.events import ObjectChange
     from claim_check.payloads.verified_stream import VerifiedStream
     from claim_check.settings import ConsumerSettings, IngestSettings
-    from claim_check_ops.dlq.messages import DeadLetteredMessage
     from claim_check_ops.dlq.queue import DeadLetterQueue
+    from claim_check_ops.events.dead_letters import DeadLetteredMessage
 
 _INCOMPLETE_FILE: Final = "incomplete"
 """The temporary name of a payload until it's verified. The file is left behind only if the process is killed."""

@@ -5,11 +5,11 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from claim_check_ops.dlq.ingests import DeadLetteredNotification
-from claim_check_ops.inbox.originals import address_of, object_of_message
+from claim_check_ops.events.originals import address_of, object_of_message
 
 if TYPE_CHECKING:
     from claim_check.settings import ConsumerSettings
-    from claim_check_ops.dlq.messages import DeadLetteredMessage
+    from claim_check_ops.events.dead_letters import DeadLetteredMessage
 
 
 def files_of(settings: ConsumerSettings, message: DeadLetteredMessage) -> list[str]:

@@ -13,13 +13,13 @@ from claim_check.ingest.ledger import matches_event
 from claim_check.ingest.notifications import parse
 from claim_check.publish.parallel import ParallelCalls
 from claim_check.settings import ConsumerSettings, IngestSettings
-from claim_check_ops.dlq.messages import UNTRACED, DeadLetteredMessage, PayloadCheck, without_frames
+from claim_check_ops.events.dead_letters import UNTRACED, DeadLetteredMessage, PayloadCheck, without_frames
 
 if TYPE_CHECKING:
     from claim_check.consume.inbox import InboxRow
     from claim_check.messages.delivery import Delivery
     from claim_check.payloads.objects import ObjectReader
-    from claim_check_ops.dlq.origin import Origins
+    from claim_check_ops.events.origin import Origins
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -22,6 +22,7 @@ from claim_check_ops.deployments import for_consumer
 from claim_check_ops.dlq import views
 from claim_check_ops.dlq.export import check_new, export_message
 from claim_check_ops.dlq.file_names import files_of
+from claim_check_ops.dlq.inbox_copies import messages_to_export
 from claim_check_ops.dlq.invocation import (
     Identity,
     command_for_same_queue,
@@ -32,7 +33,6 @@ from claim_check_ops.dlq.invocation import (
     report_unmatched,
     warn_of_unseen,
 )
-from claim_check_ops.dlq.messages import DeadLetteredMessage, Unreadable
 from claim_check_ops.dlq.options import (
     Archive,
     ArchiveBucket,
@@ -51,7 +51,7 @@ from claim_check_ops.dlq.options import (
 from claim_check_ops.dlq.planner import Planned, RedrivePlanner
 from claim_check_ops.dlq.queue import DeadLetterQueue, Sample
 from claim_check_ops.dlq.tenants import check_other_tenants
-from claim_check_ops.inbox.copies import messages_to_export
+from claim_check_ops.events.dead_letters import DeadLetteredMessage, Unreadable
 from claim_check_ops.options import (
     Consumer,
     Function,

@@ -13,9 +13,9 @@ from rich.console import Console
 
 from claim_check_ops import terminal
 from claim_check_ops.dlq import views
-from claim_check_ops.dlq.messages import DeadLetteredMessage
 from claim_check_ops.dlq.queue import DeadLetterQueue, Sample, find_dlq, selected_messages
 from claim_check_ops.dlq.tenants import check_other_tenants
+from claim_check_ops.events.dead_letters import DeadLetteredMessage
 from claim_check_ops.selection import IF_EXPIRED, Selection
 from claim_check_ops.signals import exit_on_sigterm
 

@@ -10,8 +10,8 @@ from claim_check_ops.terminal import counted
 if TYPE_CHECKING:
     from collections.abc import Iterable, Sequence
 
-    from claim_check_ops.dlq.messages import DeadLetteredMessage
     from claim_check_ops.dlq.planner import Planned
+    from claim_check_ops.events.dead_letters import DeadLetteredMessage
 
 GROUP_WAITS: Final = ("GroupWaits", "an earlier message in its group was not sent")
 

@@ -15,13 +15,13 @@ from claim_check.messages.envelope import PinnedClaim
 from claim_check.publish.parallel import ParallelCalls
 from claim_check_ops.aws import Queue, find_queue, location
 from claim_check_ops.dlq import uploads
+from claim_check_ops.events.lookup import is_given_up
 from claim_check_ops.former_retention import former_retention
-from claim_check_ops.inbox.lookup import is_given_up
 from claim_check_ops.inbox.republishing import NEW_IDENTITY
 
 if TYPE_CHECKING:
-    from claim_check_ops.dlq.messages import DeadLetteredMessage, PayloadCheck, PayloadState
     from claim_check_ops.dlq.queue import DeadLetterQueue
+    from claim_check_ops.events.dead_letters import DeadLetteredMessage, PayloadCheck, PayloadState
 
 Action = Literal["send", "stay", "done"]
 """The action that a redrive takes for a message. ``done`` means that it's obsolete, and is deleted unsent."""

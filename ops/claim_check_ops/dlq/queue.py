@@ -29,9 +29,9 @@ from claim_check_ops import deployments
 from claim_check_ops.aws import Queue, get_queue
 from claim_check_ops.dlq.bodies import without_body
 from claim_check_ops.dlq.ingests import NoRows, NotificationInspector, queue_settings
-from claim_check_ops.dlq.messages import PARALLEL, DeadLetteredMessage, MessageInspector
-from claim_check_ops.dlq.origin import Origins
 from claim_check_ops.dlq.role import ConsumerRole
+from claim_check_ops.events.dead_letters import PARALLEL, DeadLetteredMessage, MessageInspector
+from claim_check_ops.events.origin import Origins
 from claim_check_ops.inventory import current_inventory
 from claim_check_ops.selection import Selection
 

@@ -27,12 +27,12 @@ from claim_check.tables import dead_letter_key, is_database_url
 from claim_check.wire_format import ATTRIBUTE_REDRIVE
 from claim_check_ops._compat.meanings import keeps_completed
 from claim_check_ops.dlq.bodies import without_body
-from claim_check_ops.dlq.messages import DeadLetteredMessage
 from claim_check_ops.dlq.order import GROUP_WAITS
 from claim_check_ops.dlq.pace import Limit, Pace, calls
 from claim_check_ops.dlq.planner import ROW_EXPIRED
 from claim_check_ops.dlq.queue import is_at_limit
 from claim_check_ops.dlq.report import Moved, Report, Stayed
+from claim_check_ops.events.dead_letters import DeadLetteredMessage
 from claim_check_ops.selection import Selection
 from claim_check_ops.terminal import counted
 

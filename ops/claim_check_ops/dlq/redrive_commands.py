@@ -27,7 +27,6 @@ from claim_check_ops.dlq.invocation import (
     unambiguous,
     warn_of_unseen,
 )
-from claim_check_ops.dlq.messages import DeadLetteredMessage
 from claim_check_ops.dlq.options import (
     Archive,
     ArchiveBucket,
@@ -48,6 +47,7 @@ from claim_check_ops.dlq.queue import AT_LIMIT, DeadLetterQueue, Sample, no_matc
 from claim_check_ops.dlq.redrive import OnProgress, Redrive, RedriveOptions
 from claim_check_ops.dlq.report import Report
 from claim_check_ops.dlq.role import ConsumerRole
+from claim_check_ops.events.dead_letters import DeadLetteredMessage
 from claim_check_ops.options import (
     BytesPerSecond,
     Consumer,

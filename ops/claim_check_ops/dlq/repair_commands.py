@@ -45,7 +45,7 @@ from claim_check_ops.dlq.replacement import Replacement
 from claim_check_ops.dlq.replacement_views import show_plan, show_result, show_warnings
 from claim_check_ops.dlq.tenants import require_certain_tenant
 from claim_check_ops.dlq.uploads import is_by_name
-from claim_check_ops.inbox.loads import what_stays
+from claim_check_ops.events.loads import what_stays
 from claim_check_ops.options import (
     Consumer,
     DryRun,

@@ -35,17 +35,17 @@ from claim_check.publish.sending import send_all
 from claim_check.retry import Retry
 from claim_check_ops.aws import get_queue
 from claim_check_ops.dlq import replacement_checks as checks
-from claim_check_ops.dlq.messages import redacted
 from claim_check_ops.dlq.replacement_message import content_type_for, dropped_original, outgoing, with_envelope
 from claim_check_ops.dlq.replacement_warnings import warnings_for
+from claim_check_ops.events.dead_letters import redacted
 
 if TYPE_CHECKING:
     from pathlib import Path
 
     from claim_check.consume.inbox import InboxRow
     from claim_check.payloads.source import PayloadSource
-    from claim_check_ops.dlq.messages import DeadLetteredMessage
     from claim_check_ops.dlq.queue import DeadLetterQueue, Source
+    from claim_check_ops.events.dead_letters import DeadLetteredMessage
 
 Outcome = Literal["completed", "loading", "waiting", "retrying", "dead-lettered", "overtaken", "skipped", "erased"]
 """The outcome of a replacement.

@@ -22,8 +22,8 @@ if TYPE_CHECKING:
     from claim_check.consume.inbox import InboxRow
     from claim_check.messages.delivery import Delivery
     from claim_check.messages.envelope import Envelope
-    from claim_check_ops.dlq.messages import DeadLetteredMessage
     from claim_check_ops.dlq.queue import DeadLetterQueue
+    from claim_check_ops.events.dead_letters import DeadLetteredMessage
 
 _CANNOT: Final = "The file cannot be replaced"
 

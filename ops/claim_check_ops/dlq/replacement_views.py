@@ -9,7 +9,7 @@ from rich.filesize import decimal
 
 from claim_check.messages.envelope import Inline
 from claim_check_ops import terminal
-from claim_check_ops.inbox.loads import committed_items
+from claim_check_ops.events.loads import committed_items
 
 if TYPE_CHECKING:
     from rich.table import Table

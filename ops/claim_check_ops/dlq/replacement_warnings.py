@@ -17,8 +17,8 @@ from claim_check_ops.dlq.uploads import current_upload, described
 
 if TYPE_CHECKING:
     from claim_check.messages.envelope import Envelope, PinnedClaim
-    from claim_check_ops.dlq.messages import DeadLetteredMessage
     from claim_check_ops.dlq.queue import DeadLetterQueue
+    from claim_check_ops.events.dead_letters import DeadLetteredMessage
 
 _USUAL_SHARE: Final = 0.9
 """A new file that is smaller than this fraction of the old one gets a warning, since corrections rarely are."""

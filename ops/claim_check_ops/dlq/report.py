@@ -11,11 +11,11 @@ from claim_check.consume.inbox import is_paused
 from claim_check.consume.inbox.rows import is_withdrawn
 from claim_check.errors import ErrorCode
 from claim_check_ops import terminal
-from claim_check_ops.inbox.lookup import is_given_up
+from claim_check_ops.events.lookup import is_given_up
 
 if TYPE_CHECKING:
     from claim_check.consume.inbox import InboxReader, InboxRow
-    from claim_check_ops.dlq.messages import DeadLetteredMessage
+    from claim_check_ops.events.dead_letters import DeadLetteredMessage
 
 Outcome = Literal["open", "completed", "failed"]
 

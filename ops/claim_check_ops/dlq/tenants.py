@@ -16,12 +16,12 @@ from claim_check.consume.inbox.rows import DELETED
 from claim_check.errors import ClaimCheckError, InvalidSetting
 from claim_check_ops import terminal
 from claim_check_ops.dlq.replacement_message import dropped_original
-from claim_check_ops.inbox.lookup import END_OF_TIME, MAX_ROWS, EventIds, tenant_of
+from claim_check_ops.events.lookup import END_OF_TIME, MAX_ROWS, EventIds, tenant_of
 
 if TYPE_CHECKING:
     from claim_check.consume.inbox import InboxRow
-    from claim_check_ops.dlq.messages import DeadLetteredMessage
     from claim_check_ops.dlq.queue import DeadLetterQueue
+    from claim_check_ops.events.dead_letters import DeadLetteredMessage
 
 
 def require_certain_tenant(

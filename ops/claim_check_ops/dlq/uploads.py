@@ -14,8 +14,8 @@ from claim_check_ops.dlq.replacement_message import dropped_original
 
 if TYPE_CHECKING:
     from claim_check.settings import ConsumerSettings, OncePer
-    from claim_check_ops.dlq.messages import DeadLetteredMessage
     from claim_check_ops.dlq.queue import DeadLetterQueue
+    from claim_check_ops.events.dead_letters import DeadLetteredMessage
 
 SUPERSEDED: Final = "Superseded"
 NEWER_UPLOAD: Final = "NewerUpload"

@@ -26,8 +26,8 @@ from claim_check_ops.dlq.queue import AT_LIMIT
 from claim_check_ops.dlq.replacement import may_need_another_file
 from claim_check_ops.dlq.uploads import LOAD_GIVEN_UP, NEWER_UPLOAD, SUPERSEDED, is_by_name
 from claim_check_ops.error_texts import common_text
-from claim_check_ops.inbox.loads import LOADED_TWICE, UPLOAD_AGAIN, committed_items
-from claim_check_ops.inbox.views import row_document
+from claim_check_ops.events.loads import LOADED_TWICE, UPLOAD_AGAIN, committed_items
+from claim_check_ops.events.row_views import row_document
 from claim_check_ops.terminal import counted, format_duration, iso, wrapped, wrapped_command
 
 if TYPE_CHECKING:
@@ -36,11 +36,11 @@ if TYPE_CHECKING:
     from rich.table import Table
 
     from claim_check_ops.dlq.export import Export
-    from claim_check_ops.dlq.messages import DeadLetteredMessage
     from claim_check_ops.dlq.pace import Limit
     from claim_check_ops.dlq.planner import Planned
     from claim_check_ops.dlq.queue import DeadLetterQueue, Sample
     from claim_check_ops.dlq.report import Report, Stayed
+    from claim_check_ops.events.dead_letters import DeadLetteredMessage
 
 Document = dict[str, Any]
 

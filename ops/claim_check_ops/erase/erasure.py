@@ -29,8 +29,8 @@ from claim_check_ops.erase.others import Kind, Owner, needed_payloads, owners_of
 from claim_check_ops.erase.rejected import rejected_rows
 from claim_check_ops.erase.report import ErasureReport
 from claim_check_ops.erase.senders import note_payload, senders_locations
-from claim_check_ops.inbox.lookup import EventIds, idempotency_keys
-from claim_check_ops.inbox.originals import object_of_row
+from claim_check_ops.events.lookup import EventIds, idempotency_keys
+from claim_check_ops.events.originals import object_of_row
 from claim_check_ops.inventory import Deployment, NoDeployment
 from claim_check_ops.selection import Selection
 

@@ -12,12 +12,12 @@ from claim_check.errors import UntrustedReference
 from claim_check.messages.delivery import Delivery, queue_name
 from claim_check.settings import ForeignMessages
 from claim_check_ops.deployments import for_consumer
-from claim_check_ops.dlq.messages import DeadLetteredMessage
 from claim_check_ops.dlq.queue import WINDOW, DeadLetterQueue, is_at_limit
 from claim_check_ops.dlq.views import why_unseen
 from claim_check_ops.erase.report import ErasureReport
 from claim_check_ops.erase.senders import note_payload
-from claim_check_ops.inbox.originals import object_of_message
+from claim_check_ops.events.dead_letters import DeadLetteredMessage
+from claim_check_ops.events.originals import object_of_message
 from claim_check_ops.selection import Selection
 from claim_check_ops.terminal import counted
 

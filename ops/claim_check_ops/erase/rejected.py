@@ -7,8 +7,8 @@ from itertools import chain
 from typing import TYPE_CHECKING
 
 from claim_check.consume.inbox.rows import event_key, is_rejection
-from claim_check_ops.inbox.copies import export_command
-from claim_check_ops.inbox.lookup import END_OF_TIME
+from claim_check_ops.dlq.inbox_copies import export_command
+from claim_check_ops.events.lookup import END_OF_TIME
 from claim_check_ops.terminal import iso
 
 if TYPE_CHECKING:

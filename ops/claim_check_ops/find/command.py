@@ -14,8 +14,8 @@ from rich.console import Console
 from rich.filesize import decimal
 
 from claim_check_ops import terminal
+from claim_check_ops.events.loads import LOADED_TWICE, OTHER_NAME, SENT_AGAIN, UPLOAD_AGAIN
 from claim_check_ops.find.search import MAX_ROWS, search
-from claim_check_ops.inbox.loads import LOADED_TWICE, OTHER_NAME, SENT_AGAIN, UPLOAD_AGAIN
 from claim_check_ops.inventory import current_inventory
 from claim_check_ops.options import Consumer, Function, Tenants, Types, age_or_time
 from claim_check_ops.signals import exit_on_sigterm

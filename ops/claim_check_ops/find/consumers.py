@@ -16,17 +16,17 @@ from claim_check.errors import ErrorCode
 from claim_check.foreign.file_rows import row_key
 from claim_check.tables import dead_letter_keys
 from claim_check_ops.aws import get_queue
+from claim_check_ops.dlq.inbox_copies import has_message, why_no_copy
 from claim_check_ops.dlq.ingests import NoRows
 from claim_check_ops.dlq.queue import DeadLetterQueue
 from claim_check_ops.dlq.uploads import SUPERSEDED, once_per_of, verdict_on
 from claim_check_ops.dlq.views import why_unseen
+from claim_check_ops.events.loads import committed_items, shown_state
+from claim_check_ops.events.lookup import tenant_of
+from claim_check_ops.events.originals import address_of, location_with, object_of_message, object_of_row
 from claim_check_ops.find.copies import NOT_RECEIVED_YET, OBSOLETE, OTHER_CONTENT, note_about_copy
 from claim_check_ops.find.names import is_named
 from claim_check_ops.find.results import LEFT_DLQ, FoundEvent, Gap
-from claim_check_ops.inbox.copies import has_message, why_no_copy
-from claim_check_ops.inbox.loads import committed_items, shown_state
-from claim_check_ops.inbox.lookup import tenant_of
-from claim_check_ops.inbox.originals import address_of, location_with, object_of_message, object_of_row
 from claim_check_ops.inbox.republishing import how_to_finish
 from claim_check_ops.terminal import counted
 
@@ -34,7 +34,7 @@ if TYPE_CHECKING:
     from claim_check.consume.inbox import InboxRow, InboxStore
     from claim_check.foreign.file_rows import KnownFile
     from claim_check.settings import ConsumerSettings
-    from claim_check_ops.dlq.messages import DeadLetteredMessage
+    from claim_check_ops.events.dead_letters import DeadLetteredMessage
     from claim_check_ops.find.reading import Reading
     from claim_check_ops.selection import Selection
 

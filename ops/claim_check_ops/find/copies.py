@@ -5,10 +5,10 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from claim_check.consume.inbox.rows import awaits_replacement
-from claim_check_ops.dlq.messages import COMPLETED
+from claim_check_ops.events.dead_letters import COMPLETED
 
 if TYPE_CHECKING:
-    from claim_check_ops.dlq.messages import DeadLetteredMessage
+    from claim_check_ops.events.dead_letters import DeadLetteredMessage
 
 NOT_RECEIVED_YET: Final = "the new file has not been received yet"
 OTHER_CONTENT: Final = "other content under the same ID"

@@ -16,14 +16,14 @@ from claim_check.consume.inbox.rows import is_stuck
 from claim_check.limits import DEFAULT_STUCK_SECONDS
 from claim_check_ops import terminal
 from claim_check_ops.deployments import consumer_settings, for_consumer
-from claim_check_ops.inbox.copies import export_command, has_message, how_to_process
+from claim_check_ops.dlq.inbox_copies import export_command, has_message, how_to_process
+from claim_check_ops.events.completed_rows import find_completed
+from claim_check_ops.events.loads import committed_items, what_stays
+from claim_check_ops.events.lookup import MAX_ROWS, find
+from claim_check_ops.events.row_views import after_skip, row_document, row_table, state_in_words
 from claim_check_ops.inbox.deadlines import copy_notice, deadlines_of
-from claim_check_ops.inbox.loads import committed_items, what_stays
-from claim_check_ops.inbox.lookup import MAX_ROWS, find
 from claim_check_ops.inbox.rerun_command import rerun
-from claim_check_ops.inbox.scan import find_completed
 from claim_check_ops.inbox.skip import skip_event
-from claim_check_ops.inbox.views import after_skip, row_document, row_table, state_in_words
 from claim_check_ops.inventory import current_inventory
 from claim_check_ops.options import (
     Consumer,

@@ -29,11 +29,11 @@ from claim_check.consume.inbox.rows import is_dead_letter, is_deleted, is_erased
 from claim_check.errors import ErrorCode, LostLease
 from claim_check.messages.delivery import Delivery, is_fifo
 from claim_check_ops.aws import get_queue
+from claim_check_ops.dlq.inbox_copies import kept_delivery
 from claim_check_ops.dlq.planner import Planned, RedrivePlanner
 from claim_check_ops.dlq.queue import DeadLetterQueue
 from claim_check_ops.dlq.redrive import Redrive
-from claim_check_ops.inbox.copies import kept_delivery
-from claim_check_ops.inbox.lookup import END_OF_TIME, is_given_up
+from claim_check_ops.events.lookup import END_OF_TIME, is_given_up
 from claim_check_ops.inbox.republishing import NEW_IDENTITY, how_to_finish, how_to_republish
 from claim_check_ops.selection import Selection
 
@@ -41,9 +41,9 @@ if TYPE_CHECKING:
     from claim_check.consume.inbox import InboxReader
     from claim_check.messages.delivery import OutgoingMessage
     from claim_check.settings import ConsumerSettings
-    from claim_check_ops.dlq.messages import DeadLetteredMessage, PayloadCheck
     from claim_check_ops.dlq.queue import Source
     from claim_check_ops.dlq.report import Moved
+    from claim_check_ops.events.dead_letters import DeadLetteredMessage, PayloadCheck
 
 
 _IN_PROGRESS: Final = ("InProgress", "it is being processed again")
@@ -166,7 +166,7 @@ class KeptMessages(DeadLetterQueue):
 
     Attributes:
         is_former: Whether the rows come from the inbox that was in use before a restore.
-        replaced: See `claim_check_ops.inbox.former.MissingEvents`.
+        replaced: See `claim_check_ops.inbox.restore.former.MissingEvents`.
     """
 
     rows: Sequence[InboxRow] = ()

@@ -15,14 +15,15 @@ from claim_check.settings import ConsumerSettings, OutboxSettings, WebhookSettin
 from claim_check_ops import terminal
 from claim_check_ops.deployments import consumer_function, settings_of
 from claim_check_ops.dlq import redrive_commands, views
+from claim_check_ops.dlq.inbox_copies import has_message
 from claim_check_ops.dlq.order import with_waiting_groups
 from claim_check_ops.dlq.pace import Limit
 from claim_check_ops.dlq.redrive import RedriveOptions
-from claim_check_ops.inbox import rerun_views, restore_check
-from claim_check_ops.inbox.copies import has_message
+from claim_check_ops.inbox import rerun_views
 from claim_check_ops.inbox.delivered_webhooks import name_delivered
-from claim_check_ops.inbox.recovery import Recovery, RecoveryPlanner
 from claim_check_ops.inbox.rerun import CompletedEvents, KeptMessages, Rerun, RerunPlanner
+from claim_check_ops.inbox.restore import restore_check
+from claim_check_ops.inbox.restore.recovery import Recovery, RecoveryPlanner
 from claim_check_ops.inventory import current_inventory
 from claim_check_ops.options import (
     BytesPerSecond,

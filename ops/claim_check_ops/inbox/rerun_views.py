@@ -13,9 +13,9 @@ from claim_check.consume.inbox.rows import is_dead_letter, was_skipped
 from claim_check.messages.delivery import is_fifo
 from claim_check_ops import terminal
 from claim_check_ops.deployments import for_consumer
-from claim_check_ops.inbox.copies import has_message
-from claim_check_ops.inbox.loads import what_stays
-from claim_check_ops.inbox.lookup import tenant_of
+from claim_check_ops.dlq.inbox_copies import has_message
+from claim_check_ops.events.loads import what_stays
+from claim_check_ops.events.lookup import tenant_of
 from claim_check_ops.inbox.republishing import how_to_finish, how_to_republish
 from claim_check_ops.terminal import counted, iso, wrapped_command
 

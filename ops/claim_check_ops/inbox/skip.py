@@ -11,8 +11,8 @@ from claim_check.consume.inbox.rows import PAUSED, SKIPPED, is_overdue
 from claim_check.errors import InvalidSetting
 from claim_check_ops import terminal
 from claim_check_ops.deployments import for_consumer
-from claim_check_ops.inbox.lookup import find
-from claim_check_ops.inbox.scan import find_completed
+from claim_check_ops.events.completed_rows import find_completed
+from claim_check_ops.events.lookup import find
 
 if TYPE_CHECKING:
     from claim_check.consume.inbox import InboxRow

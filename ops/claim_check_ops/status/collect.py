@@ -38,9 +38,9 @@ from claim_check_ops.deployments import (
     settings_of,
 )
 from claim_check_ops.dlq.announcement import Running, running
+from claim_check_ops.events import lookup
+from claim_check_ops.events.completed_rows import some_completed_rows
 from claim_check_ops.file_routes import RouteFault, route_faults
-from claim_check_ops.inbox import lookup
-from claim_check_ops.inbox.scan import some_completed_rows
 from claim_check_ops.inventory import Deployment, Inventory, current_inventory
 from claim_check_ops.status import checks
 from claim_check_ops.status.facts import (

@@ -18,12 +18,12 @@ from claim_check_ops.dlq.planner import RedrivePlanner
 from claim_check_ops.dlq.queue import Sample, Source, find_dlq
 from claim_check_ops.dlq.replacement import may_need_another_file
 from claim_check_ops.dlq.uploads import is_by_name
+from claim_check_ops.events.loads import what_stays
+from claim_check_ops.events.lookup import find
+from claim_check_ops.events.originals import address_of, object_of_message, object_of_row
+from claim_check_ops.events.row_views import after_skip, row_table
 from claim_check_ops.inbox.deadlines import copy_notice, deadlines_of
-from claim_check_ops.inbox.loads import what_stays
-from claim_check_ops.inbox.lookup import find
-from claim_check_ops.inbox.originals import address_of, object_of_message, object_of_row
 from claim_check_ops.inbox.skip import can_be_skipped, skip_event
-from claim_check_ops.inbox.views import after_skip, row_table
 from claim_check_ops.inventory import current_inventory
 from claim_check_ops.selection import Selection
 from claim_check_ops.ui.addresses import function_name, optional, required
@@ -35,8 +35,8 @@ from claim_check_ops.ui.rows import row_values
 if TYPE_CHECKING:
     from collections.abc import Collection
 
-    from claim_check_ops.dlq.messages import DeadLetteredMessage
     from claim_check_ops.dlq.planner import Planned
+    from claim_check_ops.events.dead_letters import DeadLetteredMessage
     from claim_check_ops.ui.receiver import Receiver
 
 

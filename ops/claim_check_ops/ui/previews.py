@@ -11,9 +11,9 @@ from claim_check_ops.dlq.planner import Planned, RedrivePlanner
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
-    from claim_check_ops.dlq.messages import DeadLetteredMessage
     from claim_check_ops.dlq.queue import DeadLetterQueue
     from claim_check_ops.dlq.redrive import RedriveOptions
+    from claim_check_ops.events.dead_letters import DeadLetteredMessage
 
 
 @dataclass(frozen=True, kw_only=True)

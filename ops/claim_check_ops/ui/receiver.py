@@ -16,9 +16,9 @@ from claim_check_ops.ui.redrives import RedriveThread
 from claim_check_ops.ui.snapshots import Entry, Snapshot
 
 if TYPE_CHECKING:
-    from claim_check_ops.dlq.messages import DeadLetteredMessage
     from claim_check_ops.dlq.queue import DeadLetterQueue, Sample
     from claim_check_ops.dlq.redrive import RedriveOptions
+    from claim_check_ops.events.dead_letters import DeadLetteredMessage
     from claim_check_ops.ui.previews import Preview
 
 KEPT_SNAPSHOTS: Final = 20

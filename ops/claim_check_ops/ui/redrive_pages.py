@@ -29,8 +29,8 @@ if TYPE_CHECKING:
 
     from werkzeug import Response
 
-    from claim_check_ops.dlq.messages import DeadLetteredMessage
     from claim_check_ops.dlq.queue import DeadLetterQueue
+    from claim_check_ops.events.dead_letters import DeadLetteredMessage
     from claim_check_ops.ui.receiver import Receiver
 
 KEPT_PREVIEWS: Final = 20

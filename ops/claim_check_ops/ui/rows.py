@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
-from claim_check_ops.inbox.loads import shown_state
-from claim_check_ops.inbox.views import row_document
+from claim_check_ops.events.loads import shown_state
+from claim_check_ops.events.row_views import row_document
 
 if TYPE_CHECKING:
     from claim_check.consume.inbox import InboxRow

@@ -18,10 +18,10 @@ from claim_check.messages.envelope import Claim, encode
 from claim_check.runtime import Runtime
 from claim_check.tables import InboxState
 from claim_check_ops.dlq import views
-from claim_check_ops.dlq.messages import COMPLETED, UNTRACED, DeadLetteredMessage
 from claim_check_ops.dlq.pace import Limit
 from claim_check_ops.dlq.planner import RedrivePlanner
 from claim_check_ops.dlq.queue import Sample
+from claim_check_ops.events.dead_letters import COMPLETED, UNTRACED, DeadLetteredMessage
 from claim_check_ops.selection import Selection
 from claim_check_ops.terminal import iso
 from tests.support.dlq_world import DlqWorld

@@ -19,8 +19,8 @@ from claim_check.consume.inbox.rows import Position
 from claim_check.errors import Unavailable
 from claim_check.settings import RelaySettings
 from claim_check.testing.clock import START
-from claim_check_ops.dlq.messages import DeadLetteredMessage, MessageInspector, PayloadCheck
 from claim_check_ops.dlq.queue import DeadLetterQueue
+from claim_check_ops.events.dead_letters import DeadLetteredMessage, MessageInspector, PayloadCheck
 from claim_check_ops.find import consumers
 from claim_check_ops.terminal import wrapped_command
 from claim_check_ops.ui import dead_letter_pages, formats, message_pages, outbox_pages, pages, receiver

@@ -6,7 +6,7 @@ from types import SimpleNamespace
 from claim_check.messages.delivery import Delivery
 from claim_check_ops.dlq.file_names import files_of
 from claim_check_ops.dlq.ingests import NotificationInspector
-from claim_check_ops.dlq.origin import Origins
+from claim_check_ops.events.origin import Origins
 
 
 def test_a_notification_names_its_decoded_key():

@@ -19,7 +19,7 @@ from claim_check_ops.dlq.replacement import Unfinished
 from claim_check_ops.dlq.replacement_message import content_type_for
 from claim_check_ops.dlq.tenants import require_certain_tenant
 from claim_check_ops.erase.messages import _note_payloads
-from claim_check_ops.inbox.originals import object_of_row
+from claim_check_ops.events.originals import object_of_row
 from tests.support.dlq_command import Command
 from tests.support.drop_world import DROPS, LOCATIONS, notification
 from tests.support.foreign_world import FOREIGN, FOREIGN_BUCKET, size, text

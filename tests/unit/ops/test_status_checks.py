@@ -20,7 +20,7 @@ from claim_check.tables import InboxState, OutboxState
 from claim_check.testing.clock import START
 from claim_check.webhooks.endpoints import FAILURES, Endpoint
 from claim_check_ops import aws
-from claim_check_ops.inbox import lookup
+from claim_check_ops.events import lookup
 from claim_check_ops.inventory import Deployment
 from claim_check_ops.status.checks import active_alarms
 from claim_check_ops.status.collect import read_alarms, read_component, unread_queues

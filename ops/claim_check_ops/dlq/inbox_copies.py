@@ -24,14 +24,14 @@ from claim_check.wire_format import (
 )
 from claim_check_ops.deployments import for_consumer
 from claim_check_ops.dlq.export import NotExported
-from claim_check_ops.inbox.lookup import END_OF_TIME, EventIds, find, tenant_of
+from claim_check_ops.events.lookup import END_OF_TIME, EventIds, find, tenant_of
 from claim_check_ops.terminal import wrapped_command
 
 if TYPE_CHECKING:
     from claim_check.consume.inbox import InboxRow
     from claim_check.settings import ConsumerSettings
-    from claim_check_ops.dlq.messages import DeadLetteredMessage
     from claim_check_ops.dlq.queue import DeadLetterQueue
+    from claim_check_ops.events.dead_letters import DeadLetteredMessage
 
 NOT_YET: Final = (
     "the consumer has not saved one. Consumers up to version 0.3 never do; later ones do when an attempt fails"

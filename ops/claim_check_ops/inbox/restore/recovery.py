@@ -16,14 +16,14 @@ from claim_check.errors import AccessDenied
 from claim_check.messages.envelope import PinnedClaim
 from claim_check.publish.parallel import ParallelCalls
 from claim_check_ops.dlq import uploads
-from claim_check_ops.dlq.messages import PARALLEL
 from claim_check_ops.dlq.planner import Planned
+from claim_check_ops.events.dead_letters import PARALLEL
 from claim_check_ops.inbox.republishing import how_to_finish
 from claim_check_ops.inbox.rerun import ALREADY_COMPLETED, KeptMessages, Rerun, RerunPlanner
 
 if TYPE_CHECKING:
     from claim_check.consume.inbox import InboxRow, InboxStore
-    from claim_check_ops.dlq.messages import DeadLetteredMessage, PayloadCheck
+    from claim_check_ops.events.dead_letters import DeadLetteredMessage, PayloadCheck
 
 _OVERWRITTEN: Final = (
     'its file has been overwritten, and with once_per="name" the consumer loads only the current upload; upload the '

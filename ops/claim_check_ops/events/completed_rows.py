@@ -12,7 +12,7 @@ from botocore.exceptions import BotoCoreError, ClientError
 
 from claim_check.consume.inbox.rows import is_withdrawn, linked_id
 from claim_check.errors import ClaimCheckError
-from claim_check_ops.inbox.lookup import MAX_ROWS, EventIds, tenant_of
+from claim_check_ops.events.lookup import MAX_ROWS, EventIds, tenant_of
 
 if TYPE_CHECKING:
     from claim_check.consume.inbox import InboxRow, InboxStore

@@ -11,18 +11,18 @@ from claim_check.aws import wiring
 from claim_check.errors import InvalidSetting
 from claim_check.tables import is_database_url
 from claim_check_ops import terminal
-from claim_check_ops.inbox.copies import has_message
-from claim_check_ops.inbox.former import InboxComparison
-from claim_check_ops.inbox.outbox_check import compare_with_outboxes
-from claim_check_ops.inbox.recovery import copy_records
+from claim_check_ops.dlq.inbox_copies import has_message
 from claim_check_ops.inbox.rerun_views import name_events
-from claim_check_ops.inbox.same_inbox import sameness
+from claim_check_ops.inbox.restore.former import InboxComparison
+from claim_check_ops.inbox.restore.outbox_check import compare_with_outboxes
+from claim_check_ops.inbox.restore.recovery import copy_records
+from claim_check_ops.inbox.restore.same_inbox import sameness
 from claim_check_ops.terminal import counted
 
 if TYPE_CHECKING:
     from claim_check.consume.inbox import InboxRow
-    from claim_check_ops.inbox.former import MissingEvents
     from claim_check_ops.inbox.rerun import CompletedEvents, KeptMessages
+    from claim_check_ops.inbox.restore.former import MissingEvents
 
 _IS_LIVE: Final = (
     "--from: the consumer still uses this inbox. Fix: deploy the consumer with the restored database first, and pass "

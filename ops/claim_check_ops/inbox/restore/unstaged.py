@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 if TYPE_CHECKING:
     from claim_check.consume.inbox import InboxRow
     from claim_check.outbox.rows import OutboxRow
-    from claim_check_ops.inbox.outbox_routes import Route
+    from claim_check_ops.inbox.restore.outbox_routes import Route
 
 _GENERATED_ID: Final = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}")
 

@@ -27,10 +27,10 @@ from claim_check.consume.inbox.rows import (
 from claim_check.errors import InvalidSetting, ReadRefused
 from claim_check.messages.delivery import is_fifo
 from claim_check.messages.envelope import PINNED_FINGERPRINT
-from claim_check_ops.inbox.copies import has_message
-from claim_check_ops.inbox.lookup import is_given_up, tenant_of
+from claim_check_ops.dlq.inbox_copies import has_message
+from claim_check_ops.events.lookup import is_given_up, tenant_of
 from claim_check_ops.inbox.republishing import NEW_IDENTITY
-from claim_check_ops.inbox.scans import changed_rows
+from claim_check_ops.inbox.restore.scans import changed_rows
 from claim_check_ops.inbox.skip import can_be_skipped
 
 if TYPE_CHECKING:

@@ -25,7 +25,7 @@ from claim_check.payloads.decompression import holds_compressed, is_senders_gzip
 from claim_check.payloads.objects import StoredObject
 from claim_check.publish.parallel import ParallelCalls
 from claim_check.wire_format import ATTRIBUTE_EVENT_TYPE, ATTRIBUTE_TENANT_ID
-from claim_check_ops.dlq.origin import Origin, Origins, source_queue_of
+from claim_check_ops.events.origin import Origin, Origins, source_queue_of
 
 if TYPE_CHECKING:
     from claim_check.consume.inbox import InboxReader, InboxRow

@@ -15,18 +15,18 @@ from claim_check.consume.inbox.rows import unknown_state_of
 from claim_check.errors import ReadRefused, Unavailable
 from claim_check.messages.delivery import is_fifo
 from claim_check_ops import terminal
-from claim_check_ops.inbox.copies import has_message
-from claim_check_ops.inbox.former import ID_REUSED, was_processed
-from claim_check_ops.inbox.outbox_routes import routes_to
-from claim_check_ops.inbox.unstaged import UnstagedEvents, find_unstaged
+from claim_check_ops.dlq.inbox_copies import has_message
+from claim_check_ops.inbox.restore.former import ID_REUSED, was_processed
+from claim_check_ops.inbox.restore.outbox_routes import routes_to
+from claim_check_ops.inbox.restore.unstaged import UnstagedEvents, find_unstaged
 from claim_check_ops.inventory import DeploymentNotFound
 from claim_check_ops.terminal import counted
 
 if TYPE_CHECKING:
     from claim_check.outbox.rows import OutboxRow
-    from claim_check_ops.inbox.former import MissingEvents
-    from claim_check_ops.inbox.outbox_routes import Route
     from claim_check_ops.inbox.rerun import KeptMessages
+    from claim_check_ops.inbox.restore.former import MissingEvents
+    from claim_check_ops.inbox.restore.outbox_routes import Route
 
 _RENAMED: Final = "the outbox sends its content under the new ID {}. If that's another event, name this one with --id"
 _RENAMED_UNPROCESSED: Final = (

@@ -9,7 +9,7 @@ from claim_check import tables
 from claim_check.aws import wiring
 from claim_check.settings import RelaySettings
 from claim_check_ops.deployments import every_function, settings_of
-from claim_check_ops.inbox.scans import changed_rows
+from claim_check_ops.inbox.restore.scans import changed_rows
 from claim_check_ops.inventory import current_inventory
 
 if TYPE_CHECKING:

@@ -15,7 +15,7 @@ from claim_check.object_keys import PAYLOAD_PREFIX
 if TYPE_CHECKING:
     from claim_check.consume.inbox import InboxRow
     from claim_check.settings import ConsumerSettings, DropLocation
-    from claim_check_ops.dlq.messages import DeadLetteredMessage
+    from claim_check_ops.events.dead_letters import DeadLetteredMessage
 
 
 def object_of_row(row: InboxRow) -> tuple[str | None, str | None]:

@@ -1,0 +1,1 @@
+"""Reads what's stored about events: their inbox rows, their dead letters, and where they came from."""
