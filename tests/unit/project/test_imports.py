@@ -13,6 +13,7 @@ from pathlib import Path
 import pytest
 
 from claim_check.errors import InvalidSetting
+from claim_check_ops._compat.modules import MOVED_MODULES
 from tests.support.pages import EXAMPLES, FORMER_NAMES, pages
 
 ROOT = Path(__file__).resolve().parents[3]
@@ -251,11 +252,16 @@ def test_library_modules_do_not_import_the_compat_package_directly() -> None:
     assert offences([ROOT / LIBRARY / "_former.py"], lambda name: within(name, "claim_check")) == []
 
 
-# The order of the constructs' folders, which their `__init__.py` lists.
+# The order of the folders of the constructs and the CLI, which each `__init__.py` lists.
 
 
-def test_each_folder_of_the_constructs_imports_only_from_those_listed_below_it() -> None:
-    package = ROOT / "constructs" / "claim_check_cdk"
+@pytest.mark.parametrize(
+    "folder, exceptions",
+    [("constructs/claim_check_cdk", []), ("ops/claim_check_ops", ["_compat.variables", "_compat.meanings"])],
+    ids=["constructs", "CLI"],
+)
+def test_each_folder_imports_only_from_those_listed_below_it(folder: str, exceptions: list[str]) -> None:
+    package = ROOT / folder
     docstring = ast.get_docstring(ast.parse((package / "__init__.py").read_text(encoding="utf-8")))
     order = re.findall(r"^    (\w+)(?:/|\.py) ", docstring, re.MULTILINE)
     place_of = {path: path.relative_to(package).parts[0].removesuffix(".py") for path in sources(package)}
@@ -264,8 +270,8 @@ def test_each_folder_of_the_constructs_imports_only_from_those_listed_below_it()
 
     upward = []
     for path, place in place_of.items():
-        allowed = [f"claim_check_cdk.{name}" for name in order[order.index(place) :]]
-        ours = [name for name in imports_of(path) if within(name, "claim_check_cdk")]
+        allowed = [f"{package.name}.{name}" for name in order[order.index(place) :] + exceptions]
+        ours = [name for name in imports_of(path) if within(name, package.name)]
         upward += [f"{path.relative_to(package)}: {name}" for name in ours if not within(name, *allowed)]
     assert upward == []
 
@@ -345,9 +351,10 @@ def test_every_documented_path_can_be_imported() -> None:
 
 
 @pytest.mark.slow
-def test_the_project_uses_no_old_path_of_a_moved_construct_module() -> None:
+def test_the_project_uses_no_old_path_of_a_moved_module() -> None:
     former_names = pkgutil.resolve_name("claim_check_cdk._compat.former_names")
     old_paths = [f"claim_check_cdk.{path}" for path in (*former_names.MOVED_MODULES, *former_names.FORMER_PACKAGES)]
+    old_paths += [f"claim_check_ops.{path}" for path in MOVED_MODULES]
     folders = ("benchmarks", "constructs", "demo", "ops", "scripts", "stacks", "tests")
     files = [ROOT / "app.py", *(ROOT / "docs").glob("*.py"), *(path for folder in folders for path in sources(folder))]
     current = [path for path in files if not path.is_relative_to(ROOT / "tests" / "releases")]

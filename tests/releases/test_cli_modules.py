@@ -1,0 +1,21 @@
+"""The module paths of the last release's CLI can still be imported."""
+
+from importlib import import_module
+from importlib.util import find_spec
+
+import pytest
+
+from claim_check_ops._compat.modules import MOVED_MODULES
+from tests.releases.released_code import NEWEST, files_of
+
+
+@pytest.mark.parametrize("old, new", MOVED_MODULES.items())
+def test_an_old_path_gives_the_moved_module(old, new):
+    assert import_module(f"claim_check_ops.{old}") is import_module(f"claim_check_ops.{new}")
+
+
+def test_every_released_module_is_found():
+    root = files_of(NEWEST, "lambda_src", "ops") / "ops"
+    modules = [".".join(path.relative_to(root).with_suffix("").parts) for path in root.rglob("[!_]*.py")]
+    assert "claim_check_ops.inbox.scan" in modules
+    assert [module for module in modules if find_spec(module) is None] == []
