@@ -125,6 +125,8 @@ def discard(
 ) -> None:
     """Discard failed messages: they are never sent, and their message groups continue without them.
 
+    This acts at once, with no dry run, and deletes any inline payloads.
+
     Exits with 0 if all were discarded, 1 if some were not, and 2 on a usage or AWS error.
     """
     _decide(FailedRows.discard, keys, every=every, ask=not yes, outbox=outbox, function=function, as_json=as_json)

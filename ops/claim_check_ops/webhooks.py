@@ -146,7 +146,7 @@ def remove(
     table: _Table = None,
     function: _Function = None,
 ) -> None:
-    """Remove an endpoint. Events still waiting for it are not delivered.
+    """Remove an endpoint at once, with no dry run. Events still waiting for it are not delivered.
 
     Exits with 0 on success, 1 if the endpoint doesn't exist or on an AWS error, and 2 on a usage error.
     """

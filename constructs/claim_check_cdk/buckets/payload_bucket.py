@@ -100,7 +100,7 @@ class PayloadBucket(RetainedForQueues):
             access_logs_prefix: The key prefix for log files in ``access_logs_bucket``.
             data_events_trail: A CloudTrail trail that should record every payload read and write.
             request_metrics: Whether CloudWatch tracks requests, errors, and latency under ``payloads/``, for the
-                dashboard. This adds up to 16 custom metrics, which cost about $5 a month, and nothing while there are
+                dashboard. This adds up to 16 custom metrics, at about 5 USD a month, and nothing while there are
                 no requests.
             request_metrics_id: The name of the filter for those metrics. Defaults to ``payloads`` for a new bucket, and
                 to no filter for an existing one.
