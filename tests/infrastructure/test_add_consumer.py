@@ -1,4 +1,4 @@
-"""`ClaimCheckPipeline.add_consumer`: a function of the user's gets what the pipeline's own function would get."""
+"""`add_consumer` gives a user's function the same settings and grants as the pipeline's own function."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""``add_producer``, and the warning about a publisher that bypasses a topic."""
+"""`add_producer` connects a function to a pipeline, and warns if that bypasses the pipeline's topic."""
 
 import aws_cdk as cdk
 import pytest

@@ -1,4 +1,4 @@
-"""`AlarmTopic`: alarms reach it, over TLS only."""
+"""`AlarmTopic` lets CloudWatch alarms publish to it, and requires TLS."""
 
 from __future__ import annotations
 

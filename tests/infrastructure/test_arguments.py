@@ -1,4 +1,4 @@
-"""Every argument of every construct works, or is refused by its name. The cases come from the signatures."""
+"""Each construct argument either accepts a value or names itself in the error. Signatures provide the cases."""
 
 import dataclasses
 import inspect

@@ -1,4 +1,4 @@
-"""An ingest or a ``load_from`` that watches a bucket in another account or Region."""
+"""`S3Ingest` and `load_from` can watch a bucket in another account or Region."""
 
 import json
 import re

@@ -1,4 +1,4 @@
-"""A bucket that is deleted with its stack is emptied first; no other bucket is."""
+"""A bucket is emptied automatically only if it's deleted with its stack."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The Lambda asset: reproducible, built once, and small.
+"""The Lambda asset is reproducible and small, and is built only once.
 
 Most tests install wheels that they make themselves, so that they need no package index; the asset that is deployed is
 checked once, in `real`.

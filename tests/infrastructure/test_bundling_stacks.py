@@ -1,4 +1,4 @@
-"""The context ``aws:cdk:bundling-stacks``, which template tests, ``cdk ls`` and ``cdk destroy`` set."""
+"""Assets are built only for the stacks in ``aws:cdk:bundling-stacks``, which ``cdk ls`` and template tests set."""
 
 import json
 import re

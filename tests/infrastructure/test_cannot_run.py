@@ -1,4 +1,4 @@
-"""Templates that deploy, but whose functions could not reach or read what they need."""
+"""Synthesis reports a function that would deploy, but couldn't reach or read what it needs."""
 
 import aws_cdk as cdk
 import pytest

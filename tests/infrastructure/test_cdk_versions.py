@@ -1,4 +1,4 @@
-"""The code for older CDKs, on the locked one. `tests/alone/test_lowest_versions.py` runs it on the lowest."""
+"""The fallbacks for older CDKs work on the pinned CDK. `tests/alone/test_lowest_versions.py` uses the oldest one."""
 
 import aws_cdk as cdk
 from aws_cdk import aws_iam as iam

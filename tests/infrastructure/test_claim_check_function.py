@@ -1,4 +1,4 @@
-"""`ClaimCheckFunction`: exactly the privileges it needs, in place before it runs; findings; refused settings."""
+"""`ClaimCheckFunction` has only the permissions that it needs, passes cdk-nag, and rejects invalid settings."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""`ClaimCheckPipeline`: wiring, settings of the functions, least privilege; what is refused."""
+"""`ClaimCheckPipeline` connects its parts, configures its function, grants least privilege, and validates arguments."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A company's own topic, key, and log group: each works, or synthesis says why it wouldn't."""
+"""A company's own topic, KMS key, or log group either works, or synthesis explains why it wouldn't."""
 
 import json
 

@@ -1,4 +1,4 @@
-"""``compression`` reaches everything that writes the payloads of a pipeline."""
+"""``compression`` is passed to everything that writes a pipeline's payloads."""
 
 import json
 

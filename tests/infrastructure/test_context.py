@@ -1,4 +1,4 @@
-"""Context that has no effect causes a warning, and never fails a synthesis."""
+"""A context key that has no effect causes a warning, and never fails synthesis."""
 
 import re
 

@@ -1,4 +1,4 @@
-"""The page about data protection says how long a pipeline keeps data."""
+"""The retention periods on the security page match a synthesized pipeline."""
 
 from __future__ import annotations
 

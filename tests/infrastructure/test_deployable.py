@@ -1,4 +1,4 @@
-"""What synthesizes can be deployed, and starts: the runtime's own loader, and the limits of AWS."""
+"""Synthesis checks a function's settings with the library's own parser, and its resources against AWS's limits."""
 
 import aws_cdk as cdk
 import pytest

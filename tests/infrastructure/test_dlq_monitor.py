@@ -1,4 +1,4 @@
-"""`DlqMonitor` with and without an archive: permissions, schedule, retention, alarms."""
+"""`DlqMonitor` has the right permissions, schedule, retention, and alarms, with and without an archive."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The app: what would replace a resource, findings, cfn-lint, other partitions, the CDK's own checks."""
+"""The example app replaces no stateful resource, works in other partitions, and passes cdk-nag and cfn-lint."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The settings of an environment reach the stacks, however they're typed."""
+"""An environment's settings in the CDK context reach the example stacks, whatever their type."""
 
 import json
 

@@ -1,4 +1,4 @@
-"""Arguments of the CDK's event source mapping pass through a pipeline."""
+"""A pipeline passes event source options on to the CDK's `EventSourceMapping`."""
 
 import pytest
 from aws_cdk import Duration

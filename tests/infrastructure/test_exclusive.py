@@ -1,4 +1,4 @@
-"""Constructs that would take each other's work are refused, also where they share an imported resource."""
+"""Synthesis rejects two constructs that would take each other's work, even if they share an imported resource."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A pipeline with a queue, a bucket and a table that exist: what this app makes is read, the rest is stated."""
+"""A pipeline reads the settings of a queue, bucket, or table from the same app, and is told those of an import."""
 
 from __future__ import annotations
 

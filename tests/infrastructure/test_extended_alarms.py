@@ -1,4 +1,4 @@
-"""The feature flag for alarms, and the warnings about silenced metrics. `tests/histories` shows when alarms fire."""
+"""The extended-alarms flag changes the alarms, and silenced metrics cause a warning. See also `tests/histories`."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""`ExtendedClientBucket` and `ForeignMessages`: what a pipeline may read of old clients, and how long it is kept."""
+"""`ExtendedClientBucket` and `ForeignMessages` control access to Extended Client payloads, and their retention."""
 
 from __future__ import annotations
 

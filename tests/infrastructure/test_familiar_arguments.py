@@ -1,4 +1,4 @@
-"""An argument that the CDK's own constructs have raises a `TypeError` that names the way that works."""
+"""An argument that only the CDK's own constructs accept raises a `TypeError` that says what to use instead."""
 
 import aws_cdk as cdk
 import pytest

@@ -1,4 +1,4 @@
-"""`ClaimCheckPipeline.add_worker`, and the pipeline of a worker that runs elsewhere."""
+"""`add_worker` runs a consumer on Fargate, and a pipeline can also serve a worker that runs elsewhere."""
 
 import json
 import re

@@ -1,4 +1,4 @@
-"""FIFO and fair pipelines as templates: what a poison message does decides queues, settings and alarms."""
+"""FIFO and fair pipelines get the queues, settings, and alarms that their handling of poison messages needs."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Changes to the resources of a construct: each harmful one is reported, however it was made, and no harmless one."""
+"""The template rules report every harmful override of a construct's resources, and no harmless one."""
 
 import re
 from collections.abc import Callable

@@ -1,4 +1,4 @@
-"""Arguments of the CDK's own function pass through every construct that makes one."""
+"""Every construct that creates a function passes function options on to the CDK's `Function`."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The folders that a pipeline takes, and the imports that it checks at synthesis."""
+"""A pipeline accepts several layouts of handler code, and checks the handler's imports at synthesis."""
 
 import json
 import re

@@ -1,4 +1,4 @@
-"""``keep_messages`` reaches the settings of the consumer."""
+"""``keep_messages`` is passed to the consumer's settings."""
 
 import pytest
 

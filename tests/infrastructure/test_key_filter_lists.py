@@ -1,4 +1,4 @@
-"""An empty list of filters, and several prefixes or suffixes where one is expected."""
+"""Object key filters handle an empty list, and several prefixes or suffixes where one is expected."""
 
 import aws_cdk as cdk
 import pytest

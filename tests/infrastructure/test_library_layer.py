@@ -1,4 +1,4 @@
-"""``add_consumer(function, library_layer=True)``. The guide for Powertools runs the layer on the emulator."""
+"""``add_consumer(function, library_layer=True)`` adds the library to a user's function as a Lambda layer."""
 
 import json
 import sys

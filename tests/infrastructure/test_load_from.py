@@ -1,4 +1,4 @@
-"""``load_from``: the route of the events, settings and grants in any order, and what is rejected at synthesis."""
+"""`load_from` routes a bucket's events and grants access in any order of calls, and rejects invalid locations."""
 
 import json
 

@@ -1,4 +1,4 @@
-"""``once_per`` at synthesis: the setting, what it grants, and the warnings."""
+"""``once_per`` determines a `load_from` location's settings, grants, and warnings."""
 
 import json
 

@@ -1,4 +1,4 @@
-"""A queue has enough receives for a load that pauses at each timeout."""
+"""A queue's ``maxReceiveCount`` is high enough for a load that pauses at each timeout."""
 
 import pytest
 from aws_cdk import Duration

@@ -1,4 +1,4 @@
-"""Dependencies from the user's own repository: rebuilt wheels, workspace members, and shared namespaces."""
+"""The asset includes dependencies from the user's repository, such as wheels, workspace members, and namespaces."""
 
 import hashlib
 import json

@@ -1,4 +1,4 @@
-"""`log_tracebacks` reaches the runtime, and is off by default."""
+"""``log_tracebacks`` is passed to the function's settings, and is off by default."""
 
 import pytest
 from aws_cdk.assertions import Template

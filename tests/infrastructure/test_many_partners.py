@@ -1,4 +1,4 @@
-"""``load_from`` at the limits of Lambda and EventBridge, and with a bucket in another stack."""
+"""`load_from` supports many prefixes within the limits of Lambda and EventBridge, and a bucket in another stack."""
 
 import json
 

@@ -1,4 +1,4 @@
-"""`MessageQueue`: both queues, their policies and grants; what is refused."""
+"""`MessageQueue` creates a queue and its DLQ with their policies and grants, and rejects invalid settings."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Settings that contradict another construct cause a warning, which its own advice removes."""
+"""A setting that contradicts another construct causes a warning, and following its advice clears it."""
 
 import aws_cdk as cdk
 import pytest

@@ -1,4 +1,4 @@
-"""A bucket with more wildcards than one EventBridge rule can hold."""
+"""A bucket's wildcards are spread over several EventBridge rules if one rule can't hold them all."""
 
 from fnmatch import fnmatchcase
 from graphlib import TopologicalSorter

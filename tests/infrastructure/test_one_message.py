@@ -1,4 +1,4 @@
-"""The ``claim-check:one-message`` feature flag, and the arguments that choose threads instead."""
+"""The ``claim-check:one-message`` flag gives each invocation one message, unless an argument asks for threads."""
 
 import json
 import re

@@ -1,4 +1,4 @@
-"""Grants to principals of other accounts: the policies of the resources allow them, or the synthesis fails."""
+"""A grant to another account's principal is added to the resource policies, or else synthesis fails."""
 
 from __future__ import annotations
 

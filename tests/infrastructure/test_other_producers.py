@@ -1,4 +1,4 @@
-"""A pipeline that reads the bucket of another producer: grants, retention, and what is refused at synthesis."""
+"""A pipeline that reads another producer's bucket gets the right grants, and checks that bucket's retention."""
 
 import aws_cdk as cdk
 import pytest

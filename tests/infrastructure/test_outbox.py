@@ -1,4 +1,4 @@
-"""`Outbox`: table and stream, what each role may do, what is planned and watched, what is refused."""
+"""`Outbox` creates its table, stream, roles, and alarms, extends retention, and rejects invalid settings."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""`Outbox` with a table that it doesn't create, such as a restored one."""
+"""`Outbox` can use a table that it doesn't create, such as a restored one."""
 
 import json
 

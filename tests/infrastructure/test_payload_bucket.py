@@ -1,4 +1,4 @@
-"""`PayloadBucket`: policy, lifecycle, options, grants; what is refused."""
+"""`PayloadBucket` has the right policy, lifecycle rules, and grants, and rejects invalid settings."""
 
 from __future__ import annotations
 

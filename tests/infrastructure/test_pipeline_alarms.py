@@ -1,4 +1,4 @@
-"""`PipelineAlarms`: thresholds, descriptions, and that every metric exists. The sample has no feature flags."""
+"""Without feature flags, `PipelineAlarms` has the right thresholds and descriptions, and watches real metrics."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""`PipelineDashboard`: a body that CloudWatch takes, rows that answer "is it healthy, and if not, where"."""
+"""`PipelineDashboard` has a valid body, and rows that show whether a pipeline is healthy and where it isn't."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The ``metric_*`` methods of a pipeline."""
+"""A pipeline's ``metric_*`` methods return CloudWatch metrics for a user's own alarms and dashboards."""
 
 import inspect
 import json

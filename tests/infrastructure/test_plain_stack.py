@@ -1,4 +1,4 @@
-"""The stack that users copy stands alone, and the name that earlier releases exported keeps its resources."""
+"""`PlainStack` works when it's copied alone, and the stack class of earlier releases keeps its resources."""
 
 from __future__ import annotations
 

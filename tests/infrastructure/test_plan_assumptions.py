@@ -1,4 +1,4 @@
-"""What ``claim-check plan`` assumes of a pipeline is what the construct deploys."""
+"""The assumptions of ``claim-check plan`` match what a default pipeline deploys."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""`PostgresMigration`: it waits for the database and the network, and their users wait for it."""
+"""`PostgresMigration` is deployed after the database and the network, and before anything that uses the tables."""
 
 import pytest
 from aws_cdk import aws_ec2 as ec2

@@ -1,4 +1,4 @@
-"""`PostgresStore`: how functions reach a database, and what they may do there."""
+"""`PostgresStore` gives functions the network access, credentials, and permissions for a database."""
 
 from __future__ import annotations
 

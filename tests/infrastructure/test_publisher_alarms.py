@@ -1,4 +1,4 @@
-"""The alarms of what publishes: `ProducerFunction`, `UploadApi`. The sample has no feature flags."""
+"""Without feature flags, `ProducerFunction` and `UploadApi` have the right alarms."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""`Reconciler`: exactly the rights it uses, its schedule, its alarms, and what it refuses."""
+"""`Reconciler` has a schedule, alarms, and only the permissions that it uses, and rejects invalid settings."""
 
 from __future__ import annotations
 

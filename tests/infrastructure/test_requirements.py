@@ -1,4 +1,4 @@
-"""Dependencies from the files that projects have, with the real uv and wheels that the tests make."""
+"""A handler's dependencies are installed from the usual project files. These tests run uv on generated wheels."""
 
 import hashlib
 import json

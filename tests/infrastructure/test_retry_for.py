@@ -1,4 +1,4 @@
-"""``retry_for``: the queue that a construct computes carries a message through every kind of outage."""
+"""With ``retry_for``, the queue has enough retention and receives for a message to survive each kind of outage."""
 
 import json
 from dataclasses import dataclass

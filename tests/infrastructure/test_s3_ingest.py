@@ -1,4 +1,4 @@
-"""`S3Ingest`: notifications without a circle, policies, ordered ingest, refusals, cdk-nag."""
+"""`S3Ingest` routes notifications without a dependency cycle, passes cdk-nag, and rejects invalid settings."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""`grant_read_state` and `state_environment`: what a reader of states gets."""
+"""`grant_read_state` and `state_environment` give an application what it needs to look up the states of events."""
 
 import json
 from fnmatch import fnmatchcase

@@ -1,4 +1,4 @@
-"""`ClaimCheckPipeline.subscribe`: one event, many pipelines."""
+"""`subscribe` delivers the events of a topic or an event bus to several pipelines."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Grants on resources that the app brings along: its own buckets, and event buses that other accounts publish to."""
+"""Grants are complete for the app's own buckets, and for event buses that other accounts publish to."""
 
 import json
 

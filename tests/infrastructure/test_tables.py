@@ -1,4 +1,4 @@
-"""`InboxTable` and `DomainTable`: keys, index, life of a row, grants."""
+"""`InboxTable` and `DomainTable` have the right keys, index, TTL, and grants."""
 
 from __future__ import annotations
 

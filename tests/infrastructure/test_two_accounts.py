@@ -1,4 +1,4 @@
-"""A name with a token in it is one resource in two stacks only if the token can have the same value in both."""
+"""Two stacks' names with a token refer to the same resource only if the token can have the same value in both."""
 
 import aws_cdk as cdk
 import pytest

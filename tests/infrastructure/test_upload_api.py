@@ -1,4 +1,4 @@
-"""`UploadApi`: who may call, what its function may do, what is planned, and what is refused."""
+"""`UploadApi` authorizes its callers, limits its function's permissions, and rejects invalid settings."""
 
 from __future__ import annotations
 

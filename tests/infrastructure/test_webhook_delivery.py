@@ -1,4 +1,4 @@
-"""`WebhookDelivery`: the example of its page, what its function may do, and what is refused."""
+"""`WebhookDelivery` works as its guide shows, limits its function's permissions, and rejects invalid settings."""
 
 from __future__ import annotations
 

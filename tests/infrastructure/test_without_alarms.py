@@ -1,4 +1,4 @@
-"""A pipeline with ``alarms=False``, alone and together with what adds alarms or shows them."""
+"""A pipeline with ``alarms=False`` has no alarms, and still works with the constructs that add or display them."""
 
 import json
 

@@ -1,4 +1,4 @@
-"""A consumer made of the fakes, and the small world around it: messages, rounds of delivery, and what came of them."""
+"""Runs the real consumer against in-memory services. Create `Fakes`, call `send` and `deliver`, and check the state."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ CHUNK_BYTES = 16
 
 
 def documents(message: Message, tx: Any) -> None:
-    """Stream the payload and write one row about it, like the app's documents pipeline."""
+    """The default handler, which streams the payload and writes one row to DynamoDB or PostgreSQL."""
     size = sum(len(chunk) for chunk in chunks(message))
     name = f"{message.tenant_id}#{message.idempotency_key}"
     if isinstance(tx, Transaction):
@@ -55,13 +55,13 @@ def documents(message: Message, tx: Any) -> None:
 
 
 def chunks(message: Message) -> Iterator[bytes]:
-    """The payload, piece by piece."""
+    """Read a payload in chunks of `CHUNK_BYTES`."""
     stream = message.open()
     return iter(lambda: stream.read(CHUNK_BYTES), b"")
 
 
 def settings(**changed: Any) -> ConsumerSettings:
-    """Settings of the consumer, with room for all payloads."""
+    """Return consumer settings with generous memory and storage budgets. Keyword arguments override any field."""
     known: dict[str, Any] = {
         "consumer": CONSUMER,
         "bucket": BUCKET,
@@ -76,7 +76,7 @@ def settings(**changed: Any) -> ConsumerSettings:
 
 @dataclass(frozen=True)
 class Sent:
-    """A message in the source queue."""
+    """An event that a test has sent, and the ID of its SQS message."""
 
     envelope: Envelope
     sqs_message_id: str
@@ -84,12 +84,12 @@ class Sent:
 
 @dataclass
 class Fakes:
-    """One pipeline: a source queue, its DLQ, a bucket, an inbox; all that is outside the consumer's process.
+    """One pipeline's in-memory queue, DLQ, bucket, and inbox table. They outlive the consumers that use them.
 
     Attributes:
         fifo: Whether the queues are FIFO.
-        clock: Time.
-        faults: Failures of every fake, and the record of all calls.
+        clock: The clock of the services and consumers, which moves only when it's advanced.
+        faults: Injects failures into the services, and records their calls.
     """
 
     fifo: bool = False
@@ -97,7 +97,6 @@ class Fakes:
     faults: Faults = field(default_factory=Faults)
 
     def __post_init__(self) -> None:
-        """Make the services."""
         suffix = ".fifo" if self.fifo else ""
         self.queue_url = f"https://sqs/000000000000/documents{suffix}"
         self.dlq_url = f"https://sqs/000000000000/documents-dlq{suffix}"
@@ -128,7 +127,7 @@ class Fakes:
         decoder: Decoder | None = None,
         **changed: Any,
     ) -> Consumer:
-        """A consumer in a new process: it shares nothing with an earlier one but the services."""
+        """Create a consumer, as a cold start would. Extra keyword arguments override fields of its `settings`."""
         runtime = self.clock.runtime(telemetry=self.telemetry, random=random)
         inbox = self.inbox(max_attempts=max_attempts if dead_letter else UNLIMITED_ATTEMPTS, table=table)
         processor = Processor(
@@ -152,7 +151,7 @@ class Fakes:
         )
 
     def inbox(self, *, max_attempts: int = 5, table: InboxTable | None = None) -> Inbox:
-        """The consumer's inbox."""
+        """Create an `Inbox` on this pipeline's table, or on ``table``."""
         return Inbox(
             table or self.table,
             consumer=CONSUMER,
@@ -172,7 +171,7 @@ class Fakes:
         event_version: int = 1,
         **claim: Any,
     ) -> Envelope:
-        """An event; its object is stored unless it travels inline."""
+        """Build an envelope, and store its payload unless it's inline. Extra arguments override the claim's fields."""
         identity = identity or f"event-{next(self._identities)}"
         sha256 = hashlib.sha256(content).hexdigest()
         payload: Inline | Claim
@@ -211,7 +210,7 @@ class Fakes:
         attributes: Mapping[str, MessageAttribute] | None = None,
         trace_header: str | None = None,
     ) -> Sent:
-        """Put an event into the source queue, behind the back of `faults`; a new one if none is given."""
+        """Enqueue an envelope, or a new event by default. `faults` neither records this call nor makes it fail."""
         envelope = envelope or self.envelope()
         return Sent(
             envelope, self.send_body(encode(envelope), group=group, attributes=attributes, trace_header=trace_header)
@@ -225,7 +224,7 @@ class Fakes:
         attributes: Mapping[str, MessageAttribute] | None = None,
         trace_header: str | None = None,
     ) -> str:
-        """Put any body into the source queue; returns SQS's message id."""
+        """Enqueue any string, even an invalid envelope, and return its SQS message ID."""
         message = OutgoingMessage(
             body=body,
             attributes=attributes or {},
@@ -238,30 +237,30 @@ class Fakes:
         return result.sqs_message_id
 
     def redrive(self) -> list[str]:
-        """Move everything in the DLQ back, as SQS or the operator's command do: new message ids."""
+        """Move every dead letter back to the source queue, and return the new SQS message IDs."""
         dead = self.queue._queue(self.dlq_url)
         messages, dead.messages = dead.messages, []
         return [self.send_body(one.message.body, group=one.message.group_id) for one in messages]
 
-    # --- Rounds -----------------------------------------------------------------------------------------------------
+    # --- Deliveries ---------------------------------------------------------------------------------------------------
 
     def deliver(
         self, consumer: Consumer | None = None, *, count: int = 10, remaining: float = REMAINING_SECONDS
     ) -> list[str]:
-        """What Lambda's poller does once: receive, invoke, delete what did not fail. Returns the failed ids."""
+        """Deliver one batch as Lambda does, delete the messages that succeeded, and return the IDs of the others."""
         event = self.queue.lambda_event(self.queue_url, count)
         answer = (consumer or self.consumer()).handle_lambda(event, remaining_seconds=remaining)
         self.queue.apply(self.queue_url, event, answer)
         return [item["itemIdentifier"] for item in answer["batchItemFailures"]]
 
     def pass_time(self) -> None:
-        """Let the next hidden message become visible."""
+        """Advance the clock until at least one message in the source queue is visible."""
         hidden = [one.visible_at for one in self.queue.messages(self.queue_url)]
         if hidden:
             self.clock.advance(max(0.0, min(hidden) - self.clock.now()))
 
     def settle(self, make: Callable[[], Consumer] | None = None, *, rounds: int = 40) -> int:
-        """Deliver, each time to a new process, until the source queue is empty. Returns the rounds it took."""
+        """Deliver batches until the queue is empty, and return their number. ``make`` provides each one's consumer."""
         for number in range(rounds):
             if not self.queue.messages(self.queue_url):
                 return number
@@ -270,20 +269,20 @@ class Fakes:
         assert not self.queue.messages(self.queue_url), f"not quiet after {rounds} rounds"
         return rounds
 
-    # --- What came of it --------------------------------------------------------------------------------------------
+    # --- Results ------------------------------------------------------------------------------------------------------
 
     def key(self, envelope: Envelope) -> str:
-        """Key of the identity's inbox row."""
+        """Return the key of an event's inbox row."""
         return tables.inbox_key(
             consumer=CONSUMER, tenant_id=envelope.tenant_id, idempotency_key=envelope.idempotency_key
         )
 
     def row(self, sent: Sent) -> InboxRow:
-        """The identity's row; it must exist."""
+        """Return an event's inbox row, or raise `KeyError` if it has none."""
         return self.table.rows[self.key(sent.envelope)]
 
     def seed_row(self, sent: Sent, state: InboxState, **fields: Any) -> InboxRow:
-        """Put a row of this identity there, as an earlier worker left it."""
+        """Write an event's inbox row directly, as if another consumer had made one attempt."""
         known = {
             "key": self.key(sent.envelope),
             "state": state,
@@ -300,31 +299,31 @@ class Fakes:
         return row
 
     def effects(self, sent: Sent) -> int:
-        """How often the handler's effect of this event was committed."""
+        """Count the commits that the `documents` handler has made for an event."""
         wanted = f"{sent.envelope.tenant_id}#{sent.envelope.idempotency_key}"
         return sum(item["pk"] == wanted for item in self.table.items(DOCUMENTS.name))
 
     def queued(self) -> list[StoredMessage]:
-        """Messages in the source queue, hidden ones too."""
+        """Return the messages in the source queue, including those that are in flight."""
         return self.queue.messages(self.queue_url)
 
     def hidden(self, sqs_message_id: str) -> float:
-        """Seconds for which a message in the source queue is hidden from now."""
+        """Return the number of seconds until a message in the source queue becomes visible."""
         (message,) = [one for one in self.queued() if one.sqs_message_id == sqs_message_id]
         return message.visible_at - self.clock.now()
 
     def dead_lettered(self) -> list[tuple[str, str]]:
-        """What is in the DLQ: the source's message id and the reason of each copy."""
+        """Return the original SQS message ID and the error code of each message in the DLQ."""
         reasons = [reason_of(one) for one in self.queue.messages(self.dlq_url)]
         return [(str(reason["originalMessageId"]), str(reason["errorCode"])) for reason in reasons]
 
     def calls(self, *names: str) -> list[str]:
-        """Calls of these names so far, in order; all of them if none is given."""
+        """Return the names of the calls made to the services, in order. Pass names to see only those calls."""
         return [name for name in self.faults.calls if not names or name in names]
 
 
 def reason_of(copy: StoredMessage) -> dict[str, Any]:
-    """The reason that a copy in the DLQ carries."""
+    """Parse the message attribute that says why a message was dead-lettered."""
     value = copy.message.attributes[ATTRIBUTE_DEAD_LETTERED].value
     assert isinstance(value, str)
     reason: dict[str, Any] = json.loads(value)

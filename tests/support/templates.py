@@ -1,4 +1,4 @@
-"""What the infrastructure tests share: stacks with the app's feature flags, templates, findings of cdk-nag."""
+"""Helpers for template tests, which create stacks and read their resources, warnings, and cdk-nag findings."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ Properties = Mapping[str, Any]
 
 @cache
 def app_context() -> dict[str, Any]:
-    """The context of ``cdk.json``, without accounts and Regions, so that templates are the same for everyone."""
+    """Return the context in ``cdk.json``, without accounts and Regions, so that everyone gets the same templates."""
     context: dict[str, Any] = json.loads((PROJECT / "cdk.json").read_text(encoding="utf-8"))["context"]
     for environment in context["claim-check:environments"].values():
         environment.pop("account", None)
@@ -35,12 +35,12 @@ def app_context() -> dict[str, Any]:
 
 
 def flags() -> dict[str, Any]:
-    """The same context, except that consumers run batches on threads, as they do by default."""
+    """Return `app_context` with ``claim-check:one-message`` turned off, so that consumers run batches on threads."""
     return app_context() | {"claim-check:one-message": False}
 
 
 def run_app(output: Path, *, command: Sequence[str] = ("app.py",), **context: str) -> subprocess.CompletedProcess[str]:
-    """Run the app with the context of ``cdk.json``, some of it changed."""
+    """Synthesize the example app into ``output``, in a subprocess. Keyword arguments override context values."""
     environment = {**os.environ, "CDK_OUTDIR": str(output), "CDK_CONTEXT_JSON": json.dumps(app_context() | context)}
     return subprocess.run(  # noqa: S603 - our own
         [sys.executable, *command], cwd=PROJECT, env=environment, capture_output=True, text=True, check=False
@@ -48,7 +48,7 @@ def run_app(output: Path, *, command: Sequence[str] = ("app.py",), **context: st
 
 
 def call_app(output: Path, **context: str) -> None:
-    """The same in this process, whose CDK is loaded already."""
+    """Like `run_app`, but in this process, which saves the seconds that the CDK takes to start."""
     import app
 
     with mock.patch.object(cdk, "App", partial(cdk.App, context=app_context() | context, outdir=str(output))):
@@ -58,7 +58,7 @@ def call_app(output: Path, **context: str) -> None:
 def make_stack(
     name: str = "Stack", *, app: cdk.App | None = None, env: cdk.Environment | None = None, with_flags: bool = True
 ) -> cdk.Stack:
-    """An empty stack in an app with `flags`, or with no context at all."""
+    """Create an empty stack. Unless you pass ``app``, it gets a new app, with `flags` or with no context."""
     return cdk.Stack(app or cdk.App(context=flags() if with_flags else {}), name, env=env)
 
 
@@ -74,25 +74,25 @@ def warnings_of(stack: cdk.Stack, warning_id: str) -> list[str]:
 
 
 def resources(template: Template, resource_type: str) -> dict[str, Properties]:
-    """Properties of the resources of a type, by logical id."""
+    """Return the properties of each resource of a type, by logical ID."""
     found = template.find_resources(resource_type)
     return {logical_id: resource.get("Properties", {}) for logical_id, resource in found.items()}
 
 
 def only(template: Template, resource_type: str) -> Properties:
-    """Properties of the one resource of a type."""
+    """Return the properties of the only resource of a type. Fail if there are none, or several."""
     (properties,) = resources(template, resource_type).values()
     return properties
 
 
 def statements(policy: Properties) -> list[Properties]:
-    """Statements of a policy resource."""
+    """Return the statements in the properties of an IAM policy or a resource policy."""
     found: list[Properties] = policy["PolicyDocument"]["Statement"]
     return found
 
 
 def findings(*stacks: cdk.Stack) -> list[tuple[str, str]]:
-    """What cdk-nag's AwsSolutions and Serverless packs find: rule and construct path."""
+    """Run cdk-nag's AwsSolutions and Serverless packs, and return each finding's rule and construct path."""
     return [
         (violation.rule_name, str(resource.construct_path))
         for stack in stacks
@@ -103,7 +103,7 @@ def findings(*stacks: cdk.Stack) -> list[tuple[str, str]]:
 
 
 def acknowledged(scope: IConstruct) -> dict[str, dict[str, str]]:
-    """Reasons of acknowledged rules, by construct path and rule."""
+    """Return the reason for each acknowledged finding in a scope, by construct path and then by rule."""
     found: dict[str, dict[str, str]] = {}
     for construct in scope.node.find_all():
         for entry in construct.node.metadata:
@@ -114,7 +114,7 @@ def acknowledged(scope: IConstruct) -> dict[str, dict[str, str]]:
 
 
 def make_function(scope: cdk.Stack, construct_id: str = "Function", **options: Any) -> lambda_.Function:
-    """A function that needs no bundling; ``options`` are more of its arguments."""
+    """Create a plain Lambda function with inline code. ``options`` are passed to its constructor."""
     return lambda_.Function(
         scope,
         construct_id,
@@ -126,13 +126,13 @@ def make_function(scope: cdk.Stack, construct_id: str = "Function", **options: A
 
 
 def imported_queue(scope: cdk.Stack, construct_id: str = "Imported", *, fifo: bool = False) -> sqs.IQueue:
-    """A queue that another app made."""
+    """Import a queue by its ARN, so that the constructs can't see or change its settings."""
     suffix = ".fifo" if fifo else ""
     return sqs.Queue.from_queue_arn(scope, construct_id, f"arn:aws:sqs:eu-west-1:111122223333:orders{suffix}")
 
 
 def imported_vpc(scope: cdk.Stack) -> ec2.IVpc:
-    """A network that another app made."""
+    """Import a VPC with one private subnet, without looking anything up in an account."""
     return ec2.Vpc.from_vpc_attributes(
         scope, "Vpc", vpc_id="vpc-1", availability_zones=["a"], private_subnet_ids=["subnet-1"]
     )
