@@ -16,8 +16,8 @@ from claim_check.publish.parallel import ParallelCalls
 from claim_check_ops.aws import Queue, find_queue, location
 from claim_check_ops.dlq import uploads
 from claim_check_ops.events.lookup import is_given_up
+from claim_check_ops.events.republishing import NEW_IDENTITY
 from claim_check_ops.former_retention import former_retention
-from claim_check_ops.inbox.republishing import NEW_IDENTITY
 
 if TYPE_CHECKING:
     from claim_check_ops.dlq.queue import DeadLetterQueue

@@ -24,10 +24,10 @@ from claim_check_ops.dlq.views import why_unseen
 from claim_check_ops.events.loads import committed_items, shown_state
 from claim_check_ops.events.lookup import tenant_of
 from claim_check_ops.events.originals import address_of, location_with, object_of_message, object_of_row
+from claim_check_ops.events.republishing import how_to_finish
 from claim_check_ops.find.copies import NOT_RECEIVED_YET, OBSOLETE, OTHER_CONTENT, note_about_copy
 from claim_check_ops.find.names import is_named
 from claim_check_ops.find.results import LEFT_DLQ, FoundEvent, Gap
-from claim_check_ops.inbox.republishing import how_to_finish
 from claim_check_ops.terminal import counted
 
 if TYPE_CHECKING:

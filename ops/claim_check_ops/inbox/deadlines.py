@@ -12,7 +12,7 @@ from claim_check.consume.inbox.rows import is_rejection
 from claim_check.errors import ClaimCheckError, ErrorCode
 from claim_check.limits import KIB
 from claim_check_ops.dlq.inbox_copies import NOT_YET, has_message, kept_delivery, why_no_copy
-from claim_check_ops.inbox.republishing import how_to_republish
+from claim_check_ops.events.republishing import how_to_republish
 from claim_check_ops.inbox.rerun import KeptMessages, RerunPlanner
 from claim_check_ops.terminal import iso
 

@@ -34,7 +34,7 @@ from claim_check_ops.dlq.planner import Planned, RedrivePlanner
 from claim_check_ops.dlq.queue import DeadLetterQueue
 from claim_check_ops.dlq.redrive import Redrive
 from claim_check_ops.events.lookup import END_OF_TIME, is_given_up
-from claim_check_ops.inbox.republishing import NEW_IDENTITY, how_to_finish, how_to_republish
+from claim_check_ops.events.republishing import NEW_IDENTITY, how_to_finish, how_to_republish
 from claim_check_ops.selection import Selection
 
 if TYPE_CHECKING:

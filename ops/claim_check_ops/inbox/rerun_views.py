@@ -16,7 +16,7 @@ from claim_check_ops.deployments import for_consumer
 from claim_check_ops.dlq.inbox_copies import has_message
 from claim_check_ops.events.loads import what_stays
 from claim_check_ops.events.lookup import tenant_of
-from claim_check_ops.inbox.republishing import how_to_finish, how_to_republish
+from claim_check_ops.events.republishing import how_to_finish, how_to_republish
 from claim_check_ops.terminal import counted, iso, wrapped_command
 
 if TYPE_CHECKING:

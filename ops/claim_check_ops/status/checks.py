@@ -31,7 +31,7 @@ from claim_check.messages.delivery import is_fifo
 from claim_check.retry import DEFAULT_BACKOFF
 from claim_check.settings import ConsumerSettings
 from claim_check.webhooks.endpoints import FAILURES, Endpoint
-from claim_check_ops.inbox.republishing import how_to_finish
+from claim_check_ops.events.republishing import how_to_finish
 from claim_check_ops.status import next_steps
 from claim_check_ops.status.causes import extrapolated, inbox_causes, outbox_causes
 from claim_check_ops.status.facts import (

@@ -29,7 +29,7 @@ from claim_check.messages.delivery import is_fifo
 from claim_check.messages.envelope import PINNED_FINGERPRINT
 from claim_check_ops.dlq.inbox_copies import has_message
 from claim_check_ops.events.lookup import is_given_up, tenant_of
-from claim_check_ops.inbox.republishing import NEW_IDENTITY
+from claim_check_ops.events.republishing import NEW_IDENTITY
 from claim_check_ops.inbox.restore.scans import changed_rows
 from claim_check_ops.inbox.skip import can_be_skipped
 

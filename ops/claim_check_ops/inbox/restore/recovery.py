@@ -18,7 +18,7 @@ from claim_check.publish.parallel import ParallelCalls
 from claim_check_ops.dlq import uploads
 from claim_check_ops.dlq.planner import Planned
 from claim_check_ops.events.dead_letters import PARALLEL
-from claim_check_ops.inbox.republishing import how_to_finish
+from claim_check_ops.events.republishing import how_to_finish
 from claim_check_ops.inbox.rerun import ALREADY_COMPLETED, KeptMessages, Rerun, RerunPlanner
 
 if TYPE_CHECKING:
