@@ -77,9 +77,9 @@ class Repeats:
                 with excusing_timeout(self._deadline, self._excuse):
                     result = self._call_until_done(call, permit, duplicates)
             except DeadlineExceeded as error:
-                excuse = self._excuse()
-                if excuse is not None and self._deadline.remaining() <= 0 and not error.refunded:
-                    raise excuse from error
+                has_lost_time = self._turn.has_waited or self._turn.has_lost_much_time or self._losses_to_rivals > 0
+                if has_lost_time and self._deadline.remaining() <= 0 and not error.refunded:
+                    raise NoTurn(_NO_TURN) from error
                 raise
             else:
                 self._turn.win()
@@ -88,8 +88,8 @@ class Repeats:
                 self._turn.leave()
 
     def _excuse(self) -> NoTurn | None:
-        has_lost_time = self._turn.has_waited or self._losses_to_rivals > 0
-        return NoTurn(_NO_TURN) if has_lost_time else None
+        """Excuse a handler that's still running. It may hang every time, so a brief conflict isn't enough."""
+        return NoTurn(_NO_TURN) if self._turn.has_lost_much_time else None
 
     def _call_until_done(self, call: Callable[[], _Result], permit: Permit, duplicates: DuplicateEvents) -> _Result:
         telemetry = self._runtime.telemetry
@@ -180,6 +180,6 @@ class Repeats:
         if race.condition is None:
             text = "an item changed after tx.get(), and no time is left to call the handler again"
             raise NoTimeAfterRace(text) from None
-        if self._turn.has_waited:
+        if self._turn.has_lost_much_time:
             raise NoTurn(_NO_TURN) from None
         raise race.error from None

@@ -29,6 +29,8 @@ _SHARE_IF_REQUIRED: Final = 0.5
 _SHARE_IF_OPTIONAL: Final = 0.1
 """How much of its remaining time a message may wait. Its handler may need the rest."""
 
+_NOTICEABLE_SHARE: Final = _SHARE_IF_OPTIONAL / 2
+
 _POLL_SECONDS: Final = 0.1
 """How often a waiting message checks its deadline, and tries the lock in the database."""
 
@@ -68,19 +70,29 @@ class Turn:
 
     Attributes:
         deadline: When the message's handler must stop.
-        has_waited: Whether the message has spent any of its time waiting for other messages' turns. That includes
-            waiting for a thread while earlier messages of its batch took turns.
+        has_waited: Whether the message has spent any of its time waiting for other messages.
         is_first_to_wait: Whether the process began to take turns during the last call of `take`.
     """
 
     def __init__(self, line: Line, deadline: Deadline) -> None:
         self.deadline = deadline
-        self.has_waited = line.waited_at > monotonic() - seconds_before_start(deadline)
+        self.has_waited = False
         self.is_first_to_wait = False
         self._line = line
         self._began: float | None = None
         self._has_turn = False
         self._unlock: Unlock | None = None
+        before_start = seconds_before_start(deadline)
+        self._lost_seconds = before_start if line.waited_at > monotonic() - before_start else 0.0
+        self._all_seconds = before_start + deadline.remaining()
+
+    @property
+    def has_lost_much_time(self) -> bool:
+        """Whether conflicts took a noticeable share of the message's time, and so may have caused its timeout.
+
+        This counts its lost calls, its waits, and its wait for a thread if earlier messages of its batch took turns.
+        """
+        return self._lost_seconds > _NOTICEABLE_SHARE * self._all_seconds
 
     def take(self, *, is_required: bool) -> bool:
         """Wait for the turn if it's required, or while the process is congested. Return whether to call the handler."""
@@ -89,7 +101,8 @@ class Turn:
         self.is_first_to_wait = False
         if is_required or monotonic() < line.congestion.until:
             share = _SHARE_IF_REQUIRED if is_required else _SHARE_IF_OPTIONAL
-            ends_at = monotonic() + share * self.deadline.remaining()
+            asked_at = monotonic()
+            ends_at = asked_at + share * self.deadline.remaining()
 
             def may_wait() -> bool:
                 is_needed = is_required or monotonic() < line.congestion.until
@@ -97,6 +110,7 @@ class Turn:
                 return is_needed and has_time and not self.deadline.stopping
 
             self._has_turn = self._wait_in_line(may_wait) and self._wait_for_other_processes(may_wait)
+            self._lost_seconds += monotonic() - asked_at
             if not self._has_turn:
                 self.leave()
         self._began = monotonic()
@@ -118,6 +132,7 @@ class Turn:
         self._unlock_other_processes()
         now = monotonic()
         seconds = 0 if self._began is None else now - self._began
+        self._lost_seconds += seconds
         with self._line.lock:
             congestion.note_loss(seconds, now, had_turn=self._has_turn, is_deadlock=is_deadlock)
             return congestion.losses_in_turn if self._has_turn else 0

@@ -166,18 +166,20 @@ def test_the_place_of_a_hang_is_logged_before_the_inbox_is_called():
     logged = []
     world.faults.on("replace", lambda: logged.extend(world.telemetry.events("error")))
     time_out(world)
-    assert ["about to time out" in text for text in logged] == [True]
+    assert "about to time out" in logged[0]
 
 
 @pytest.mark.parametrize("cause", ["commit", "conflict"])
-def test_a_timeout_that_is_not_the_handlers_fault_spends_no_attempt(cause):
+def test_a_timeout_that_is_not_the_handlers_fault_spends_no_attempt(monkeypatch, cause):
     world = Fakes()
+    monkeypatch.setattr("claim_check.consume.turns.monotonic", world.clock.monotonic)
     sent = world.send()
     call = Hang(world.telemetry)
     conflicts = [TransactionConflict("another message")]
 
     def lose_once(*_):
         if conflicts:
+            world.clock.advance(10)
             raise conflicts.pop()
         call.hang()
 

@@ -10,8 +10,8 @@ from tests.support.harness import Fakes
 from tests.support.worker_world import PATIENCE_SECONDS, wait_for
 
 
-def row_of_late_message(monkeypatch, handle_late, *, last_wait):
-    """Deliver a message that takes 10 seconds, and then another. A turn was awaited ``last_wait`` seconds in."""
+def row_of_late_message(monkeypatch, handle_late, *, last_wait, seconds=100):
+    """Deliver a message that takes ``seconds``, and then another. A turn was awaited ``last_wait`` seconds in."""
     world = Fakes()
     monkeypatch.setattr(turns, "monotonic", world.clock.monotonic)
 
@@ -20,7 +20,7 @@ def row_of_late_message(monkeypatch, handle_late, *, last_wait):
             handle_late(tx)
         else:
             consumer.processor._permits.line.get().waited_at = world.clock.monotonic() + last_wait
-            world.clock.advance(10)
+            world.clock.advance(seconds)
 
     consumer = world.consumer(handle)
     _, late = [world.send(world.envelope(b"a file", identity=name)) for name in ("early", "late")]
@@ -34,7 +34,8 @@ def test_only_turns_in_its_own_batch_excuse_a_message(monkeypatch, last_wait, at
     assert (row().last_code, row().attempts) == ("DeadlineExceeded", attempts)
 
 
-def test_the_attempt_is_refunded_while_its_handler_is_still_running(monkeypatch):
+@pytest.mark.parametrize("seconds, state, attempts", [(100, "FAILED", 0), (10, "IN_PROGRESS", 1)])
+def test_a_handler_that_is_still_running_is_excused_if_it_lost_much_time(monkeypatch, seconds, state, attempts):
     hangs, resumes = Event(), Event()
 
     def hang(_):
@@ -47,8 +48,8 @@ def test_the_attempt_is_refunded_while_its_handler_is_still_running(monkeypatch)
 
     monkeypatch.setattr(batch, "wait", time_out_once_it_hangs)
     try:
-        row = row_of_late_message(monkeypatch, hang, last_wait=5)
-        wait_for(lambda: row().state == "FAILED", "the attempt has ended")
-        assert row().attempts == 0
+        row = row_of_late_message(monkeypatch, hang, last_wait=5, seconds=seconds)
+        wait_for(lambda: row().state == state, f"the row is {state}")
+        assert row().attempts == attempts
     finally:
         resumes.set()

@@ -90,6 +90,20 @@ def test_slow_commits_between_two_deadlocks_keep_the_messages_concurrent(process
     assert process.line.congestion.until < process.clock.monotonic()
 
 
+def test_waits_and_lost_calls_add_up_to_lost_time(process):
+    turn = process.turn(seconds=100)
+    turn.take(is_required=False)
+    process.clock.advance(3)
+    turn.lose(is_deadlock=False)
+    assert not turn.has_lost_much_time
+    holder = process.holder()
+    taken = process.waiting(turn)
+    process.clock.advance(3)
+    holder.leave()
+    assert taken.result(PATIENCE_SECONDS)
+    assert turn.has_lost_much_time
+
+
 def test_other_messages_wait_only_during_a_congestion(process):
     holder = process.holder()
     assert process.asks(process.turn(), is_required=False).result(PATIENCE_SECONDS)
