@@ -6,9 +6,10 @@ import psycopg
 import pytest
 from botocore.exceptions import ClientError
 
-from claim_check import Event, Table, TransactionLimit, Unavailable
+from claim_check import Event, PermanentError, Table, TransactionLimit, Unavailable
 from claim_check.aws.dynamodb import DynamoDbItems
 from claim_check.sql import Database
+from claim_check.sql.reset import Reset
 from claim_check.testing import InMemoryOutbox, run, run_ingest
 from tests.support.sql_loads import insert, url_with_empty_table, written
 from tests.support.sql_outbox_world import SqlWorld
@@ -148,8 +149,8 @@ def outbox(request, monkeypatch):
     return outbox
 
 
-@pytest.mark.parametrize("calls, attempts", [(1, 2), (2, 1)])
-def test_an_outgoing_event_is_still_staged_when_the_handler_suppresses_an_outbox_error(outbox, calls, attempts):
+@pytest.mark.parametrize("calls", [1, 2])
+def test_an_outgoing_event_is_still_staged_when_the_handler_suppresses_an_outbox_error(outbox, calls):
     def book(_, tx):
         for _ in range(calls):
             with suppress(Exception):
@@ -157,7 +158,18 @@ def test_an_outgoing_event_is_still_staged_when_the_handler_suppresses_an_outbox
         tx.put(ROWS, {"pk": "booked"})
 
     result = run(book, max_attempts=1)
-    assert (result.attempts, len(result.staged), result.rows(ROWS)) == (attempts, 1, [{"pk": "booked"}])
+    assert (result.attempts, len(result.staged), result.rows(ROWS)) == (2, 1, [{"pk": "booked"}])
+
+
+def test_staging_an_event_later_does_not_hide_the_row_that_was_skipped_without_it(outbox):
+    def book(_, tx):
+        staged = None
+        for order in "abc":
+            with suppress(Exception):
+                staged = staged or outbox.stage(event(), tx)
+                tx.put(ROWS, {"pk": order})
+
+    assert [row["pk"] for row in run(book, max_attempts=1).rows(ROWS)] == list("abc")
 
 
 def test_an_outbox_transaction_does_not_commit_if_staging_failed(outbox):
@@ -204,6 +216,29 @@ def test_a_later_connection_does_not_hide_the_rows_that_were_skipped_without_one
 
     result = run(handle, database=url, max_attempts=1, interruptions=0)
     assert (refusals, result.dead_lettered, written(database)) == ([], None, list(range(20)))
+
+
+@pytest.mark.parametrize("blames_the_file", [False, True])
+@pytest.mark.parametrize(
+    "failure",
+    [(Database, "take", TimeoutError("no password yet")), (Reset, "begin", psycopg.errors.ConnectionException("busy"))],
+    ids=["connect function", "BEGIN"],
+)
+def test_a_failure_before_the_first_statement_is_no_bad_row(database, monkeypatch, failure, blames_the_file):
+    url = url_with_empty_table(database)
+
+    def handle(message, tx):
+        if message.last_error is None:
+            fail_once(monkeypatch, *failure)
+        for number in range(5):
+            try:
+                with tx.connection.transaction():
+                    insert(tx, number)
+            except (OSError, psycopg.Error):
+                if blames_the_file:
+                    raise PermanentError("a bad row") from None
+
+    assert (run(handle, database=url, max_attempts=1).dead_lettered, written(database)) == (None, list(range(5)))
 
 
 def test_an_outbox_transaction_that_connects_on_its_second_try_commits_and_logs_an_error(database, monkeypatch):

@@ -54,15 +54,13 @@ class Outages:
         self._repeated_call: str | None = None
 
     @contextmanager
-    def watching(
-        self, call: str, subject: Hashable, *outages: type[Exception], is_write: bool = False
-    ) -> Iterator[None]:
+    def watching(self, call: str, subject: Hashable, *outages: type[Exception]) -> Iterator[None]:
         """Record a failure in this tracker if the ``with`` block raises one of the ``outages`` exceptions.
 
         ``call`` names the operation, such as ``"tx.get()"``. ``subject`` identifies what the operation acts on, such as
-        a DynamoDB item. Repeating a write clears its failure, because the write is then no longer missing.
+        a DynamoDB item.
         """
-        if (call, subject) in self._calls and not is_write:
+        if (call, subject) in self._calls:
             self._repeated_call = call
         self._calls.pop((call, subject), None)
         try:

@@ -10,12 +10,12 @@ from contextlib import AbstractContextManager
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, Final, Protocol, TypeVar
 
-from claim_check.consume.commit_checks import check_commit
+from claim_check.consume.commit_checks import check_commit, outages_of
 from claim_check.consume.duplicate_events import DuplicateEvents, current_duplicates
 from claim_check.consume.inbox.rows import PAUSED, Position
 from claim_check.consume.races import is_interruption
 from claim_check.consume.row_rules import RowRules, current_rules
-from claim_check.errors import ConsumeError, InvalidPayload, InvalidSetting, WorkerStopped
+from claim_check.errors import ConsumeError, InvalidPayload, InvalidSetting, PermanentError, WorkerStopped
 
 if TYPE_CHECKING:
     from claim_check.consume.message_log import MessageLog
@@ -160,6 +160,8 @@ class Progress:
             handler(message, transaction)
         except Exception as error:
             self._finish(error)
+            if isinstance(error, PermanentError):  # the handler may have mistaken an outage for a bad row
+                outages_of(transaction).check()
             raise
         self._finish(None)
         check_commit(transaction, has_loaded=self.committed.loops > 0 and not self.has_only_staged)

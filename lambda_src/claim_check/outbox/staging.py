@@ -136,7 +136,7 @@ class Outbox:
         key = self._known_key(name, event)
         subject = key or _SameEvent(event)
         try:
-            with outages_of(owner).watching("outbox.stage()", subject, Unavailable, UploadUnconfirmed, is_write=True):
+            with outages_of(owner).watching("outbox.stage()", subject, Unavailable, UploadUnconfirmed):
                 staged, is_new = self._stage(
                     name, event, joined, trace_header, allows_duplicate=is_uncaught or is_repeated
                 )

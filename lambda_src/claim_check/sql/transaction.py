@@ -6,7 +6,7 @@ import math
 import os
 import sys
 from collections.abc import Callable, Iterator, Mapping
-from contextlib import contextmanager, nullcontext, suppress
+from contextlib import AbstractContextManager, contextmanager, nullcontext, suppress
 from functools import partial
 from threading import Lock
 from typing import TYPE_CHECKING, Any, Final
@@ -19,7 +19,7 @@ from claim_check.consume.commit_checks import Outages, check_process
 from claim_check.consume.handler_transaction import BaseTransaction
 from claim_check.consume.leased_deadline import LeasedDeadline
 from claim_check.consume.races import is_interruption
-from claim_check.errors import CommitFailed, ConsumeError, InvalidSetting, RetryLater, Unavailable
+from claim_check.errors import CommitFailed, ConsumeError, InvalidSetting, RetryLater
 from claim_check.sql.database import code_of, is_outage, one_round_trip
 from claim_check.sql.handler_connection import (
     CONSUMER_COMMITS,
@@ -233,10 +233,8 @@ class Transaction(BaseTransaction):
         if self._ended:
             raise InvalidSetting(RETURNED)
         if self._state is None:
-            # A handler may have skipped a row after a refused connection, so a later one must not clear that failure.
-            subject = object() if self._of_handler else None
             try:
-                with self._outages.watching("tx.connection", subject, psycopg.Error, Unavailable):
+                with self._watching_outages("tx.connection"):
                     check_statement_hook()
                     self._state = self._connect()
             except psycopg.Error:
@@ -250,6 +248,13 @@ class Transaction(BaseTransaction):
             if isinstance(self._deadline, LeasedDeadline) and not self._database.dsql:
                 self._state.before_streaming = partial(self._lift_idle_timeout, self._state.connection)
         return self._state
+
+    def _watching_outages(self, call: str) -> AbstractContextManager[None]:
+        """Record any failure of a call that says nothing about the row that the handler might skip because of it.
+
+        A handler's calls never count as repeats of each other, because a load can't repeat the code around it.
+        """
+        return self._outages.watching(call, object() if self._of_handler else None, Exception)
 
     def _connect(self) -> TransactionState:
         connection = self._database.take()
@@ -283,7 +288,8 @@ class Transaction(BaseTransaction):
             self._state.interruptions.lock_seconds = timeouts["lock_timeout"]
         if self._of_handler and not self._database.dsql:
             begin += f"; {self._state.mark_of_handler()}"
-        self._state.reset.begin(begin)
+        with self._watching_outages("BEGIN"):
+            self._state.reset.begin(begin)
 
     def _timeouts(self, connection: Connection) -> dict[str, float]:
         """Return the server timeouts, in seconds, that keep a lock from outlasting the deadline or a worker's lease."""
