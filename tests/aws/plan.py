@@ -8,6 +8,9 @@ from docs.generate_costs import idle_cost
 _BILLED_HOURS = 2
 """Alarms and metrics are billed for each hour that they're used in, and a run can straddle two."""
 
+_CONFIG_USD_PER_RESOURCE = 2 * 0.003
+"""With continuous recording, AWS Config bills one item when a resource is created, and one when it's deleted."""
+
 _FREE_WHEN_IDLE = {"AWS::CDK::Metadata", "AWS::Events::EventBus"}
 
 _USAGE = {
@@ -27,10 +30,15 @@ _USAGE = {
 """Generous allowances for what the checks use, in the units of the price list."""
 
 
-def cost(resources):
-    """Return a run's cost in US dollars. A resource type without a known price raises `ValueError`."""
+def monthly_cost(resources):
+    """Return the idle stack's monthly cost in US dollars. A resource type without a known price raises `ValueError`."""
     billed = {name: resource for name, resource in resources.items() if resource["Type"] not in _FREE_WHEN_IDLE}
-    idle = sum(idle_cost(billed).values()) * _BILLED_HOURS * 3600 / MONTH_SECONDS
+    return sum(idle_cost(billed).values())
+
+
+def cost(resources):
+    """Return a run's cost in US dollars."""
+    idle = monthly_cost(resources) * _BILLED_HOURS * 3600 / MONTH_SECONDS
     return idle + sum(amount * AWS["usd"][unit] for unit, amount in _USAGE.items())
 
 
@@ -41,5 +49,7 @@ def describe(account, name, resources):
             f"This run uploads its code to {account.asset_bucket}, and creates the stack {name}, with:",
             *(f"{count:5} {kind}" for kind, count in sorted(counts.items())),
             f"Estimated cost: {cost(resources):.2f} USD, at {AWS['region']} prices and without the free tier.",
+            f"If AWS Config records every change, add about {len(resources) * _CONFIG_USD_PER_RESOURCE:.2f} USD.",
+            f"If the stack is left behind, it costs {monthly_cost(resources):.2f} USD a month.",
         ]
     )

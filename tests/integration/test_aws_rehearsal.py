@@ -46,10 +46,12 @@ EMULATOR_DIFFERS = {
     "the lifecycle rule keeps payloads for 39 days",
     "a wrong checksum fires its alarm",
     "the bucket policy denies unconditional writes",
+    "s3 dates a multipart object from the start of its upload",
     "dynamodb gives transaction conflict as the reason for a conflict",
     "dynamodb words a key mismatch in a transaction as expected",
     "sqs repeats a response for the same receive request attempt id",
     "sqs resets sent timestamp when it moves a fifo message",
+    "sqs hides a message for at most 12 hours after its receipt",
     "the filter pattern finds a failed platform init report",
     "the filter pattern finds a startup error",
 }
@@ -130,6 +132,10 @@ def read_until(process, text):
     pytest.fail(f"The command ended without printing {text!r}:\n{printed}")
 
 
+def costs_in(text):
+    return [float(amount) for amount in re.findall(r"([\d.]+) USD", text)]
+
+
 def table_in(printed):
     """Map each test to its result and detail."""
     rows = re.findall(r"^\| (.+?) \| (.+?) \| \d+ \| (.*) \|$", printed, re.MULTILINE)
@@ -152,7 +158,9 @@ def test_a_run_passes_what_the_emulator_can_decide_and_removes_everything(aws):
 
     plan = printed[: printed.index("If this run is killed")]
     assert plan.startswith(f"Region: {REGION} ")
-    assert 0 < float(re.search(r"Estimated cost: ([\d.]+) USD", plan)[1]) < 0.5
+    guide = (ROOT / "docs" / "deploy" / "deploy.md").read_text(encoding="utf-8")
+    section = guide.partition("## Test in your account")[2].partition("\n## ")[0]
+    assert costs_in(plan) == pytest.approx(costs_in(section), rel=0.1)
     assert "AWS::Lambda::Function" in plan
     assert not re.search("AWS::(RDS|EC2|ECS)::", plan)
 

@@ -23,7 +23,7 @@ def dynamodb_accepts_the_direct_clients_requests(app):
     key = {"pk": {"S": unique()}}
     add = _increment_request(app, key)
     direct_call("dynamodb", "PutItem", TableName=table, Item=key | {"bytes": {"B": b"\xff"}})
-    direct_call("dynamodb", "UpdateItem", **add)
+    direct_call("dynamodb", "UpdateItem", **add | {"UpdateExpression": "SET n = :n"})  # safe to repeat
     direct_call("dynamodb", "TransactWriteItems", TransactItems=[{"Update": add}], ClientRequestToken=str(uuid.uuid4()))
     found = direct_call("dynamodb", "BatchGetItem", RequestItems={table: {"Keys": [key], "ConsistentRead": True}})
     expect("items", found["Responses"][table], [key | {"bytes": {"B": "/w=="}, "n": {"N": "2"}}])

@@ -1,16 +1,20 @@
 """The README's guarantees, with the deployed roles and bucket policies."""
 
 import json
+import time
 from collections import defaultdict
+from dataclasses import replace
 
 from claim_check.limits import DEFAULT_INLINE_LIMIT_BYTES, DEFAULT_MULTIPART_THRESHOLD_BYTES
 from claim_check.object_keys import PAYLOAD_PREFIX, tenant_prefix
-from claim_check_ops.aws import client, listed
+from claim_check_ops.aws import client, get_queue, listed
 from tests.aws.checks.claims import publish_false_claim
 from tests.aws.deployed_app import sha256, unique
 from tests.aws.runner import Undecided, expect, needs_aws
 
 _BATCH_TRIES = 5
+_REDELIVERY_SECONDS = 60
+"""How long a message may take to show in the consumer's log after it becomes visible again."""
 
 
 def a_producer_function_sends_an_inline_payload(app):
@@ -22,7 +26,7 @@ def a_producer_function_sends_an_inline_payload(app):
 def a_producer_function_stores_a_payload_in_a_single_request(app):
     tenant = unique()
     app.expect_effects(tenant, [app.produce("QueueProducer", tenant, "x" * DEFAULT_INLINE_LIMIT_BYTES)])
-    expect("parts of each object", _parts_of_payloads(app, tenant), [1])
+    expect("parts of each object", _parts_of_payloads(app, tenant), [None])
 
 
 def a_large_payload_is_stored_in_parts(app):
@@ -99,12 +103,7 @@ def a_dead_letter_is_redriven(app):
 @needs_aws  # the emulator's CloudFormation ignores lifecycle rules
 def the_lifecycle_rule_keeps_payloads_for_39_days(app):
     rules = client("s3").get_bucket_lifecycle_configuration(Bucket=app.consumer("Fifo").bucket)["Rules"]
-    days = [
-        rule["Expiration"]["Days"]
-        for rule in rules
-        if rule["Status"] == "Enabled" and rule.get("Filter", rule).get("Prefix") == PAYLOAD_PREFIX
-    ]
-    expect("days", days, [39])
+    expect("days", [rule["Expiration"]["Days"] for rule in rules if _expires_payloads(rule)], [39])
 
 
 @needs_aws  # the emulator doesn't turn logs into metrics
@@ -123,12 +122,23 @@ def _event(tenant, text, event_type="Tested"):
     return {"event_type": event_type, "tenant_id": tenant, "message_id": tenant, "text": text}
 
 
+def _expires_payloads(rule):
+    """Return whether a lifecycle rule expires any untagged payload. If several rules do, the shortest wins."""
+    conditions = rule.get("Filter", rule)
+    conditions = conditions.get("And", conditions)
+    prefix = conditions.get("Prefix", "")
+    overlaps = PAYLOAD_PREFIX.startswith(prefix) or prefix.startswith(PAYLOAD_PREFIX)
+    needs_tag = conditions.get("Tag") or conditions.get("Tags")
+    return rule["Status"] == "Enabled" and "Days" in rule.get("Expiration", {}) and overlaps and not needs_tag
+
+
 def _parts_of_payloads(app, tenant):
-    """Return how many parts each of a tenant's objects has. A multipart object's ETag ends with that number."""
+    """Return how many parts each of a tenant's objects has, or None for one that wasn't a multipart upload."""
     objects = listed(
         client("s3"), "list_objects_v2", "Contents", Bucket=app.consumer().bucket, Prefix=tenant_prefix(tenant)
     )
-    return [int(stored["ETag"].strip('"').partition("-")[2] or 1) for stored in objects]
+    suffixes = [stored["ETag"].strip('"').partition("-")[2] for stored in objects]
+    return [int(suffix) if suffix else None for suffix in suffixes]
 
 
 def _retried_from_a_shared_batch(app):
@@ -143,10 +153,31 @@ def _retried_from_a_shared_batch(app):
         batches = [batch for batch in _invocations_with(app, set(tenants)) if failing in batch]
         return batches if len(batches) > 1 else None
 
-    first, *later = app.wait("both attempts in the log", both_attempts)
-    companions = first - {failing}
-    expect("successful messages that were retried", sum(len(companions & batch) for batch in later), 0)
+    companions = app.wait("both attempts in the log", both_attempts)[0] - {failing}
+    if companions:
+        _expect_no_redelivery(app, companions)
     return bool(companions)
+
+
+def _expect_no_redelivery(app, tenants):
+    """Wait out the visibility timeout, which hides a message that was wrongly reported as failed."""
+    sqs = client("sqs")
+    url = app.consumer().queue_url
+    attributes = sqs.get_queue_attributes(QueueUrl=url, AttributeNames=["VisibilityTimeout"])["Attributes"]
+    seconds = int(attributes["VisibilityTimeout"]) + _REDELIVERY_SECONDS
+    ends_at = time.monotonic() + seconds
+
+    def none_can_return():
+        is_empty = app.account.is_emulator and not get_queue(sqs, url).total  # on AWS, the count is approximate
+        return is_empty or time.monotonic() >= ends_at
+
+    replace(app, patience=seconds + app.patience).wait("the visibility timeout", none_can_return)
+    log = app.wait("the log", lambda: app.log("StandardConsumer"))
+    lines = [line for _, line in log if line.get("tenantId") in tenants]
+    committed = {line["sqsMessageId"]: line["receiveCount"] for line in lines if line["message"] == "committed"}
+    received = {line["sqsMessageId"]: line["receiveCount"] for line in lines if line["message"] == "received"}
+    later_receipts = [received[message_id] - count for message_id, count in committed.items()]
+    expect("receipts of each successful message after its commit", later_receipts, [0] * len(tenants))
 
 
 def _invocations_with(app, tenants):

@@ -1,5 +1,7 @@
-"""What the code assumes about S3's permissions and presigned uploads."""
+"""What the code assumes about S3's permissions, presigned uploads, and timestamps."""
 
+from datetime import timedelta
+from email.utils import parsedate_to_datetime
 from http import HTTPStatus
 
 from botocore.exceptions import ClientError
@@ -11,6 +13,8 @@ from tests.aws.checks.claims import publish_false_claim
 from tests.aws.checks.uploads import CONTENT, granted_upload
 from tests.aws.deployed_app import unique
 from tests.aws.runner import Mismatch, expect, needs_aws
+
+_UPLOAD_TIME = timedelta(seconds=6)
 
 
 @needs_aws
@@ -50,6 +54,26 @@ def a_presigned_upload_enforces_its_tags(app):
     (stored,) = listed(s3, "list_objects_v2", "Contents", Bucket=bucket, Prefix=tenant_prefix(declared["tenantId"]))
     tags = {tag["Key"]: tag["Value"] for tag in s3.get_object_tagging(Bucket=bucket, Key=stored["Key"])["TagSet"]}
     expect("state tag", tags.get(TAG_STATE), TAG_UNCONFIRMED)
+
+
+@needs_aws
+def s3_dates_a_multipart_object_from_the_start_of_its_upload(app):
+    s3 = client("s3")
+    bucket = app.outputs["Drops"]
+    place = {"Bucket": bucket, "Key": unique()}
+    created = s3.create_multipart_upload(**place)
+    began = _server_time(created)
+    upload = place | {"UploadId": created["UploadId"]}
+    app.wait("S3's clock to advance", lambda: _server_time(s3.head_bucket(Bucket=bucket)) >= began + _UPLOAD_TIME)
+    part = {"PartNumber": 1, "ETag": s3.upload_part(**upload, PartNumber=1, Body=CONTENT)["ETag"]}
+    s3.complete_multipart_upload(**upload, MultipartUpload={"Parts": [part]})
+    delay = s3.head_object(**place)["LastModified"] - began
+    if delay > _UPLOAD_TIME / 2:  # both times are rounded to seconds
+        raise Mismatch(f"LastModified is {delay.total_seconds():.0f} s after the start")
+
+
+def _server_time(response):
+    return parsedate_to_datetime(response["ResponseMetadata"]["HTTPHeaders"]["date"])
 
 
 def _writes(app, **condition):

@@ -1,11 +1,13 @@
 """What the code assumes about SQS."""
 
 from claim_check.aws.session import shared
+from claim_check.limits import SQS_MAX_VISIBILITY_SECONDS, WORKER_VISIBILITY_SECONDS
 from tests.aws.checks.direct import direct_call
 from tests.aws.deployed_app import unique
 from tests.aws.runner import Mismatch, expect, needs_aws
 
 _WAIT_BEFORE_MOVE_SECONDS = 5
+_PAGE_SIZE = 5
 
 
 @needs_aws
@@ -52,6 +54,37 @@ def sqs_resets_sent_timestamp_when_it_moves_a_fifo_message(app):
     before, after = (int(one["Attributes"]["SentTimestamp"]) for one in (received, app.wait("the move", moved)))
     if after <= before:
         raise Mismatch(f"SentTimestamp changed by {after - before} ms")
+
+
+@needs_aws
+def sqs_hides_a_message_for_at_most_12_hours_after_its_receipt(app):
+    sqs = shared().sqs
+    url = app.outputs["HiddenQueue"]
+    sqs.send_message(QueueUrl=url, MessageBody="test")
+    message = app.wait("the message", lambda: _receive(url))
+
+    def rejections(seconds):
+        entry = {"Id": "0", "ReceiptHandle": message["ReceiptHandle"], "VisibilityTimeout": seconds}
+        failures = sqs.change_message_visibility_batch(QueueUrl=url, Entries=[entry]).get("Failed", [])
+        return [failure["Code"] for failure in failures if failure["SenderFault"]]
+
+    expect("errors just under the limit", rejections(SQS_MAX_VISIBILITY_SECONDS - WORKER_VISIBILITY_SECONDS), [])
+    app.wait("SQS to reject 12 more hours", lambda: rejections(SQS_MAX_VISIBILITY_SECONDS), only_on_aws=True)
+
+
+@needs_aws
+def sqs_lists_every_queue_in_pages_if_given_a_page_size(app):
+    def pages(**config):
+        paginator = shared().sqs.get_paginator("list_queues")
+        responses = paginator.paginate(QueueNamePrefix=app.name, PaginationConfig=config)
+        return [response.get("QueueUrls", []) for response in responses]
+
+    def compare():  # a new queue can be missing from a listing
+        paged = pages(PageSize=_PAGE_SIZE)
+        expect("queues on the longest page", max(map(len, paged)), _PAGE_SIZE)
+        expect("queues on all pages", sorted(url for page in paged for url in page), sorted(pages()[0]))
+
+    app.eventually("both listings to agree", compare)
 
 
 def _send(url):

@@ -2,12 +2,16 @@
 
 import threading
 from types import SimpleNamespace
+from unittest import mock
 
 import pytest
 from botocore.exceptions import ClientError
+from urllib3.exceptions import ConnectTimeoutError
 
+from claim_check.aws.direct_client import _RejectedError
 from tests.aws import report
 from tests.aws.account import Account, Rejected, confirmed_account
+from tests.aws.checks import direct, guarantees
 from tests.aws.deployed_app import DeployedApp
 from tests.aws.runner import FAILED, PASSED, UNDECIDED, Mismatch, Result, Runner, Undecided, needs_aws
 
@@ -72,3 +76,54 @@ def test_throttling_lasts_until_the_deadline_but_a_denial_ends_a_wait(code, endi
 
     with pytest.raises(ending, match=code):
         DeployedApp(AWS, "run", {}, patience=0, lambda_=None).eventually("a line", attempt)
+
+
+def test_a_direct_call_is_retried_after_a_slow_connection_but_not_after_a_rejection():
+    with mock.patch.object(direct, "DirectClient") as client:
+        client()._call_directly.side_effect = [ConnectTimeoutError(), "response", _RejectedError("HTTP 400"), "unused"]
+        assert direct.direct_call("sqs", "ReceiveMessage") == "response"
+        with pytest.raises(Mismatch, match="HTTP 400"):
+            direct.direct_call("sqs", "ReceiveMessage")
+
+
+def test_a_multipart_upload_with_one_part_is_not_taken_for_a_single_request(monkeypatch):
+    monkeypatch.setattr(guarantees, "client", mock.Mock())
+    monkeypatch.setattr(guarantees, "listed", mock.Mock(return_value=[{"ETag": '"abc"'}, {"ETag": '"abc-1"'}]))
+    assert guarantees._parts_of_payloads(mock.Mock(), "tenant") == [None, 1]
+
+
+def test_on_aws_a_successful_message_that_returns_after_the_visibility_timeout_is_noticed(monkeypatch):
+    clock = SimpleNamespace(now=0)
+    clock.monotonic = lambda: clock.now
+    clock.sleep = lambda seconds: setattr(clock, "now", clock.now + seconds)
+
+    def log(*_):
+        steps = [(0, "received", 1), (0, "committed", 1), (200, "received", 2)]
+        return [
+            ("stream", {"tenantId": "tenant", "sqsMessageId": "id", "message": step, "receiveCount": count})
+            for logged_at, step, count in steps
+            if logged_at <= clock.now
+        ]
+
+    sqs = SimpleNamespace(get_queue_attributes=lambda **_: {"Attributes": {"VisibilityTimeout": "180"}})
+    monkeypatch.setattr(guarantees, "client", lambda _: sqs)
+    monkeypatch.setattr(guarantees, "time", clock)
+    monkeypatch.setattr("claim_check_ops.local.waiting.time", clock)
+    monkeypatch.setattr(DeployedApp, "consumer", mock.Mock())
+    monkeypatch.setattr(DeployedApp, "log", log)
+    with pytest.raises(Mismatch, match=r"found \[1\]"):
+        guarantees._expect_no_redelivery(DeployedApp(AWS, "run", {}, patience=10, lambda_=None), {"tenant"})
+
+
+@pytest.mark.parametrize(
+    "conditions, applies",
+    [
+        ({}, True),
+        ({"Prefix": "payloads/tenant/"}, True),
+        ({"Prefix": "other/"}, False),
+        ({"And": {"Prefix": "payloads/", "Tags": [{"Key": "state", "Value": "unconfirmed"}]}}, False),
+    ],
+)
+def test_every_lifecycle_rule_that_expires_payloads_counts(conditions, applies):
+    rule = {"Status": "Enabled", "Filter": conditions, "Expiration": {"Days": 7}}
+    assert guarantees._expires_payloads(rule) == applies
