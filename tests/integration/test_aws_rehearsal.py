@@ -150,6 +150,7 @@ def test_a_run_passes_what_the_emulator_can_decide_and_removes_everything(aws):
     undecided = {name for name, check in checks.items() if hasattr(check, "needs_aws")}
     expected = dict.fromkeys(["the stack deploys", *checks, "everything is removed"], "passed")
     table = table_in(printed)
+    assert all(outcome != "FAILED" for outcome, _ in table.values()), printed
     assert {name: outcome for name, (outcome, _) in table.items()} == expected | dict.fromkeys(undecided, "undecided")
     assert {name for name in undecided if "agrees" not in table[name][1]} == EMULATOR_DIFFERS
     assert code == 0
