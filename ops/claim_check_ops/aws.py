@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import json
+from collections.abc import Iterator
+from contextlib import contextmanager
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
@@ -29,6 +31,27 @@ def location() -> str:
     return account_and_region(client("sts"))
 
 
+class ExpiredToken(BotoCoreError):
+    """Has the name of AWS's error code for expired credentials, so that both are explained alike."""
+
+    fmt = "The AWS credentials have expired"
+
+
+@contextmanager
+def expiry_as_aws_error() -> Iterator[None]:
+    """Convert the bare `RuntimeError` that botocore raises once ``AWS_CREDENTIAL_EXPIRATION`` has passed."""
+    try:
+        yield
+    except RuntimeError as error:
+        if _is_expiry(error):
+            raise ExpiredToken from error
+        raise
+
+
+def _is_expiry(error: BaseException) -> bool:
+    return isinstance(error, RuntimeError) and "credentials are still expired" in str(error)
+
+
 def explained(error: BaseException) -> str:
     """Return an error's message, with a hint added if AWS caused it.
 
@@ -38,6 +61,8 @@ def explained(error: BaseException) -> str:
     text = str(error)
     cause: BaseException | None = error
     while cause is not None and not isinstance(cause, ClientError | BotoCoreError):
+        if _is_expiry(cause):
+            return explained(ExpiredToken())
         cause = cause.__cause__ or cause.__context__
     if cause is None:
         return text

@@ -29,6 +29,7 @@ from claim_check.publish.producer import Published, Unpublished
 from claim_check.runtime import Runtime
 from claim_check.settings import ProducerSettings, WireFormat
 from claim_check_ops import terminal
+from claim_check_ops.aws import ExpiredToken, expiry_as_aws_error, explained
 from claim_check_ops.deployments import producer_settings
 from claim_check_ops.events.loads import LOADED_TWICE
 from claim_check_ops.inventory import current_inventory
@@ -275,20 +276,25 @@ def _send(producer: Producer, files: Sequence[File], sent: list[Sent], *, as_jso
     """Send the files, print a line for each, and return whether the command was interrupted."""
     console = Console(stderr=True)
     try:
-        with exit_on_sigterm(), _send_progress(console, files) as progress:
+        with exit_on_sigterm(), expiry_as_aws_error(), _send_progress(console, files) as progress:
             for attempt in send_files(producer, files, progress.moved):
                 progress.finished(len(sent))
                 sent.append(attempt)
                 if not as_json:
                     _print(attempt)
     except KeyboardInterrupt:
-        terminal.echo(
-            "Interrupted. These files may not have been sent. To retry one safely, pass its ID as --id:", err=True
-        )
-        for file in files[len(sent) :]:
-            terminal.echo(f"{file.event.message_id}  {file.name}", err=True)
+        _print_unsent("Interrupted", files[len(sent) :])
         return True
+    except ExpiredToken as error:
+        _print_unsent(explained(error), files[len(sent) :])
+        raise typer.Exit(terminal.FAILED) from error
     return False
+
+
+def _print_unsent(reason: str, files: Sequence[File]) -> None:
+    terminal.echo(f"{reason}. These files may not have been sent. To retry one safely, pass its ID as --id:", err=True)
+    for file in files:
+        terminal.echo(f"{file.event.message_id}  {file.name}", err=True)
 
 
 def _wait(awaited: Awaited, sent: list[Sent], *, seconds: float, as_json: bool) -> bool:
@@ -299,7 +305,7 @@ def _wait(awaited: Awaited, sent: list[Sent], *, seconds: float, as_json: bool) 
     """
     published = {index: attempt.result for index, attempt in enumerate(sent) if isinstance(attempt.result, Published)}
     try:
-        with exit_on_sigterm():
+        with exit_on_sigterm(), expiry_as_aws_error():
             for index, state in zip(published, outcomes(awaited, published.values(), seconds=seconds), strict=True):
                 sent[index] = replace(sent[index], state=state)
                 if not as_json:
@@ -313,8 +319,8 @@ def _wait(awaited: Awaited, sent: list[Sent], *, seconds: float, as_json: bool) 
         terminal.echo(str(error), err=True)
         terminal.echo("The files are retried until SQS moves them to the dead-letter queue.", err=True)
         return False
-    except ClaimCheckError as error:
-        terminal.echo(f"The outcome cannot be read: {type(error).__name__}: {error}", err=True)
+    except (ClaimCheckError, ExpiredToken) as error:
+        terminal.echo(f"The outcome cannot be read: {type(error).__name__}: {explained(error)}", err=True)
         return False
     if not all(attempt.state.done for attempt in sent if attempt.state):
         waited = terminal.format_duration(seconds)
@@ -347,7 +353,7 @@ def _print(sent: Sent) -> None:
         size = decimal(result.content_length)
         terminal.echo(f"{answer['messageId']}  {answer['delivery']:<6}  {size:>9}  {name}")
     else:
-        text = f"{result.message_id}  not sent: {name}: {result.error}"
+        text = f"{result.message_id}  not sent: {name}: {explained(result.error)}"
         terminal.echo(text, err=True)
 
 

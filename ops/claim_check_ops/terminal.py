@@ -27,7 +27,7 @@ from rich.text import Text
 
 from claim_check.errors import ClaimCheckError, InvalidEvent, InvalidSetting
 from claim_check.messages.envelope import format_time
-from claim_check_ops.aws import explained
+from claim_check_ops.aws import expiry_as_aws_error, explained
 
 FAILED: Final = 1
 """The exit code when something failed or needs attention."""
@@ -60,7 +60,8 @@ def exit_codes(*, failed: int = FAILED, about: str = "", hint: str = "") -> Iter
     ``failed`` is the exit code to use if an AWS service rejects a request or doesn't respond.
     """
     try:
-        yield
+        with expiry_as_aws_error():
+            yield
     except (InvalidSetting, InvalidEvent) as error:
         echo(str(error), err=True)
         raise typer.Exit(WRONG_USE) from error

@@ -52,6 +52,8 @@ def confirmed_account(wanted):
         actual = sts.get_caller_identity()["Account"]
     except (BotoCoreError, ClientError) as error:
         raise Rejected(f"Your account can't be identified: {explained(error)}") from error
+    except RuntimeError as error:  # how botocore reports that exported credentials have expired
+        raise Rejected(f"Your account can't be identified: {error} Fix: sign in again") from error
     if actual != wanted:
         raise Rejected(
             f"Your credentials belong to account {actual}, not {wanted}. Fix: change the credentials or ACCOUNT"

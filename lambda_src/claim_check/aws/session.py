@@ -24,7 +24,6 @@ from botocore.loaders import create_loader
 from claim_check._former import forward
 from claim_check.aws.account import choose_region
 from claim_check.aws.ca_bundle import read_ca_bundle_once
-from claim_check.aws.expired_credentials import raise_expired_token
 from claim_check.aws.forks import connect_per_process, refresh_per_process
 from claim_check.aws.responses import CheckedParsers
 from claim_check.aws.send_timeout import set_send_timeout
@@ -189,9 +188,7 @@ class Clients:
             if name not in self._clients:
                 client = make_client(self._either_session(), service, region, **options)
                 if self._core is not None:  # a session that was passed in may be in use elsewhere
-                    credentials = self._core.get_credentials()
-                    refresh_per_process(credentials)
-                    raise_expired_token(credentials)
+                    refresh_per_process(self._core.get_credentials())
                 self._clients[name] = client
             return self._clients[name]
 

@@ -224,8 +224,6 @@ class Relay:
         except Unavailable as error:
             results = [SendResult(error_code=str(error), explanation=explanation_of(error))] * len(rows)
         except PublishError as error:
-            if isinstance(error.__cause__, RuntimeError):  # expired credentials need a restart, and no row is at fault
-                raise
             if len(rows) > 1:  # one bad message can fail the whole call
                 return [tried for row in rows for tried in self._send(queue_url, [row])]
             results = [SendResult(error_code=str(error), sender_fault=True, explanation=explanation_of(error))]

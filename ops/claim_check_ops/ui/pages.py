@@ -10,6 +10,7 @@ from botocore.exceptions import BotoCoreError, ClientError
 from werkzeug.exceptions import NotFound
 
 from claim_check.errors import ClaimCheckError
+from claim_check_ops.aws import expiry_as_aws_error
 from claim_check_ops.dlq import views
 from claim_check_ops.inventory import new_inventory
 from claim_check_ops.ui import formats
@@ -86,4 +87,4 @@ class Pages:
 def _add(app: Flask, method: str, view: Callable[[], Response | str], *, path: str | None = None) -> None:
     """Register a view. Each request gets a new inventory, so that it sees what is currently deployed."""
     path = path or f"/{view.__name__.replace('_', '-')}"
-    app.add_url_rule(path, view_func=new_inventory()(view), methods=[method])
+    app.add_url_rule(path, view_func=new_inventory()(expiry_as_aws_error()(view)), methods=[method])

@@ -260,6 +260,12 @@ def test_pages_do_not_read_the_dlq_during_a_redrive(console, monkeypatch):
     assert console.reads == 0
 
 
+def test_a_page_says_to_sign_in_again_once_exported_credentials_expire(console, monkeypatch):
+    expired = RuntimeError("Credentials were refreshed, but the refreshed credentials are still expired.")
+    monkeypatch.setattr(DeadLetterQueue, "sample", Mock(side_effect=expired))
+    assert "sign in again" in console.get("/consumer", status=502)
+
+
 def test_consumer_page_renders_even_if_the_dlq_is_unreadable(console, monkeypatch):
     console.command.rows(row("IN_PROGRESS", "running"))
     monkeypatch.setattr(DeadLetterQueue, "sample", Mock(side_effect=Unavailable("SQS did not respond")))
