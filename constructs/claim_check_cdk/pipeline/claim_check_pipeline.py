@@ -64,6 +64,7 @@ from claim_check_cdk.pipeline.mismatches import Receiver, warn_of_filters, warn_
 from claim_check_cdk.policies.service_access import grant_assume, is_foreign
 from claim_check_cdk.queues.message_queue import FifoOptions, group_settings
 from claim_check_cdk.queues.retained_for_queues import RetentionTerms, retain_indirectly
+from claim_check_cdk.routes.bus_filters import with_plain_conditions
 from claim_check_cdk.routes.bypassed_topic import warn_if_topic_is_bypassed
 from claim_check_cdk.routes.route_order import deploy_before_routes
 from claim_check_cdk.routes.subscription import (
@@ -820,7 +821,7 @@ class ClaimCheckPipeline(PipelineMetrics):
         self._register_as_receiver(topic)
         warn_of_filters(
             self,
-            filters or {},
+            with_plain_conditions(filters or {}),
             event_types=self._event_types,
             tenants=self._tenants,
             accepts_foreign=self._foreign is not None,

@@ -42,7 +42,7 @@ def without_none(mapping: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def _of_fields(path: str, fields: Mapping[str, Any], *, allows_nesting: bool) -> Iterator[_Problem]:
-    if _is_unknown(fields):
+    if is_unknown(fields):
         return
     for name, value in without_none(fields).items():
         inner = f"{path}[{name!r}]"
@@ -50,7 +50,7 @@ def _of_fields(path: str, fields: Mapping[str, Any], *, allows_nesting: bool) ->
             yield _Problem(
                 inner, value.conditions, f"{_LIST}, not a SubscriptionFilter", "pass its conditions attribute"
             )
-        elif _is_unknown(value):
+        elif is_unknown(value):
             continue
         elif isinstance(value, Mapping):
             yield from _of_mapping(inner, value, allows_nesting=allows_nesting)
@@ -77,13 +77,13 @@ def _of_mapping(path: str, mapping: Mapping[str, Any], *, allows_nesting: bool) 
             path,
             mapping,
             f"{_LIST}, because an SNS topic filters by event attributes, which can't be nested",
-            "filter by an attribute, as in {'region': ['eu']}, or subscribe to an event bus",
+            "publish the value in the event's attributes, and filter by it, as in {'region': ['eu']}",
         )
 
 
 def _of_alternatives(path: str, values: list[Any], *, allows_nesting: bool) -> Iterator[_Problem]:
     alternatives = [value for value in values if value is not None]
-    are_filters = all(isinstance(value, Mapping) or _is_unknown(value) for value in alternatives)
+    are_filters = all(isinstance(value, Mapping) or is_unknown(value) for value in alternatives)
     if len(alternatives) == 1 or not are_filters:
         yield _Problem(
             path,
@@ -118,10 +118,10 @@ def _is_operator(mapping: Mapping[str, Any]) -> bool:
 
 
 def _has_fields(value: object) -> bool:
-    return isinstance(value, Mapping) and not _is_operator(value) and not _is_unknown(value)
+    return isinstance(value, Mapping) and not _is_operator(value) and not is_unknown(value)
 
 
-def _is_unknown(value: object) -> bool:
+def is_unknown(value: object) -> bool:
     """Return whether a value is a token, an intrinsic function, or another object that the CDK resolves."""
     if isinstance(value, Mapping):
         return any(name == "Ref" or str(name).startswith("Fn::") or is_token(name) for name in value)

@@ -32,6 +32,7 @@ from claim_check_cdk.policies.service_access import (
 )
 from claim_check_cdk.queues.retained_for_queues import RetentionTerms
 from claim_check_cdk.retention_plan import RetentionPlan
+from claim_check_cdk.routes.bus_filters import warn_of_unwritten_fields, with_plain_conditions
 from claim_check_cdk.routes.event_rule import EventRule, undelivered_queue
 from claim_check_cdk.routes.filter_syntax import check_filter_syntax, without_none
 from claim_check_cdk.routes.route_order import deploy_before_routes
@@ -79,6 +80,8 @@ class Subscription(Construct):
         target = queue.queue
         sns_topic, bus = _kind_of(topic)
         fifo = sns_topic is not None and sns_topic.fifo
+        if bus is not None:
+            filters = with_plain_conditions(filters)
         accepted = ((ATTRIBUTE_EVENT_TYPE, event_types), (ATTRIBUTE_TENANT_ID, tenants))
         policy: dict[str, Any] = {name: sorted(values) for name, values in accepted if values}
         policy = without_none({**policy, **(filters or {})})
@@ -100,6 +103,7 @@ class Subscription(Construct):
         if sns_topic is not None:
             self._subscribe(sns_topic, target, policy)
             return
+        warn_of_unwritten_fields(self, policy)
         EventRule(
             self,
             "Rule",

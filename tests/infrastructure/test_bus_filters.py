@@ -1,0 +1,66 @@
+"""Filters on an event bus that no event would match."""
+
+import pytest
+from aws_cdk import aws_events as events
+from aws_cdk import aws_sns as sns
+from aws_cdk.assertions import Template
+
+from claim_check_cdk import ClaimCheckPipeline
+from tests.support.templates import make_stack, only, warnings_of
+
+pytestmark = pytest.mark.slow
+
+EU = {"region": ["eu"]}
+
+
+def subscribed(filters, **options):
+    stack = make_stack()
+    stack.node.set_context("claim-check:strict-template", "true")
+    pipeline = ClaimCheckPipeline(stack, "Scans", alarms=False, **options)
+    pipeline.subscribe(events.EventBus(stack, "Events"), filters=filters)
+    return stack
+
+
+def pattern_in(stack):
+    return only(Template.from_stack(stack), "AWS::Events::Rule")["EventPattern"]["detail"]
+
+
+def test_each_field_that_the_library_never_writes_gets_a_warning_and_stays_in_the_rule():
+    filters = {**EU, "payload": EU, "inline": {"body": EU}, "$or": [{"domain_ref": EU}, {"domainRef": ["eu"]}]}
+    stack = subscribed(filters)
+    named = {warning.split("'")[1] for warning in warnings_of(stack, "bus-filter")}
+    assert named == {"region", "payload.region", "inline.body.region", "domain_ref.region", "domainRef"}
+    assert pattern_in(stack) == filters
+
+
+def test_conditions_that_an_envelope_can_match_get_no_warning():
+    filters = {
+        "domainRef": {"$or": [EU, {"plan": ["pro"]}]},
+        "domainRef.country": ["fr"],
+        "eventVersion": [1],
+        "tenantId": {"Fn::Split": [",", "a,b"]},
+        "payloadRef": {"contentType": ["text/csv"]},
+        "region": ["eu", {"exists": False}],
+        "test": events.Match.does_not_exist(),
+        "plan": None,
+    }
+    assert warnings_of(subscribed(filters), "bus-filter") == []
+
+
+def test_sns_filter_objects_are_replaced_by_their_conditions():
+    in_eu = sns.SubscriptionFilter.string_filter(allowlist=["eu"])
+    filters = {
+        "tenantId": sns.SubscriptionFilter.string_filter(allowlist=["acme"]),
+        "eventVersion": sns.SubscriptionFilter.numeric_filter(greater_than=1),
+        "$or": [
+            {"domainRef": {"region": [in_eu, "us"]}},
+            {"domainRef": sns.FilterOrPolicy.policy({"region": sns.FilterOrPolicy.filter(in_eu)})},
+        ],
+    }
+    stack = subscribed(filters, tenants=["acme", "globex"])
+    assert pattern_in(stack) == {
+        "tenantId": ["acme"],
+        "eventVersion": [{"numeric": [">", 1]}],
+        "$or": [{"domainRef": {"region": ["eu", "us"]}}, {"domainRef": EU}],
+    }
+    assert warnings_of(stack, "(bus|replaced)-filter") == []
