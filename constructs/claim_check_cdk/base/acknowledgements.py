@@ -5,7 +5,8 @@ The acknowledgments have no effect in an app that uses no checker.
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+import json
+from collections.abc import Iterable, Sequence
 from typing import Any, Final
 
 from aws_cdk import Stack
@@ -13,11 +14,12 @@ from aws_cdk import aws_iam as iam
 from aws_cdk import aws_s3 as s3
 from constructs import Construct, IConstruct
 
-from claim_check_cdk.base.cdk_versions import record_acknowledgments
+from claim_check_cdk.base.cdk_versions import record_acknowledgments, record_for_nag_3
 from claim_check_cdk.base.tokens import is_token
+from claim_check_cdk.base.validation import validate_at_synth
 
 _REFERENCE_STRENGTH: Final = "@aws-cdk/core:defaultCrossStackReferences"
-
+_WILDCARD: Final = "AwsSolutions-IAM5[Resource::{}]"
 
 ALL_RESOURCES: Final = ("AwsSolutions-IAM5[Resource::*]", "Serverless-LambdaStarPermissions")
 """The cdk-nag findings that a policy statement with ``Resource: *`` triggers."""
@@ -30,7 +32,23 @@ def acknowledge(construct: IConstruct, *findings: str, reason: str) -> None:
 
 def acknowledge_arn(policy: IConstruct, arn: str, *, reason: str) -> None:
     """Acknowledge the cdk-nag finding for a wildcard ARN in a policy or role."""
-    acknowledge(policy, f"AwsSolutions-IAM5[Resource::{_flat(Stack.of(policy).resolve(arn))}]", reason=reason)
+    _acknowledge_forms(policy, arn, [_flat(Stack.of(policy).resolve(arn))], reason)
+
+
+def _acknowledge_forms(policy: IConstruct, arn: str, early_forms: Sequence[str], reason: str) -> None:
+    """Acknowledge an ARN both before and after the CDK resolves references between stacks.
+
+    cdk-nag 2 is an aspect, so it runs before that, and cdk-nag 3 runs afterward.
+    """
+
+    def acknowledge_final_form() -> list[str]:
+        form = _flat(Stack.of(policy).resolve(arn))
+        if form not in early_forms:
+            record_for_nag_3(policy, [_WILDCARD.format(form)], reason)
+        return []
+
+    acknowledge(policy, *map(_WILDCARD.format, early_forms), reason=reason)
+    validate_at_synth(policy, acknowledge_final_form)
 
 
 def default_policy(grantee: iam.IGrantable) -> IConstruct | None:
@@ -42,13 +60,22 @@ def default_policy(grantee: iam.IGrantable) -> IConstruct | None:
     return principal.node.try_find_child("DefaultPolicy") if isinstance(principal, Construct) else None
 
 
-def owner_of_policies(grantee: iam.IGrantable) -> IConstruct | None:
-    """Return the role or user that owns a grantee's `default_policy`.
+def granted_policy(grantee: iam.IGrantable) -> IConstruct | None:
+    """Return the policy that holds a grantee's grants, even if the grantee is imported or is itself a policy."""
+    if isinstance(grantee, iam.Policy | iam.ManagedPolicy):
+        return grantee
+    if policy := default_policy(grantee):
+        return policy
+    # The principal of an imported role or user reaches Python without its construct node.
+    identity: Any = getattr(grantee, "role", grantee)
+    children = identity.node.children if hasattr(identity, "attach_inline_policy") else []
+    return next((child for child in children if isinstance(child, iam.Policy)), None)
 
-    The same role or user owns any overflow policies that the CDK adds.
-    """
+
+def owner_of_policies(grantee: iam.IGrantable) -> IConstruct | None:
+    """Return the construct that contains a grantee's `granted_policy`, and any overflow policies that the CDK adds."""
     policy = default_policy(grantee)
-    return None if policy is None else policy.node.scope
+    return granted_policy(grantee) if policy is None else policy.node.scope
 
 
 def acknowledge_objects(grantee: iam.IGrantable, bucket: s3.IBucket, pattern: str, reason: str) -> None:
@@ -57,8 +84,8 @@ def acknowledge_objects(grantee: iam.IGrantable, bucket: s3.IBucket, pattern: st
     if owner is not None:
         stack = Stack.of(owner)
         keys = _flat(stack.resolve(pattern)) if is_token(pattern) else pattern
-        for name in _names_of(bucket, stack):
-            acknowledge(owner, f"AwsSolutions-IAM5[Resource::{name}/{keys}]", reason=reason)
+        early_forms = [f"{name}/{keys}" for name in _names_of(bucket, stack)]
+        _acknowledge_forms(owner, bucket.arn_for_objects(pattern), early_forms, reason)
 
 
 def has_strong_references(stack: Stack) -> bool:
@@ -67,7 +94,7 @@ def has_strong_references(stack: Stack) -> bool:
 
 
 def _names_of(bucket: s3.IBucket, stack: Stack) -> Iterable[str]:
-    """Yield the forms in which cdk-nag may print a bucket's ARN: by logical ID, by export name, or literally."""
+    """Yield the forms of a bucket's ARN that are known before synthesis: logical ID, export name, or literal."""
     resource = bucket.node.default_child
     home = Stack.of(bucket)
     if not isinstance(resource, s3.CfnBucket):
@@ -85,8 +112,14 @@ def _names_of(bucket: s3.IBucket, stack: Stack) -> Iterable[str]:
 def _flat(value: Any) -> str:
     """Format a resolved template value as cdk-nag does, with references in angle brackets."""
     match value:
+        case str():
+            return value.replace("${", "<").replace("}", ">")
+        case {"Fn::ImportValue": inner} | {"Fn::Sub": inner}:
+            return _flat(inner)
+        case {"Fn::GetAtt": [name, attribute]}:
+            return f"<{_flat(name)}.{_flat(attribute)}>"
         case {"Ref": name}:
             return f"<{name}>"
         case {"Fn::Join": [separator, parts]}:
             return str(separator).join(_flat(part) for part in parts)
-    return str(value)
+    return json.dumps(value, separators=(",", ":"), ensure_ascii=False)

@@ -122,16 +122,21 @@ def _emptying_provider(bucket: s3.Bucket, resource: s3.CfnBucket) -> Any:
 
 def record_acknowledgments(construct: IConstruct, findings: Sequence[str], reason: str) -> None:
     """Acknowledge findings for a construct and its descendants, in the form that each version of cdk-nag reads."""
+    record_for_nag_3(construct, findings, reason)
+    if _HAS_NAG_2:
+        suppressions = _Suppressions(construct, findings, reason)
+        suppressions.write()
+        cdk.Aspects.of(construct).add(suppressions)
+
+
+def record_for_nag_3(construct: IConstruct, findings: Sequence[str], reason: str) -> None:
+    """Acknowledge findings in a construct's metadata, which doesn't change the template."""
     if _IS_OLD_CDK:
         # `Validations` is either missing or rejects a finding that contains an ARN, so write what it would write.
         construct.node.add_metadata("aws:cdk:acknowledged-rules", dict.fromkeys(findings, reason))
     else:
         acknowledgments = [cdk.Acknowledgment(id=finding, reason=reason) for finding in findings]
         cdk.Validations.of(construct).acknowledge(*acknowledgments)
-    if _HAS_NAG_2:
-        suppressions = _Suppressions(construct, findings, reason)
-        suppressions.write()
-        cdk.Aspects.of(construct).add(suppressions)
 
 
 @jsii.implements(cdk.IAspect)
