@@ -73,6 +73,11 @@ def warnings_of(stack: cdk.Stack, warning_id: str) -> list[str]:
     return [warning.entry.data for warning in found]
 
 
+def notes_of(stack: cdk.Stack, pattern: str) -> list[str]:
+    """Synthesize a stack, and return its info messages that match a pattern."""
+    return [note.entry.data for note in Annotations.from_stack(stack).find_info("*", Match.string_like_regexp(pattern))]
+
+
 def resources(template: Template, resource_type: str) -> dict[str, Properties]:
     """Return the properties of each resource of a type, by logical ID."""
     found = template.find_resources(resource_type)

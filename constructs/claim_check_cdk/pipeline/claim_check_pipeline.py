@@ -60,7 +60,7 @@ from claim_check_cdk.monitoring.pipeline_alarms import NoAlarms, PipelineAlarms,
 from claim_check_cdk.monitoring.pipeline_metrics import PipelineMetrics
 from claim_check_cdk.parts import PipelineBucket, PipelineInbox, PipelineQueue
 from claim_check_cdk.pipeline.dropped_files import DroppedFiles
-from claim_check_cdk.pipeline.mismatches import Receiver, warn_of_filters, warn_of_other_bucket
+from claim_check_cdk.pipeline.mismatches import Receiver, note_missing_groups, warn_of_filters, warn_of_other_bucket
 from claim_check_cdk.policies.service_access import grant_assume, is_foreign
 from claim_check_cdk.queues.message_queue import FifoOptions, group_settings
 from claim_check_cdk.queues.retained_for_queues import RetentionTerms, retain_indirectly
@@ -260,7 +260,8 @@ class ClaimCheckPipeline(PipelineMetrics):
             compression: Pass ``gzip`` to have producers, outboxes, and ``message.derive`` compress payloads in S3.
                 Handlers still see the original bytes. By default, payloads aren't compressed.
             fair_queues: Whether producers use the tenant as the message group for events that have no group, so that a
-                standard queue shares consumers fairly among tenants. This doesn't order events.
+                standard queue shares consumers fairly among tenants. This doesn't order events. It also applies to
+                `load_from`, unless several tenants share a bucket. It doesn't apply to events from an event bus.
             foreign: Which messages to accept from producers that don't use this library, such as hand-written claims,
                 CloudEvents, and Amazon's Extended Client messages. By default, they're dead-lettered.
             max_age: The age at which a received message triggers the ``WorkAge`` alarm. Defaults to the longest of one
@@ -368,6 +369,7 @@ class ClaimCheckPipeline(PipelineMetrics):
             tenants=tenants,
             content_types=content_types,
             reads_payloads=self._size.sizing.access != "none",
+            fair_queues=fair_queues,
         )
         variables = self.producer_environment() | self.state_environment()
         CfnOutput(self, PRODUCER_OUTPUT, value=Stack.of(self).to_json_string(variables))
@@ -826,6 +828,8 @@ class ClaimCheckPipeline(PipelineMetrics):
             tenants=self._tenants,
             accepts_foreign=self._foreign is not None,
         )
+        if self._fair_queues:
+            note_missing_groups(self, topic)
         self.alarms.add_undelivered(subscription.undelivered, name)
         add_route_alarms(self.alarms, subscription, topic)
 

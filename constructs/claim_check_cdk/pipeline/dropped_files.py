@@ -41,6 +41,7 @@ class DroppedFiles:
         tenants: Collection[str] | None,
         content_types: Collection[str] | None,
         reads_payloads: bool = True,
+        fair_queues: bool = False,
     ) -> None:
         """Store the pipeline's filters. No resources are created until a location is added."""
         self._pipeline = pipeline
@@ -48,6 +49,7 @@ class DroppedFiles:
         self._tenants = tenants
         self._content_types = content_types
         self._reads_payloads = reads_payloads
+        self._fair_queues = fair_queues
         self._inbox_users: list[iam.IGrantable] = []
         self._routes: list[BucketEvents] = []
         self._locations: list[DropFolder] = []
@@ -88,7 +90,7 @@ class DroppedFiles:
         warn_of_lists(self._pipeline, keys, one_for_each="load_from() call")
 
         route = route or self._add_route(bucket)
-        route.select(keys)
+        route.select(keys, fair_tenant=tenant_id if self._fair_queues else None)
         add_route_alarms(self._pipeline.alarms, route)
         name = f"Files{hashlib.sha256(keys.pattern.encode()).hexdigest()[:8]}"
         seen = route.seen if bucket is route.bucket else bucket  # A second import may specify the bucket's KMS key.

@@ -76,6 +76,15 @@ def _is_subset(conditions: object, allowed: Sequence[object]) -> bool:
     return isinstance(conditions, list | tuple) and all(condition in allowed for condition in conditions)
 
 
+def note_missing_groups(pipeline: IConstruct, topic: Topic) -> None:
+    """Tell a pipeline with ``fair_queues`` that its subscription to an event bus sets no message groups."""
+    if hasattr(topic, "event_bus_arn"):
+        Annotations.of(pipeline).add_info(
+            f"fair_queues has no effect on events from '{topic.node.path}', because an event bus doesn't pass on a "
+            "producer's message group. To keep one tenant from delaying the others, use an SNS topic."
+        )
+
+
 def warn_of_other_bucket(pipeline: IConstruct, topic: Topic, bucket: s3.IBucket) -> None:
     """Warn if this pipeline's producers store payloads in a bucket that the topic's subscribers can't read."""
 

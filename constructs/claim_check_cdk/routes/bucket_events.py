@@ -50,6 +50,7 @@ class BucketEvents(Construct):
         super().__init__(scope, construct_id)
         self.bucket = bucket
         self.filters: list[KeyFilter] = []
+        self._fair_tenants: dict[KeyFilter, str] = {}
         self.undelivered = undelivered_queue(self, "Undelivered", encryption_key=queue.encryption_master_key)
         self._source = source_bucket(self, bucket)
         self.seen = refer_by_name(self, bucket)
@@ -67,10 +68,15 @@ class BucketEvents(Construct):
             check_final_template(bucket, self._check_bucket)
         validate_at_synth(self, lambda: check_access_logs(self._source, self.filters))
 
-    def select(self, keys: KeyFilter) -> None:
-        """Add a key filter, so that events for matching keys are routed to the queue."""
+    def select(self, keys: KeyFilter, *, fair_tenant: str | None = None) -> None:
+        """Add a key filter, so that events for matching keys are routed to the queue.
+
+        For a fair queue, pass the tenant that the keys belong to as ``fair_tenant``.
+        """
         self.filters.append(keys)
-        self._rules.select(self.filters)
+        if fair_tenant is not None:
+            self._fair_tenants[keys] = fair_tenant
+        self._rules.select(self.filters, self._fair_tenants)
 
     def _turn_on_event_bridge(self) -> None:
         if self._source.cfn is None or has_cdk_notifications(self.bucket):

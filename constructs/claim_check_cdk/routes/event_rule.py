@@ -86,7 +86,12 @@ class EventRule(Construct):
 
 
 def rule_target(
-    arn: str, dead_letter_queue: sqs.IQueue, *, input_path: str | None = None, retry_for: Duration | None = None
+    arn: str,
+    dead_letter_queue: sqs.IQueue,
+    *,
+    input_path: str | None = None,
+    retry_for: Duration | None = None,
+    message_group: str | None = None,
 ) -> events.CfnRule.TargetProperty:
     """Return a rule target that is retried and then dead-lettered. ``retry_for`` defaults to EventBridge's maximum."""
     retry_for = retry_for or Duration.seconds(EVENTBRIDGE_DELIVERY_SECONDS)
@@ -94,6 +99,7 @@ def rule_target(
         id="Target",
         arn=arn,
         input_path=input_path,
+        sqs_parameters=events.CfnRule.SqsParametersProperty(message_group_id=message_group) if message_group else None,
         dead_letter_config=events.CfnRule.DeadLetterConfigProperty(arn=dead_letter_queue.queue_arn),
         retry_policy=events.CfnRule.RetryPolicyProperty(
             maximum_event_age_in_seconds=retry_for.to_seconds(), maximum_retry_attempts=_RETRIES

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
+from functools import partial
 from os.path import commonprefix
 from typing import Final
 
@@ -12,7 +13,7 @@ from aws_cdk import aws_lambda as lambda_
 from aws_cdk import aws_sqs as sqs
 from constructs import Construct
 
-from claim_check_cdk.base.tokens import at_synth, with_placeholders
+from claim_check_cdk.base.tokens import at_synth, is_token, with_placeholders
 from claim_check_cdk.base.validation import is_imported, validate_at_synth
 from claim_check_cdk.policies.service_access import let_service_send
 from claim_check_cdk.routes.event_rule import EVENTS_SERVICE, rule_target
@@ -24,6 +25,9 @@ from claim_check_cdk.rules.template import Templates
 
 _LOGICAL_ID_CHARACTERS: Final = 20
 """How many characters of a rule's logical ID are sure to be in its generated name. CloudFormation keeps about 24."""
+
+_MAX_GROUP_CHARACTERS: Final = 100
+"""The longest message group ID that EventBridge accepts. A tenant ID can have 128 characters."""
 
 
 class ObjectRules(Construct):
@@ -57,6 +61,7 @@ class ObjectRules(Construct):
         self._queues = [dead_letter_queue]
         self._permissions: list[Construct] = []
         self._rules: list[events.CfnRule] = []
+        self._ungrouped_tenants: set[str] = set()
         source_arn = Token.as_string(at_synth(self._source_arn))
         if isinstance(target, lambda_.Function):
             target_arn = target.function_arn
@@ -64,26 +69,53 @@ class ObjectRules(Construct):
         else:
             target_arn = target.queue_arn
             self._queues.append(target)
-        self._target = rule_target(target_arn, dead_letter_queue)
-        self._rules.append(events.CfnRule(self, "Rule", targets=[self._target]))
+        self._target = partial(rule_target, target_arn, dead_letter_queue)
+        self._rules.append(events.CfnRule(self, "Rule", targets=[self._target()]))
         for queue in self._queues:
             self._let_send(queue, source_arn)
         check_final_template(self, self._check_rules)
         validate_at_synth(self, self._warn_of_imported_queues)
+        validate_at_synth(self, self._note_ungrouped_tenants)
 
-    def select(self, filters: Sequence[KeyFilter]) -> None:
+    def select(self, filters: Sequence[KeyFilter], tenants: Mapping[KeyFilter, str] | None = None) -> None:
         """Route the events for keys that match the filters.
 
-        If you call this again, pass the same filters as before, with any new filters at the end.
+        If you call this again, pass the same filters as before, with any new filters at the end. For a fair queue,
+        ``tenants`` gives each filter's tenant.
         """
         groups = spread_over_rules(filters)
         while len(self._rules) < len(groups):
             self._add_rule()
         for rule, group in zip(self._rules, groups, strict=True):
             rule.event_pattern = event_pattern(self._bucket_name, group, self._detail_types)
+            if tenants:
+                self._set_message_group(rule, {tenants[keys] for keys in group})
+
+    def _set_message_group(self, rule: events.CfnRule, tenants: set[str]) -> None:
+        """Use a rule's tenant as its message group, if it has only one.
+
+        A rule for each tenant would soon exceed the 30 rules with wildcards that an event bus allows.
+        """
+        message_group = None
+        if len(tenants) == 1:
+            (tenant,) = tenants
+            message_group = tenant if is_token(tenant) else tenant[:_MAX_GROUP_CHARACTERS]
+        else:
+            self._ungrouped_tenants |= tenants
+        rule.targets = [self._target(message_group=message_group)]
+
+    def _note_ungrouped_tenants(self) -> list[str]:
+        if self._ungrouped_tenants:
+            tenants = with_placeholders(", ".join(sorted(self._ungrouped_tenants)))
+            Annotations.of(self).add_info(
+                f"fair_queues has no effect on the files of {tenants}, because they share an EventBridge rule, which "
+                "can set only one message group. To keep a tenant's files from delaying the others, load them from a "
+                "bucket of their own, or in another pipeline."
+            )
+        return []
 
     def _add_rule(self) -> None:
-        rule = events.CfnRule(self, f"Rule{len(self._rules) + 1}", targets=[self._target])
+        rule = events.CfnRule(self, f"Rule{len(self._rules) + 1}", targets=[self._target()])
         rule.node.add_dependency(*self._permissions)
         self._rules[-1].node.add_dependency(rule)
         self._rules.append(rule)
