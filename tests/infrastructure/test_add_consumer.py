@@ -13,7 +13,7 @@ from aws_cdk.assertions import Annotations, Match, Template
 
 from claim_check_cdk import ClaimCheckPipeline, DomainTable, InvalidSettingsError, PipelineDashboard
 from claim_check_cdk.monitoring.alarm_set import FUNCTION_ALARMS
-from tests.support.templates import findings, make_stack, resources, statements
+from tests.support.templates import findings, make_stack, notes_of, resources, statements
 
 pytestmark = pytest.mark.slow
 
@@ -72,6 +72,23 @@ def test_a_function_with_the_wrong_timeout_and_memory_is_rejected() -> None:
     says = r"timeout 3 s, 128 MiB .*: must have the pipeline's timeout of 180 s, .* 512 MiB"
     with pytest.raises(InvalidSettingsError, match=says):
         pipeline.add_consumer(function(stack))
+
+
+def test_a_function_that_is_larger_than_the_pipeline_assumes_gets_a_note_whose_advice_works() -> None:
+    storage = cdk.Size.mebibytes(4096)
+
+    def notes_and_budget(**options: Any) -> tuple[list[str], int]:
+        stack = make_stack()
+        pipeline = without_alarms(stack, "Scans", **options)
+        pipeline.add_consumer(function(stack, **FITTING | {"memory_size": 8192}, ephemeral_storage_size=storage))
+        budget = int(pipeline.consumer_environment()["CLAIM_CHECK_MEMORY_BUDGET_BYTES"])
+        return notes_of(stack, "to the pipeline too"), budget // 2**20
+
+    (note,), budget = notes_and_budget()
+    assert f"{budget} MiB of memory" in note
+    assert "memory_size_mib=8192 and ephemeral_storage=Size.mebibytes(4096)" in note
+    assert notes_and_budget(memory_size_mib=8192, ephemeral_storage=storage) == ([], 8000)
+    assert notes_and_budget(memory_size_mib=512, ephemeral_storage=storage) == ([], 320), "a deliberate choice"
 
 
 def test_adding_a_lambda_alias_as_a_consumer_puts_the_alarms_on_the_underlying_function() -> None:

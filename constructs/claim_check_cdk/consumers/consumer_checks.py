@@ -7,17 +7,19 @@ from collections.abc import Collection, Mapping
 from pathlib import Path
 from typing import Final
 
-from aws_cdk import Duration, Stack
+from aws_cdk import Annotations, Duration, Stack
 from aws_cdk import aws_lambda as lambda_
 from constructs import Construct
 
 from claim_check.function_names import module_and_function, names_a_function
 from claim_check.limits import (
     LAMBDA_MIN_TEMP_MIB,
+    MIB,
     SQS_MAX_BATCH_ENTRIES,
     START_SECONDS,
     STOP_SECONDS,
 )
+from claim_check.settings import memory_for_payloads
 from claim_check_cdk.base.tokens import known, known_seconds
 from claim_check_cdk.base.validation import Mistakes
 from claim_check_cdk.buckets.payload_bucket import check_names
@@ -90,6 +92,28 @@ def check_function(
         f"timeout, and at least {size.memory_mib} MiB of memory and {size.temp_mib} MiB of temporary storage",
         "change the function, or pass timeout, memory_size_mib and ephemeral_storage to the pipeline",
     )
+
+
+def note_unused_size(
+    scope: Construct, function: lambda_.IFunction, size: FunctionSize, *, memory_given: bool, storage_given: bool
+) -> None:
+    """Add a note if a function has more memory or storage than the pipeline assumes by default."""
+    cfn_function = function.node.default_child
+    if not isinstance(cfn_function, lambda_.CfnFunction):
+        return
+    memory = known(cfn_function.memory_size) or 0
+    temp = known(getattr(cfn_function.ephemeral_storage, "size", None)) or 0
+    arguments = []
+    if not memory_given and memory > size.memory_mib:
+        arguments.append(f"memory_size_mib={memory:.15g}")
+    if not storage_given and temp > size.temp_mib:
+        arguments.append(f"ephemeral_storage=Size.mebibytes({temp:.15g})")
+    if arguments:
+        Annotations.of(scope).add_info(
+            f"Payloads can use only {memory_for_payloads(size.memory_mib) // MIB} MiB of memory and {size.temp_mib} "
+            f"MiB of temporary storage, although '{function.node.path}' is larger. To let them use the rest, pass "
+            f"{' and '.join(arguments)} to the pipeline too."
+        )
 
 
 def check_handler(

@@ -47,6 +47,7 @@ from claim_check_cdk.buckets.payload_bucket import PayloadBucket, check_names
 from claim_check_cdk.consumers.consumer_checks import (
     check_filters,
     check_function,
+    note_unused_size,
 )
 from claim_check_cdk.consumers.consumer_options import CONSUMER_TOKENS, DEFAULT_TIMEOUT_MINUTES, ConsumerOptions
 from claim_check_cdk.consumers.one_message import decide_one_message
@@ -599,6 +600,13 @@ class ClaimCheckPipeline(PipelineMetrics):
         if unqualified in self._queue_producers:
             fix = "call add_consumer() before add_producer()"
         self._reserve_function(unqualified, fix=fix)
+        note_unused_size(
+            self,
+            unqualified,
+            self._size,
+            memory_given=self._options.memory_size_mib is not None,
+            storage_given=self._options.ephemeral_storage is not None,
+        )
         # Only an imported function isn't a Function. With the type IFunction, every app would need a cast to call
         # add_environment().
         self.function = cast("lambda_.Function", unqualified)
