@@ -24,7 +24,7 @@ from claim_check.states.reader import EventStates
 from claim_check.states.settings import StateSettings
 from claim_check_ops import deployments
 from claim_check_ops.inventory import Deployment, DeploymentNotFound, Inventory, NoDeployment, current_inventory
-from claim_check_ops.start_check import CannotStart, StartCheck, reading_settings_of
+from claim_check_ops.start_check import CannotStart, StartCheck, as_invoked, reading_settings_of
 from claim_check_ops.status.causes import recorded_error
 from claim_check_ops.terminal import counted, echo
 
@@ -82,7 +82,7 @@ def _function_of(states: StateSettings, destination: str, named: str | None) -> 
     for name in dict.fromkeys([named, None]):
         for candidate in inventory.named(name):
             if candidate.is_consumer and candidate.variables.items() >= wanted.items():
-                return candidate
+                return as_invoked(candidate)
     return None
 
 

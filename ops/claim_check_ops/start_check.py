@@ -12,6 +12,7 @@ import threading
 import time
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager, suppress
+from dataclasses import replace
 from functools import cached_property
 from http import HTTPStatus
 from itertools import islice
@@ -24,7 +25,7 @@ from claim_check.aws.failures import code_of
 from claim_check.aws.session import config_for, shared
 from claim_check.errors import InvalidSetting
 from claim_check_ops import aws, terminal
-from claim_check_ops.inventory import Deployment, DeploymentNotFound
+from claim_check_ops.inventory import Deployment, DeploymentNotFound, Inventory
 
 PATIENCE_SECONDS: Final = 5.0
 """How long to wait for a message to be received before checking its function. Most are received sooner."""
@@ -61,6 +62,21 @@ def reading_settings_of(name: str) -> Iterator[None]:
         raise
     except InvalidSetting as error:
         raise InvalidSetting(f"{name} has invalid settings: {error}") from error
+
+
+def as_invoked(function: Deployment) -> Deployment:
+    """Name a function by the alias or version that its queue invokes, which may not run its latest code.
+
+    The function is returned unchanged if it has no such mapping, or if mappings can't be listed.
+    """
+    if function.name is None:
+        return function
+    with suppress(ClientError, BotoCoreError):
+        for mapping in Inventory().event_source_mappings:
+            name = mapping["FunctionArn"].partition(":function:")[2]
+            if name.startswith(f"{function.name}:") and mapping.get("State") != "Disabled":
+                return replace(function, name=name, log_group=function.logs)
+    return function
 
 
 class StartCheck:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import math
 from collections.abc import Mapping
 from dataclasses import dataclass
-from typing import Any, Final, Literal
+from typing import Any, Final, Literal, cast
 
 from aws_cdk import Annotations, Duration, Size
 from aws_cdk import aws_lambda as lambda_
@@ -24,7 +24,7 @@ from claim_check.settings import PayloadAccess, memory_for_payloads
 from claim_check_cdk.base import compatibility
 from claim_check_cdk.base.acknowledgements import acknowledge
 from claim_check_cdk.base.tokens import known, known_bytes, known_seconds
-from claim_check_cdk.base.validation import Mistakes, describe, validate_at_synth
+from claim_check_cdk.base.validation import Mistakes, describe, is_imported, validate_at_synth
 from claim_check_cdk.functions.sizing import Sizing, ways_to_need_less
 from claim_check_cdk.routes.route_order import deploy_before_routes
 from claim_check_cdk.rules import mappings
@@ -226,6 +226,36 @@ def connect_queue(
     deploy_before_routes(scope, cfn_function, mapping)
     validate_at_synth(scope, lambda: _other_mappings(mapping, queue))
     return mapping
+
+
+def move_to_alias(
+    mistakes: Mistakes, mapping: lambda_.EventSourceMapping, alias: lambda_.IFunction, *, library_layer: bool
+) -> None:
+    """Point a mapping at an alias or version of its function. CloudFormation updates a deployed mapping in place."""
+    path = f"'{alias.node.path}'"
+    mistakes.require(
+        hasattr(alias, "lambda_"),
+        "function",
+        path,
+        "is already this pipeline's consumer",
+        "remove this call, or pass one of its aliases or versions",
+    )
+    mistakes.require(
+        is_imported(alias) or is_imported(getattr(alias, "lambda_", alias)) or mapping.stack in alias.node.scopes,
+        "function",
+        path,
+        "must be in the same stack as the pipeline, because they reference each other",
+        "create it with pipeline.function.add_alias()",
+    )
+    mistakes.require(
+        not library_layer,
+        "library_layer",
+        library_layer,
+        "has no effect on a function that is already the consumer",
+        "leave it out of this call",
+    )
+    mistakes.raise_all()
+    cast("lambda_.CfnEventSourceMapping", mapping.node.default_child).function_name = alias.function_name
 
 
 def _invocations_of(pollers: lambda_.ProvisionedPollerConfig) -> float | None:

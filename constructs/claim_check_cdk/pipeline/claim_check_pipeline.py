@@ -51,7 +51,7 @@ from claim_check_cdk.consumers.consumer_checks import (
 )
 from claim_check_cdk.consumers.consumer_options import CONSUMER_TOKENS, DEFAULT_TIMEOUT_MINUTES, ConsumerOptions
 from claim_check_cdk.consumers.one_message import decide_one_message
-from claim_check_cdk.consumers.queue_consumer import check_lambda_limits, set_environment
+from claim_check_cdk.consumers.queue_consumer import check_lambda_limits, move_to_alias, set_environment
 from claim_check_cdk.consumers.recursive_loop import allow_loop_if_granted
 from claim_check_cdk.functions.claim_check_function import ClaimCheckFunction
 from claim_check_cdk.functions.deployable import check_settings_at_synth
@@ -572,10 +572,14 @@ class ClaimCheckPipeline(PipelineMetrics):
     # --- Using ------------------------------------------------------------------------------------------------------
 
     def add_consumer(self, function: lambda_.IFunction, *, library_layer: bool = False) -> None:
-        """Process the events with your own Lambda function, in a pipeline created without ``handler``.
+        """Process the events with your own Lambda function, or through an alias of the pipeline's function.
 
-        Use ``claim_check.lambda_handler(handle)`` as the function's entry point. The function gets the same environment
-        variables, permissions, event source mapping, and alarms as one that the pipeline creates.
+        For your own function, create the pipeline without ``handler``, and use ``claim_check.lambda_handler(handle)``
+        as the entry point. The function gets the same environment variables, permissions, event source mapping, and
+        alarms as one that the pipeline creates.
+
+        If you pass an alias or version of ``pipeline.function``, the existing event source mapping moves to it. Canary
+        deployments, provisioned concurrency, and SnapStart all need that.
 
         Args:
             function: The function, or one of its aliases or versions. If it's imported, its settings aren't checked,
@@ -584,12 +588,15 @@ class ClaimCheckPipeline(PipelineMetrics):
                 the function's runtime and architecture. By default, you package them yourself.
 
         Raises:
-            InvalidSettingsError: The function doesn't meet the pipeline's requirements, the pipeline already has a
-                consumer, or the function already serves another pipeline.
+            InvalidSettingsError: The function doesn't meet the pipeline's requirements, the pipeline already has
+                another consumer, or the function already serves another pipeline.
         """
         unqualified = getattr(function, "lambda_", function)  # an alias or a version exposes its function as lambda_
         store = store_of(self.inbox.table)
         mistakes = Mistakes(f"{describe(self)} add_consumer()")
+        if hasattr(self, "event_source") and unqualified.node.path == self.function.node.path:
+            move_to_alias(mistakes, self.event_source, function, library_layer=library_layer)
+            return
         check_lambda_limits(mistakes, self._size, batch_size=self._options.effective_batch_size)
         mistakes.raise_all()
         check_function(mistakes, self, unqualified, self._size, timeout=self._options.timeout, store=store)
@@ -609,7 +616,7 @@ class ClaimCheckPipeline(PipelineMetrics):
         )
         # Only an imported function isn't a Function. With the type IFunction, every app would need a cast to call
         # add_environment().
-        self.function = cast("lambda_.Function", unqualified)
+        self.function: lambda_.Function = cast("lambda_.Function", unqualified)
         if library_layer:
             add_library_layer(self, self.function, postgres=store is not None)
         self._handler_grants.add_consumer(unqualified)
@@ -619,7 +626,9 @@ class ClaimCheckPipeline(PipelineMetrics):
             self._drops.keep_up_to_date(unqualified.add_environment)
         check_settings_at_synth(unqualified, ConsumerSettings, is_configured=True)
         records = self._size.sizing.concurrent_records
-        self.event_source = self._options.connect(self, self.queue, function, store=store, records=records)
+        self.event_source: lambda_.EventSourceMapping = self._options.connect(
+            self, self.queue, function, store=store, records=records
+        )
         grant = self._grant_processing(function)
         grant.apply_before(self.event_source)
         allow_loop_if_granted(unqualified, self.queue.queue)

@@ -64,7 +64,8 @@ def _depends_on(resource: Resource, other: Resource) -> bool:
     unread = [resource.logical_id]
     while unread:
         body = bodies[unread.pop()]
-        words = re.findall(r"\w+", json.dumps([body.get("Properties"), body.get("DependsOn"), body.get("Metadata")]))
+        sections = [body.get(name) for name in ("Properties", "DependsOn", "Metadata", "UpdatePolicy")]
+        words = re.findall(r"\w+", json.dumps(sections))
         mentioned = (resource.template.resources.keys() & words) - reached
         reached |= mentioned
         unread += mentioned

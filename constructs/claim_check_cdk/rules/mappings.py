@@ -6,6 +6,8 @@ from collections.abc import Iterable, Iterator
 from typing import Final
 
 from claim_check.limits import SQS_MAX_VISIBILITY_SECONDS
+from claim_check.settings import ConsumerSettings
+from claim_check_cdk.rules.aliases import ALIAS, VERSION, check_aliases
 from claim_check_cdk.rules.deployments import FUNCTION, Deployment
 from claim_check_cdk.rules.findings import Finding, rule
 from claim_check_cdk.rules.functions import LAMBDA_DEFAULT_SECONDS, runs_entry_point
@@ -46,6 +48,9 @@ def check_mappings(deployment: Deployment) -> Iterator[Finding]:
         yield from _check_concurrency(mapping, function)
         if queue is not None:
             yield from _check_visibility(mapping, function, queue)
+    if mappings:
+        qualified = [alias for alias in templates.of_type(ALIAS, VERSION) if _function_of(templates, alias) is function]
+        yield from check_aliases(function, qualified, mappings, is_pipeline=deployment.consumes is ConsumerSettings)
 
 
 @rule
@@ -91,9 +96,9 @@ def _name_of_function(mapping: Resource) -> str:
 
 
 def _function_of(templates: Templates, mapping: Resource) -> Resource | None:
-    """Return the function that a mapping invokes, even through an alias or version, or None if it's imported."""
+    """Return the function behind a mapping, an alias, or a version, or None if it's imported."""
     name = _name_of_function(mapping)
-    qualified = templates.referenced(name, "AWS::Lambda::Alias", "AWS::Lambda::Version")
+    qualified = templates.referenced(name, ALIAS, VERSION)
     functions = [function for function in templates.of_type(FUNCTION) if function.template is mapping.template]
     named = next((function for function in functions if function.raw("FunctionName") == name), None)
     return named or templates.referenced(qualified.raw("FunctionName") if qualified else name, FUNCTION)

@@ -23,7 +23,7 @@ from typing import ClassVar, Final, cast
 from claim_check_ops.local.bucket_events import VERSIONS_IN_EVENTS
 from claim_check_ops.local.function_starts import CALLER, PREPARE, TEMPLATE
 from claim_check_ops.local.installation import EmbeddedAwsError, installed_python
-from claim_check_ops.local.stack_resources import BUCKETS, MAPPINGS, NETWORKS
+from claim_check_ops.local.stack_resources import ALIASES, BUCKETS, MAPPINGS, NETWORKS
 
 HOST: Final = "127.0.0.1"
 _POLL_SECONDS: Final = 0.02
@@ -49,6 +49,7 @@ Worker._drain_stderr_bounded.__defaults__ = (0.25, 0.05, 2.0)
 {NETWORKS}
 {BUCKETS}
 {MAPPINGS}
+{ALIASES}
 {VERSIONS_IN_EVENTS}
 import importlib.util, pathlib
 from ministack.core import lambda_runtime, responses

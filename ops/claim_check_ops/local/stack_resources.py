@@ -84,8 +84,25 @@ def create_mapping(logical_id, properties, stack):
 
 def update_mapping(uuid, old_properties, properties, stack):
     updated = provisioners._lambda_esm_update(uuid, old_properties, properties, stack)
+    _, qualifier = lambda_svc._resolve_name_and_qualifier(properties["FunctionName"])
+    lambda_svc._esms[updated[0]]["Qualifier"] = qualifier
     return set_polling(updated, properties) if "Enabled" in {**old_properties, **properties} else updated
 
 provisioners._RESOURCE_HANDLERS["AWS::Lambda::EventSourceMapping"].update(create=create_mapping, update=update_mapping)
 """
-"""A patch that honors an event source mapping's ``Enabled`` property. MiniStack reports disabled ones as enabled."""
+"""A patch that honors an event source mapping's ``Enabled`` property, and its move to or from an alias.
+
+Unpatched, MiniStack reports disabled mappings as enabled, and keeps invoking the version that a mapping started with.
+"""
+
+ALIASES: Final = """
+from ministack.services.cloudformation.provisioners import _RESOURCE_HANDLERS
+for service, kinds in {
+    "CodeDeploy": ("Application", "DeploymentConfig", "DeploymentGroup"),
+    "ApplicationAutoScaling": ("ScalableTarget", "ScalingPolicy"),
+}.items():
+    for kind in kinds:
+        stub = {"create": lambda name, *_: (name, {}), "delete": lambda *_: None}
+        _RESOURCE_HANDLERS.setdefault(f"AWS::{service}::{kind}", stub)
+"""
+"""A patch that stubs out the resources that shift an alias's traffic or scale it, so that apps with them deploy."""

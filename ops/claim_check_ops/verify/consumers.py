@@ -20,7 +20,7 @@ from claim_check.tables import dead_letter_key, inbox_key
 from claim_check_ops.deployments import producer_settings
 from claim_check_ops.dlq.queue import WINDOW, DeadLetterQueue
 from claim_check_ops.inventory import Deployment, current_inventory
-from claim_check_ops.start_check import StartCheck
+from claim_check_ops.start_check import StartCheck, as_invoked
 from claim_check_ops.verify.checks import Check, Steps, delete_object, noting
 from claim_check_ops.verify.events import TENANT, accepted_event, new_identity, producer_with
 
@@ -76,7 +76,7 @@ class ConsumerTest:
         self.publishing = producer_settings(current_inventory(), function.variables)
         self.name = self.settings.consumer
         self._inbox = inbox_table(self.settings.inbox_table)
-        self._start = StartCheck(lambda: function)
+        self._start = StartCheck(lambda: as_invoked(function))
         self._sent: list[SentEvent] = []
         self._tenant = next(iter(self.settings.tenants), TENANT)
 

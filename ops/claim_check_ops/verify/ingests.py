@@ -13,7 +13,7 @@ from claim_check.aws.session import shared
 from claim_check.ingest.ledger import VERIFICATION, LedgerRow
 from claim_check.settings import IngestSettings, KeyFilter
 from claim_check_ops.inventory import Deployment
-from claim_check_ops.start_check import StartCheck
+from claim_check_ops.start_check import StartCheck, as_invoked
 from claim_check_ops.verify.checks import Check, Steps, delete_object
 
 
@@ -34,7 +34,7 @@ class IngestTest:
         followed = next(iter(settings.filters), KeyFilter())
         # If a route decodes keys once too often or too seldom, these characters make the ingest miss the object.
         self._key = f"{followed.prefix}claim-check-verify-+ %41-{uuid.uuid4().hex}{followed.suffix}"
-        self._start = StartCheck(lambda: function)
+        self._start = StartCheck(lambda: as_invoked(function))
         self._version: str | None = None
         self.name = settings.name
 
