@@ -7,9 +7,18 @@ from aws_cdk import aws_s3 as s3
 from aws_cdk import aws_sqs as sqs
 
 from claim_check_cdk import FifoOptions, ForeignMessages, InvalidSettingsError, ProducerFunction
-from tests.infrastructure.test_final_template import STRICT, new_stack, pipeline, warnings_of, without_function
-from tests.infrastructure.test_postgres_store import add_endpoints, isolated_vpc, missing_endpoints
-from tests.support.templates import imported_vpc, make_function
+from tests.support.templates import (
+    STRICT,
+    add_endpoints,
+    all_warnings_of,
+    imported_vpc,
+    isolated_vpc,
+    make_function,
+    missing_endpoints,
+    new_stack,
+    pipeline,
+    without_function,
+)
 
 pytestmark = pytest.mark.slow
 
@@ -25,7 +34,7 @@ def test_an_oversized_session_policy_is_only_a_warning_even_in_strict_mode(build
     tested.load_from(bucket, prefix="globex/", tenant_id="globex", once_per="name")
     for number in range(folders):
         tested.load_from(bucket, prefix=f"incoming/acme/kind{number:02}/", tenant_id="acme", once_per="name")
-    found = [(name, "'acme'" in text, "STS allows 2048" in text) for name, text in warnings_of(stack)]
+    found = [(name, "'acme'" in text, "STS allows 2048" in text) for name, text in all_warnings_of(stack)]
     assert found == [("quota", True, True)] * warns
 
 
@@ -33,7 +42,7 @@ def test_foreign_buckets_count_toward_the_session_policy_size():
     stack = new_stack()
     buckets = [s3.Bucket(stack, f"Exports{number}") for number in range(7)]
     pipeline(stack, isolate_tenants=True, foreign=ForeignMessages(buckets=buckets, prefix="exports/{tenant}/"))
-    assert [name for name, text in warnings_of(stack) if "STS allows" in text] == ["quota"]
+    assert [name for name, text in all_warnings_of(stack) if "STS allows" in text] == ["quota"]
 
 
 def test_missing_vpc_endpoints_are_reported_for_each_function_in_isolated_subnets():
@@ -91,4 +100,4 @@ def test_the_error_for_a_fifo_queue_with_a_token_arn_suggests_an_import_that_wor
 def test_a_queue_with_a_token_arn_gets_a_warning_that_it_is_treated_as_standard(arn_in):
     stack = new_stack()
     pipeline(stack, queue=sqs.Queue.from_queue_arn(stack, "Queue", arn_in(stack)))
-    assert ["fifo=True" in text for name, text in warnings_of(stack) if name == "imported-queue"] == [True]
+    assert ["fifo=True" in text for name, text in all_warnings_of(stack) if name == "imported-queue"] == [True]

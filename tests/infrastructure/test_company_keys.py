@@ -14,8 +14,17 @@ from aws_cdk.assertions import Annotations, Match, Template
 
 from claim_check_cdk import AlarmTopic, ClaimCheckPipeline, DlqMonitor, InvalidSettingsError, Outbox
 from claim_check_cdk.policies.service_access import let_service_send
-from tests.infrastructure.test_final_template import cfn_at, new_stack, pipeline, rules_of, warnings_of
-from tests.support.templates import findings, only, resources, statements
+from tests.support.templates import (
+    all_warnings_of,
+    cfn_at,
+    findings,
+    new_stack,
+    only,
+    pipeline,
+    resources,
+    rules_of,
+    statements,
+)
 
 pytestmark = pytest.mark.slow
 
@@ -133,7 +142,7 @@ def test_a_queue_key_that_sns_or_eventbridge_cannot_use_is_reported(source):
     stack = new_stack()
     ClaimCheckPipeline(stack, "Tested", alarms=False).subscribe(source(stack, "Source"))
     cfn_at(stack, "Tested/Queue/Queue").add_property_override("KmsMasterKeyId", kms.Key(stack, "Key").key_arn)
-    ((name, text),) = warnings_of(stack)
+    ((name, text),) = all_warnings_of(stack)
     assert (name, "kms:Decrypt and kms:GenerateDataKey" in text) == ("permissions", True)
 
 
@@ -142,7 +151,7 @@ def test_synthesis_warns_if_the_consumer_can_decrypt_but_not_encrypt_with_the_dl
     key = kms.Key(stack, "Key")
     key.grant_decrypt(pipeline(stack).function)
     cfn_at(stack, "Tested/Queue/DeadLetterQueue").add_property_override("KmsMasterKeyId", key.key_arn)
-    ((_, text),) = warnings_of(stack)
+    ((_, text),) = all_warnings_of(stack)
     assert "kms:GenerateDataKey = not allowed" in text
 
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import re
-from pathlib import Path
 from typing import Final
 
 from aws_cdk.assertions import Template
@@ -11,9 +10,9 @@ from aws_cdk.assertions import Template
 from claim_check.settings import ConsumerSettings
 from claim_check.webhooks.handler import HISTORY_SECONDS
 from claim_check_cdk import ArchiveOptions, ClaimCheckPipeline, DlqMonitor
-from tests.support.templates import Properties, make_stack, resources
+from tests.support.templates import PROJECT, Properties, make_stack, resources
 
-PAGE: Final = Path(__file__).parents[2] / "docs" / "deploy" / "security.md"
+PAGE: Final = PROJECT / "docs" / "deploy" / "security.md"
 DAY: Final = 86_400
 
 

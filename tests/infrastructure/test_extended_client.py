@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-from pathlib import Path
 from typing import Any
 
 import aws_cdk as cdk
@@ -21,9 +20,9 @@ from claim_check_cdk import (
     InvalidSettingsError,
     MessageQueue,
 )
-from tests.support.templates import Properties, acknowledged, findings, make_stack, resources, statements
+from tests.support.templates import PROJECT, Properties, acknowledged, findings, make_stack, resources, statements
 
-HANDLERS = Path(__file__).parents[2] / "docs" / "examples" / "first_pipeline" / "invoices"
+HANDLERS = PROJECT / "docs" / "examples" / "first_pipeline" / "invoices"
 NAMES: dict[str, Any] = {"tenant_id": "t-1", "event_type": "OrderPlaced"}
 
 

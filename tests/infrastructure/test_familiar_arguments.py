@@ -17,7 +17,7 @@ from claim_check_cdk import (
 )
 from claim_check_cdk.base import familiar_arguments
 from claim_check_cdk.functions import claim_check_function
-from tests.infrastructure.test_final_template import new_stack, pipeline, rules_of
+from tests.support.templates import new_stack, pipeline, rules_of
 
 
 @pytest.mark.parametrize(

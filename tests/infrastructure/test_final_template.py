@@ -15,12 +15,11 @@ from aws_cdk import aws_lambda as lambda_
 from aws_cdk import aws_s3 as s3
 from aws_cdk import aws_sns as sns
 from aws_cdk import aws_sqs as sqs
-from aws_cdk.assertions import Annotations, Match, Template
+from aws_cdk.assertions import Template
 from constructs import Construct
 
 from claim_check_cdk import (
     ArchiveOptions,
-    ClaimCheckPipeline,
     DlqMonitor,
     FifoOptions,
     InboxTable,
@@ -30,30 +29,22 @@ from claim_check_cdk import (
     S3Ingest,
 )
 from tests.support.effort import EVERYTHING
-from tests.support.pages import EXAMPLES, ROOT
-from tests.support.templates import imported_queue
+from tests.support.pages import ROOT
+from tests.support.templates import (
+    HANDLER,
+    PACKAGE,
+    STRICT,
+    all_warnings_of,
+    cfn_at,
+    imported_queue,
+    new_app,
+    new_stack,
+    pipeline,
+    rules_of,
+    without_function,
+)
 
 DAY = 86_400
-PACKAGE = EXAMPLES / "first_pipeline" / "invoices"
-HANDLER = "invoices.handler:handle"
-STRICT = {"claim-check:strict-template": True}
-
-
-def new_app(**context: Any) -> cdk.App:
-    return cdk.App(context={"aws:cdk:bundling-stacks": [], **context}, tree_metadata=False)
-
-
-def new_stack(**context: Any) -> cdk.Stack:
-    return cdk.Stack(new_app(**context), "Stack")
-
-
-def without_function(scope: Construct, construct_id: str = "Tested", **arguments: Any) -> ClaimCheckPipeline:
-    """No rule looks at alarms."""
-    return ClaimCheckPipeline(scope, construct_id, alarms=False, **arguments)
-
-
-def pipeline(scope: Construct, **arguments: Any) -> ClaimCheckPipeline:
-    return without_function(scope, handler=HANDLER, handler_package=PACKAGE, **arguments)
 
 
 def ingest(scope: Construct) -> None:
@@ -112,22 +103,6 @@ def sharing_an_inbox(scope: Construct) -> None:
 
 def drop_bucket(scope: Construct) -> None:
     without_function(scope, "Orders").load_from(s3.Bucket(scope, "Tested"), tenant_id="acme", once_per="name")
-
-
-def cfn_at(scope: Construct, path: str) -> cdk.CfnResource:
-    for name in filter(None, path.split("/")):
-        scope = scope.node.find_child(name)
-    return scope.node.default_child
-
-
-def warnings_of(stack: cdk.Stack) -> list[tuple[str, str]]:
-    """The rule and the text of each warning of the constructs."""
-    texts = [str(warning.entry.data) for warning in Annotations.from_stack(stack).find_warning("*", Match.any_value())]
-    return [(match[1], text) for text in texts if (match := re.search(r"\[ack: claim-check:([\w-]+)\]", text))]
-
-
-def rules_of(stack: cdk.Stack) -> set[str]:
-    return {name for name, _ in warnings_of(stack)}
 
 
 @dataclass(frozen=True)
@@ -428,7 +403,7 @@ def with_long_retention(**context: Any) -> cdk.Stack:
 
 
 def test_a_finding_names_resource_value_limit_and_fix() -> None:
-    ((_, text),) = warnings_of(with_long_retention())
+    ((_, text),) = all_warnings_of(with_long_retention())
     assert text.startswith(
         "'Stack/Tested/Bucket/Resource': lifecycle rule 'expire-payloads' = 39 d: must be at least 59 d"
     )
@@ -446,7 +421,7 @@ def test_an_acknowledged_finding_is_neither_warning_nor_error() -> None:
     by_annotation, by_validation = with_long_retention(**STRICT), with_long_retention(**STRICT)
     cdk.Annotations.of(by_annotation).acknowledge_warning("claim-check:payload-retention")
     cdk.Validations.of(by_validation).acknowledge(cdk.Acknowledgment(id="claim-check:payload-retention", reason="Test"))
-    assert warnings_of(by_annotation) == warnings_of(by_validation) == []
+    assert all_warnings_of(by_annotation) == all_warnings_of(by_validation) == []
 
 
 def test_strict_mode_only_warns_when_a_property_value_is_an_unresolved_token() -> None:
@@ -459,7 +434,7 @@ def test_strict_mode_only_warns_when_a_property_value_is_an_unresolved_token() -
 def test_an_imported_queue_causes_only_the_imported_queue_warning() -> None:
     stack = new_stack(**STRICT)
     pipeline(stack, queue=imported_queue(stack))
-    assert [name for name, _ in warnings_of(stack)] == ["imported-queue"]
+    assert [name for name, _ in all_warnings_of(stack)] == ["imported-queue"]
 
 
 @pytest.mark.parametrize("layout", ["strong", "weak", "nested pipeline", "nested data", "stage", "child"])
@@ -517,7 +492,7 @@ def test_a_key_that_the_consumer_cannot_use_is_reported() -> None:
     stack = new_stack()
     pipeline(stack)
     cfn_at(stack, f"Tested/{QUEUE}").add_property_override("KmsMasterKeyId", kms.Key(stack, "Key").key_arn)
-    ((name, text),) = warnings_of(stack)
+    ((name, text),) = all_warnings_of(stack)
     assert name == "permissions"
     assert "kms:Decrypt = not allowed" in text
 
@@ -527,7 +502,7 @@ def test_a_statement_that_denies_what_the_consumer_needs_is_reported() -> None:
     tested = pipeline(stack)
     deny = iam.PolicyStatement(effect=iam.Effect.DENY, actions=["sqs:Delete*"], resources=["*"])
     tested.consumer.add_to_role_policy(deny)
-    ((_, text),) = warnings_of(stack)
+    ((_, text),) = all_warnings_of(stack)
     assert "sqs:DeleteMessage = denied" in text
 
 
@@ -607,7 +582,7 @@ def test_a_retention_shorter_than_the_delivery_delay_is_reported() -> None:
     queue_alone(stack)
     cfn_at(stack, "Tested/Queue").add_property_override("MessageRetentionPeriod", 600)
     cfn_at(stack, "Tested/Queue").add_property_override("DelaySeconds", 900)
-    ((name, text),) = warnings_of(stack)
+    ((name, text),) = all_warnings_of(stack)
     assert (name, "DelaySeconds = 900 s" in text) == ("message-retention", True)
 
 

@@ -9,17 +9,20 @@ from aws_cdk.assertions import Template
 
 from claim_check.errors import InvalidSetting
 from claim_check.settings import ConsumerSettings, DropLocation
-from tests.infrastructure.test_final_template import (
+from tests.support.templates import (
     STRICT,
+    all_warnings_of,
     cfn_at,
+    findings,
+    flags,
     new_app,
     new_stack,
+    only,
     pipeline,
     rules_of,
-    warnings_of,
+    with_partners,
     without_function,
 )
-from tests.support.templates import findings, flags, only
 
 pytestmark = pytest.mark.slow
 
@@ -27,16 +30,6 @@ VARIABLE = "CLAIM_CHECK_LOAD_FROM"
 REQUIRED = ConsumerSettings.to_environment(
     consumer="orders", bucket="payloads", queue_url="q", inbox_table="inbox", inbox_ttl_seconds=86_400
 )
-
-
-def with_partners(count, *, context=None, suffix=".csv", **options):
-    stack = new_stack(**context or {})
-    tested = pipeline(stack)
-    bucket = s3.Bucket(stack, "Drops", versioned=True)
-    for number in range(count):
-        name = f"partner-{number:02}"
-        tested.load_from(bucket, prefix=f"incoming/{name}/", suffix=suffix, tenant_id=name, **options)
-    return stack
 
 
 @pytest.mark.parametrize("context", [STRICT, flags() | STRICT], ids=["without flags", "with flags"])
@@ -48,7 +41,7 @@ def test_a_pipeline_with_60_watched_s3_prefixes_synthesizes_without_warnings(con
 
 def test_an_event_pattern_over_the_eventbridge_limit_is_reported():
     assert rules_of(with_partners(55, suffix="", once_per="name")) == set()
-    ((name, text),) = warnings_of(with_partners(58, suffix="", once_per="name"))
+    ((name, text),) = all_warnings_of(with_partners(58, suffix="", once_per="name"))
     assert (name, "EventBridge allows 2048" in text) == ("quota", True)
 
 
@@ -59,7 +52,7 @@ def test_synthesis_fails_when_watched_s3_prefixes_overflow_the_lambda_environmen
 
 def test_the_environment_size_check_counts_json_escaping_as_lambda_does():
     """The names and values have only 3.5 kB, but quotes are escaped, and the bucket's name is long."""
-    texts = [text for name, text in warnings_of(with_partners(26)) if name == "settings"]
+    texts = [text for name, text in all_warnings_of(with_partners(26)) if name == "settings"]
     assert ["pass once_per" in text for text in texts] == [True]
     assert rules_of(with_partners(20)) == {"once-per"}
 

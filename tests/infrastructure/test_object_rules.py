@@ -10,9 +10,17 @@ from aws_cdk import aws_s3 as s3
 from aws_cdk.assertions import Annotations, Match, Template
 
 from claim_check_cdk import FifoOptions, KeyFilter, S3Ingest
-from tests.infrastructure.test_final_template import HANDLER, PACKAGE, new_stack, rules_of, without_function
-from tests.infrastructure.test_many_partners import with_partners
-from tests.support.templates import imported_queue, resources, statements
+from tests.support.templates import (
+    HANDLER,
+    PACKAGE,
+    imported_queue,
+    new_stack,
+    resources,
+    rules_of,
+    statements,
+    with_partners,
+    without_function,
+)
 
 pytestmark = pytest.mark.slow
 

@@ -32,7 +32,17 @@ from claim_check_cdk import (
 )
 from claim_check_cdk.stores.postgres_store import DATABASE_CONTEXT
 from tests.support.examples import load
-from tests.support.templates import findings, flags, make_stack, only, resources, statements
+from tests.support.templates import (
+    add_endpoints,
+    findings,
+    flags,
+    isolated_vpc,
+    make_stack,
+    missing_endpoints,
+    only,
+    resources,
+    statements,
+)
 
 HANDLER = "claim_check.handlers:none"
 ENGINE = rds.DatabaseClusterEngine.aurora_postgres(version=rds.AuroraPostgresEngineVersion.of("17.5", "17"))
@@ -357,23 +367,6 @@ def test_the_dsql_admin_user_is_granted_db_connect_admin() -> None:
 
 
 # --- The network ----------------------------------------------------------------------------------------------------
-
-
-def isolated_vpc(stack: Stack, name: str = "Vpc") -> ec2.Vpc:
-    isolated = ec2.SubnetConfiguration(name="Isolated", subnet_type=ec2.SubnetType.PRIVATE_ISOLATED)
-    return ec2.Vpc(stack, name, subnet_configuration=[isolated])
-
-
-def add_endpoints(vpc: ec2.Vpc, *services: str) -> None:
-    for service in services:
-        if service in {"S3", "DYNAMODB"}:
-            vpc.add_gateway_endpoint(service, service=getattr(ec2.GatewayVpcEndpointAwsService, service))
-        else:
-            vpc.add_interface_endpoint(service, service=getattr(ec2.InterfaceVpcEndpointAwsService, service))
-
-
-def missing_endpoints(stack: Stack) -> list[str]:
-    return [text.partition("endpoint for ")[2].partition(". Fix")[0] for text in warnings_of(stack, "vpc-endpoints")]
 
 
 @pytest.mark.parametrize("home", ["Shop", "Network"])

@@ -10,8 +10,17 @@ from aws_cdk import aws_s3 as s3
 from aws_cdk.assertions import Template
 
 from claim_check_cdk import S3Ingest
-from tests.infrastructure.test_final_template import HANDLER, PACKAGE, new_stack, without_function
-from tests.support.templates import make_stack, only, resources, statements, warnings_of
+from tests.support.templates import (
+    HANDLER,
+    PACKAGE,
+    make_stack,
+    new_stack,
+    only,
+    resources,
+    statements,
+    warnings_of,
+    without_function,
+)
 
 pytestmark = pytest.mark.slow
 

@@ -5,7 +5,7 @@ import pytest
 from aws_cdk import aws_s3 as s3
 
 from claim_check_cdk import ForeignMessages
-from tests.infrastructure.test_final_template import STRICT, new_stack, pipeline, rules_of
+from tests.support.templates import STRICT, new_stack, pipeline, rules_of
 
 pytestmark = pytest.mark.slow
 

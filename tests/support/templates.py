@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import os
+import re
 import subprocess
 import sys
 from collections.abc import Mapping, Sequence
@@ -15,12 +16,18 @@ from unittest import mock
 import aws_cdk as cdk
 from aws_cdk import aws_ec2 as ec2
 from aws_cdk import aws_lambda as lambda_
+from aws_cdk import aws_s3 as s3
 from aws_cdk import aws_sqs as sqs
 from aws_cdk.assertions import Annotations, Match, Template
 from cdk_nag import AwsSolutionsChecks, ServerlessChecks
-from constructs import IConstruct
+from constructs import Construct, IConstruct
+
+from claim_check_cdk import ClaimCheckPipeline
 
 PROJECT: Final = Path(__file__).parents[2]
+PACKAGE: Final = PROJECT / "docs" / "examples" / "first_pipeline" / "invoices"
+HANDLER: Final = "invoices.handler:handle"
+STRICT: Final = {"claim-check:strict-template": True}
 Properties = Mapping[str, Any]
 
 
@@ -65,6 +72,55 @@ def make_stack(
 def unbundled_stack() -> cdk.Stack:
     """Create a stack in an app that has `flags`, and builds no assets."""
     return make_stack(app=cdk.App(context={**flags(), "aws:cdk:bundling-stacks": []}))
+
+
+def new_app(**context: Any) -> cdk.App:
+    """Create an app that builds no assets, and has only the given context, without the project's feature flags."""
+    return cdk.App(context={"aws:cdk:bundling-stacks": [], **context}, tree_metadata=False)
+
+
+def new_stack(**context: Any) -> cdk.Stack:
+    """Create an empty stack in a `new_app`."""
+    return cdk.Stack(new_app(**context), "Stack")
+
+
+def without_function(scope: Construct, construct_id: str = "Tested", **arguments: Any) -> ClaimCheckPipeline:
+    """Create a pipeline with no handler. It has no alarms either, which makes synthesis faster."""
+    return ClaimCheckPipeline(scope, construct_id, alarms=False, **arguments)
+
+
+def pipeline(scope: Construct, **arguments: Any) -> ClaimCheckPipeline:
+    """Create a pipeline with an example handler, and no alarms."""
+    return without_function(scope, handler=HANDLER, handler_package=PACKAGE, **arguments)
+
+
+def with_partners(count, *, context=None, suffix=".csv", **options):
+    """Create a stack whose pipeline loads files from ``count`` prefixes of one bucket."""
+    stack = new_stack(**context or {})
+    tested = pipeline(stack)
+    bucket = s3.Bucket(stack, "Drops", versioned=True)
+    for number in range(count):
+        name = f"partner-{number:02}"
+        tested.load_from(bucket, prefix=f"incoming/{name}/", suffix=suffix, tenant_id=name, **options)
+    return stack
+
+
+def cfn_at(scope: Construct, path: str) -> cdk.CfnResource:
+    """Return the CloudFormation resource of the construct at a path relative to ``scope``."""
+    for name in filter(None, path.split("/")):
+        scope = scope.node.find_child(name)
+    return scope.node.default_child
+
+
+def all_warnings_of(stack: cdk.Stack) -> list[tuple[str, str]]:
+    """Synthesize a stack, and return the ID and the text of each warning from this project's constructs."""
+    texts = [str(warning.entry.data) for warning in Annotations.from_stack(stack).find_warning("*", Match.any_value())]
+    return [(match[1], text) for text in texts if (match := re.search(r"\[ack: claim-check:([\w-]+)\]", text))]
+
+
+def rules_of(stack: cdk.Stack) -> set[str]:
+    """Synthesize a stack, and return the IDs of the warnings from this project's constructs."""
+    return {name for name, _ in all_warnings_of(stack)}
 
 
 def warnings_of(stack: cdk.Stack, warning_id: str) -> list[str]:
@@ -141,3 +197,23 @@ def imported_vpc(scope: cdk.Stack) -> ec2.IVpc:
     return ec2.Vpc.from_vpc_attributes(
         scope, "Vpc", vpc_id="vpc-1", availability_zones=["a"], private_subnet_ids=["subnet-1"]
     )
+
+
+def isolated_vpc(stack: cdk.Stack, name: str = "Vpc") -> ec2.Vpc:
+    """Create a VPC with no route to the internet, and no endpoints."""
+    isolated = ec2.SubnetConfiguration(name="Isolated", subnet_type=ec2.SubnetType.PRIVATE_ISOLATED)
+    return ec2.Vpc(stack, name, subnet_configuration=[isolated])
+
+
+def add_endpoints(vpc: ec2.Vpc, *services: str) -> None:
+    """Add VPC endpoints for services that are named as in the CDK, such as ``SECRETS_MANAGER``."""
+    for service in services:
+        if service in {"S3", "DYNAMODB"}:
+            vpc.add_gateway_endpoint(service, service=getattr(ec2.GatewayVpcEndpointAwsService, service))
+        else:
+            vpc.add_interface_endpoint(service, service=getattr(ec2.InterfaceVpcEndpointAwsService, service))
+
+
+def missing_endpoints(stack: cdk.Stack) -> list[str]:
+    """Synthesize a stack, and return the services that each warning about VPC endpoints names."""
+    return [text.partition("endpoint for ")[2].partition(". Fix")[0] for text in warnings_of(stack, "vpc-endpoints")]
