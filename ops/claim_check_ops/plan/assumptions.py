@@ -1,7 +1,7 @@
 """The constants behind the estimates of ``claim-check plan``.
 
 Two tests keep them accurate: `tests/integration/test_plan.py` counts the library's actual requests, and
-`tests/infrastructure/test_plan_assumptions.py` compares the pipeline defaults with a synthesized template.
+`tests/infrastructure/pipeline/test_plan_assumptions.py` compares the pipeline defaults with a synthesized template.
 """
 
 import json
