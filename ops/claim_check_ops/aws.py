@@ -68,9 +68,7 @@ def explained(error: BaseException) -> str:
         return text
     problem, separator, own_fix = text.partition(". Fix: ")
     if is_not_found(cause):
-        if location() in problem:
-            return text
-        return f"{problem.rstrip('.')} (in {location()}){separator}{own_fix}"
+        return text if location() in problem else f"{problem.rstrip('.')} (in {location()}){separator}{own_fix}"
     if own_fix and kind_of(cause) == "transient":  # the error's own fix says what is safe to retry
         return text
     if fix := fix_in_shell(cause):
