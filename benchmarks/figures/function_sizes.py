@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 
 CLAIM_BYTES: Final = 2_000_000
 ROUNDS: Final = 11
-CLAIM_ROUNDS: Final = 5
+CLAIM_ROUNDS: Final = 3
 INVOCATIONS: Final = 4
 """The invocations per round in one-message mode. A single one could fit into the quota that the other side left."""
 
