@@ -11,7 +11,7 @@ from aws_cdk import aws_kms as kms
 from constructs import Construct
 
 from claim_check.tables import OPEN_INDEX, PARTITION_KEY, TTL
-from claim_check_cdk.base.acknowledgements import ALL_RESOURCES, acknowledge, granted_policy
+from claim_check_cdk.base.acknowledgements import ALL_RESOURCES, acknowledge, default_policy
 from claim_check_cdk.base.arguments import checks_arguments
 from claim_check_cdk.base.tokens import known
 from claim_check_cdk.base.validation import Mistakes, describe, validate_at_synth
@@ -134,7 +134,7 @@ class OutboxTable(RetainedTable):
         actions = ("DescribeStream", "GetRecords", "GetShardIterator")
         grant = grant_actions(grantee, self.table, *actions, arn=self.stream_arn)
         listing = iam.Grant.add_to_principal(grantee=grantee, actions=["dynamodb:ListStreams"], resource_arns=["*"])
-        policy = granted_policy(grantee)
+        policy = default_policy(grantee)
         if policy is not None:
             reason = "ListStreams, which an event source mapping of a stream needs, supports no resources but *."
             acknowledge(policy, *ALL_RESOURCES, reason=reason)

@@ -34,3 +34,4 @@ def add_library_layer(scope: Construct, function: lambda_.Function, *, postgres:
         compatible_architectures=[function.architecture],
     )
     function.add_layers(layer)
+    function.invalidate_version_based_on(asset.digest)  # without a feature flag, the CDK ignores a layer's content

@@ -5,8 +5,9 @@ import pytest
 from aws_cdk import aws_iam as iam
 from aws_cdk import aws_s3 as s3
 
-from claim_check_cdk import MessageQueue, PayloadBucket
-from tests.support.templates import findings, flags, make_function
+from claim_check_cdk import MessageQueue, Outbox, PayloadBucket
+from claim_check_cdk.extensions.outbox_table import OutboxTable
+from tests.support.templates import findings, flags, make_function, new_stack, without_function
 
 pytestmark = pytest.mark.slow
 
@@ -49,3 +50,12 @@ def test_only_the_wildcards_that_the_app_grants_are_reported(references):
     wildcards = [rule for rule, _ in findings(shop) if "IAM5" in rule]
     assert [rule for rule in wildcards if not rule.endswith("/own/*]")] == []
     assert len(wildcards) == len(grantees)
+
+
+def test_a_stream_grant_does_not_hide_the_wildcard_in_a_policy_of_the_app():
+    stack = new_stack()
+    outbox = Outbox(stack, "Outbox", destinations={"orders": without_function(stack)})
+    (table,) = (part for part in outbox.node.find_all() if isinstance(part, OutboxTable))
+    statement = iam.PolicyStatement(actions=["s3:DeleteObject"], resources=["*"])
+    table.grant_stream(iam.ManagedPolicy(stack, "Own", statements=[statement]))
+    assert ("AwsSolutions-IAM5[Resource::*]", "Stack/Own/Resource") in findings(stack)

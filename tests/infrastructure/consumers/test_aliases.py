@@ -1,4 +1,6 @@
-"""Aliases and versions of a pipeline's function."""
+"""`add_consumer` moves the mapping to an alias or version, and synthesis warns if one gets no messages."""
+
+from types import SimpleNamespace
 
 import aws_cdk as cdk
 import pytest
@@ -10,7 +12,17 @@ from aws_cdk import aws_s3 as s3
 from aws_cdk.assertions import Template
 
 from claim_check_cdk import ClaimCheckPipeline, InvalidSettingsError, S3Ingest
-from tests.support.templates import make_function, notes_of, only, resources, unbundled_stack, warnings_of
+from tests.support.templates import (
+    PACKAGE,
+    make_function,
+    new_stack,
+    notes_of,
+    only,
+    resources,
+    unbundled_stack,
+    warnings_of,
+    without_function,
+)
 
 pytestmark = pytest.mark.slow
 
@@ -50,6 +62,18 @@ def test_a_setting_that_is_added_after_the_alias_publishes_a_new_version():
         return list(resources(Template.from_stack(stack), "AWS::Lambda::Version"))
 
     assert version("acme") != version("globex")
+
+
+def test_a_new_library_layer_publishes_a_new_version(monkeypatch):
+    def version(digest):
+        asset = SimpleNamespace(path=PACKAGE, digest=digest)
+        monkeypatch.setattr("claim_check_cdk.functions.library_layer.build_asset", lambda *_, **__: asset)
+        stack = new_stack()
+        function = make_function(stack, timeout=cdk.Duration.minutes(3), memory_size=512)
+        without_function(stack).add_consumer(function.add_alias("live"), library_layer=True)
+        return list(resources(Template.from_stack(stack), "AWS::Lambda::Version"))
+
+    assert version("old") != version("new")
 
 
 def provisioned(function):
