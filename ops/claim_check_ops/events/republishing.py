@@ -21,16 +21,18 @@ NEW_IDENTITY: Final = "under a new ID and idempotency key"
 _START_OVER: Final = "undo its committed items, upload the file under another name, and delete the old object"
 
 _REPEAT_UPLOAD: Final = (
-    'upload the file again under the same name. If it is partly loaded, do that only with once_per="name"; '
-    f"otherwise, {_START_OVER}"
+    "upload the file again under the same name, but only once, even if this event stays listed. If it is partly "
+    f'loaded, do that only with once_per="name"; otherwise, {_START_OVER}'
 )
 
 
 def how_to_finish(row: InboxRow | None) -> str:
     """Return how to send an unfinished event again, so that nothing is applied twice."""
-    if row is None or not is_of_file(row):
-        return REPEAT_CALL
-    return _START_OVER if is_abandoned_load(row) else _REPEAT_UPLOAD
+    if row is not None and is_of_file(row):
+        return _START_OVER if is_abandoned_load(row) else _REPEAT_UPLOAD
+    if row is not None and is_abandoned_load(row):
+        return f"{REPEAT_CALL}. If you have undone its committed items, publish it {NEW_IDENTITY} instead"
+    return REPEAT_CALL
 
 
 def how_to_republish(row: InboxRow | None) -> str:
@@ -39,6 +41,8 @@ def how_to_republish(row: InboxRow | None) -> str:
         return how_to_finish(row)
     committed = 0 if row is None else row.position.items
     content = f"only the items after the {committed:,} committed ones," if committed else "its content"
+    if row is not None and committed and row.position.loops > 1:
+        content += " which are counted across all of its loads,"
     if row is not None and is_of_file(row):
         return f"upload {content} under another name"
     if row is not None and _has_idempotency_key(row):
