@@ -11,6 +11,7 @@ from claim_check.aws.dynamodb import DynamoDbItems
 from claim_check.sql import Database
 from claim_check.sql.reset import Reset
 from claim_check.testing import InMemoryOutbox, run, run_ingest
+from tests.support.harness import Fakes
 from tests.support.sql_loads import insert, url_with_empty_table, written
 from tests.support.sql_outbox_world import SqlWorld
 from tests.support.tables import create_table
@@ -149,8 +150,8 @@ def outbox(request, monkeypatch):
     return outbox
 
 
-@pytest.mark.parametrize("calls", [1, 2])
-def test_an_outgoing_event_is_still_staged_when_the_handler_suppresses_an_outbox_error(outbox, calls):
+@pytest.mark.parametrize("calls, attempts", [(1, 2), (2, 1)])
+def test_an_outgoing_event_is_still_staged_when_the_handler_suppresses_an_outbox_error(outbox, calls, attempts):
     def book(_, tx):
         for _ in range(calls):
             with suppress(Exception):
@@ -158,18 +159,31 @@ def test_an_outgoing_event_is_still_staged_when_the_handler_suppresses_an_outbox
         tx.put(ROWS, {"pk": "booked"})
 
     result = run(book, max_attempts=1)
-    assert (result.attempts, len(result.staged), result.rows(ROWS)) == (2, 1, [{"pk": "booked"}])
+    assert (result.attempts, len(result.staged), result.rows(ROWS)) == (attempts, 1, [{"pk": "booked"}])
 
 
-def test_staging_an_event_later_does_not_hide_the_row_that_was_skipped_without_it(outbox):
+@pytest.mark.parametrize("in_a_load", [False, True])
+def test_staging_an_event_again_commits_with_a_warning(outbox, in_a_load):
     def book(_, tx):
-        staged = None
-        for order in "abc":
-            with suppress(Exception):
-                staged = staged or outbox.stage(event(), tx)
-                tx.put(ROWS, {"pk": order})
+        with suppress(Exception):
+            outbox.stage(event(), tx)
+        outbox.stage(event(), tx)
 
-    assert [row["pk"] for row in run(book, max_attempts=1).rows(ROWS)] == list("abc")
+    world = Fakes()
+    world.send()
+    assert world.deliver(world.consumer((lambda _, tx: tx.load([1], book)) if in_a_load else book)) == []
+    assert "outbox.stage() failed and later succeeded" in world.telemetry.events("warning")[0]
+
+
+def test_a_load_that_blames_a_row_for_an_outage_is_retried(clients, table):
+    def save(keys, tx):
+        try:
+            tx.get(table, {"pk": keys[0]})
+        except Unavailable:
+            raise PermanentError("a bad row") from None
+        tx.put(table, {"pk": keys[0]})
+
+    assert run(lambda _, tx: tx.load(["7"], save), dynamodb=clients.dynamodb).rows(table) == [{"pk": "7"}]
 
 
 def test_an_outbox_transaction_does_not_commit_if_staging_failed(outbox):
@@ -241,7 +255,7 @@ def test_a_failure_before_the_first_statement_is_no_bad_row(database, monkeypatc
     assert (run(handle, database=url, max_attempts=1).dead_lettered, written(database)) == (None, list(range(5)))
 
 
-def test_an_outbox_transaction_that_connects_on_its_second_try_commits_and_logs_an_error(database, monkeypatch):
+def test_an_outbox_transaction_that_connects_on_its_second_try_commits_with_a_warning(database, monkeypatch):
     url_with_empty_table(database)
     database.execute(b"CREATE TABLE IF NOT EXISTS orders (id text)")
     world = SqlWorld(database)
@@ -250,5 +264,5 @@ def test_an_outbox_transaction_that_connects_on_its_second_try_commits_and_logs_
         for _ in range(2):
             with suppress(psycopg.Error):
                 insert(tx, 1)
-    [error] = world.telemetry.events("error")
-    assert (written(database), "retry the whole block" in error) == ([1], True)
+    [warning] = world.telemetry.events("warning")
+    assert (written(database), "tx.connection failed" in warning) == ([1], True)

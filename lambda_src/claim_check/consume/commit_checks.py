@@ -28,8 +28,8 @@ _CAUGHT_OUTAGE: Final = (
     "Fix: catch only the errors that you expect"
 )
 _MAY_BE_INCOMPLETE: Final = (
-    "{} failed and later succeeded in one outbox.transaction() block, so anything that the block skipped after the "
-    "error is missing from its commit. Fix: don't catch that error inside the block, and retry the whole block instead"
+    "{} failed and later succeeded in one transaction. If your code skipped anything after the error, that's missing "
+    "from the commit. Fix: don't catch that error, so that the whole transaction can be retried"
 )
 _CAUGHT_DENIAL: Final = "an error was caught, so nothing was committed: {}"
 _OTHER_PROCESS: Final = (
@@ -51,17 +51,23 @@ class Outages:
     def __init__(self) -> None:
         self._calls: dict[tuple[str, Hashable], str | None] = {}
         """The error message for each call that was denied, or None if the call failed because of an outage."""
-        self._repeated_call: str | None = None
+        self._doubtful_call: str | None = None
+        self.repeated_call: str | None = None
+        """A call that was made again after it had failed."""
 
     @contextmanager
-    def watching(self, call: str, subject: Hashable, *outages: type[Exception]) -> Iterator[None]:
+    def watching(
+        self, call: str, subject: Hashable, *outages: type[Exception], invites_retry: bool = False
+    ) -> Iterator[None]:
         """Record a failure in this tracker if the ``with`` block raises one of the ``outages`` exceptions.
 
         ``call`` names the operation, such as ``"tx.get()"``. ``subject`` identifies what the operation acts on, such as
-        a DynamoDB item.
+        a DynamoDB item. ``invites_retry`` marks an operation that's documented to allow the commit once it's repeated.
         """
         if (call, subject) in self._calls:
-            self._repeated_call = call
+            self.repeated_call = call
+            if not invites_retry:
+                self._doubtful_call = call
         self._calls.pop((call, subject), None)
         try:
             yield
@@ -73,7 +79,7 @@ class Outages:
         """Record that a call failed because of a permission or table problem, which would affect every item."""
         self._calls[call, subject] = str(error)
 
-    def check(self) -> None:
+    def check(self, *, can_repeat: bool = True) -> None:
         """Raise if a call in this transaction hit an outage or was denied.
 
         The handler may have caught the original error. The transaction still must not commit, because the writes that
@@ -83,20 +89,12 @@ class Outages:
             Unavailable: The first failed call hit an outage.
             CommitFailed: The first failed call was denied. This uses up one of the message's attempts, just as if the
                 handler hadn't caught the error.
-            LostRace: Each failed call succeeded later, so calling the handler again is likely to succeed.
+            LostRace: Each failed call succeeded later, so calling the handler again is likely to succeed. If
+                ``can_repeat`` is false, the transaction may commit instead.
         """
-        self._check_unrepeated()
-        if self._repeated_call:
-            raise LostRace(Unavailable(_CAUGHT_OUTAGE.format(self._repeated_call)))
-
-    def check_standalone(self, telemetry: Telemetry) -> None:
-        """Like `check`, for a block that the library can't repeat. It commits if its code may have retried the call."""
-        self._check_unrepeated()
-        if self._repeated_call:
-            telemetry.log("error", _MAY_BE_INCOMPLETE.format(self._repeated_call))
-
-    def _check_unrepeated(self) -> None:
         if not self._calls:
+            if self._doubtful_call and can_repeat:
+                raise LostRace(Unavailable(_CAUGHT_OUTAGE.format(self._doubtful_call)))
             return
         (call, _), denial = next(iter(self._calls.items()))
         if denial is None:
@@ -189,7 +187,9 @@ def duplicate_with_other_writes(event_type: str | None) -> AlreadyStaged:
 
 
 def report_left_out(transaction: object, telemetry: Telemetry, log_fields: Mapping[str, str | float | None]) -> None:
-    """Log an error if a transaction was committed without some of its writes."""
+    """Log an error if a transaction was committed without some of its writes, or a warning if it may have been."""
+    if call := outages_of(transaction).repeated_call:
+        telemetry.log("warning", _MAY_BE_INCOMPLETE.format(call), **log_fields)
     left_out: LeftOut | None = getattr(transaction, "_left_out", None)
     if left_out is not None and (text := left_out.describe()):
         telemetry.log("error", text, **log_fields)

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Final, Self, TypeVar
 from claim_check._former import former
 from claim_check.consume.commit_checks import outages_of
 from claim_check.consume.duplicate_events import DuplicateEvents, current_duplicates
-from claim_check.errors import AlreadyStaged, InvalidSetting
+from claim_check.errors import AlreadyStaged, InvalidSetting, PermanentError
 
 if TYPE_CHECKING:
     from claim_check.consume.progress import Progress
@@ -109,6 +109,9 @@ class BaseTransaction(ABC):
         self._is_suspended = True
         try:
             apply(items, batch)
+        except PermanentError:  # `apply` may have mistaken an outage for a bad row
+            outages_of(batch).check()
+            raise
         finally:
             self._is_suspended = False
             progress.attach(self)

@@ -136,7 +136,9 @@ class Outbox:
         key = self._known_key(name, event)
         subject = key or _SameEvent(event)
         try:
-            with outages_of(owner).watching("outbox.stage()", subject, Unavailable, UploadUnconfirmed):
+            with outages_of(owner).watching(
+                "outbox.stage()", subject, Unavailable, UploadUnconfirmed, invites_retry=True
+            ):
                 staged, is_new = self._stage(
                     name, event, joined, trace_header, allows_duplicate=is_uncaught or is_repeated
                 )
@@ -214,7 +216,7 @@ class Outbox:
         with self._store.transaction(self._runtime) as tx:
             note_standalone(tx)
             yield tx
-            outages_of(tx).check_standalone(self._runtime.telemetry)
+            outages_of(tx).check(can_repeat=False)
         report_left_out(tx, self._runtime.telemetry, {})
 
     # --- Staging ----------------------------------------------------------------------------------------------------

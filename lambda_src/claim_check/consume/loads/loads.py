@@ -21,7 +21,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from claim_check.consume.calling import synchronous
 from claim_check.consume.commit import EmptyKey, TransactionConflict
-from claim_check.consume.commit_checks import duplicate_with_other_writes
+from claim_check.consume.commit_checks import duplicate_with_other_writes, report_left_out
 from claim_check.consume.inbox.rows import Position
 from claim_check.consume.loads.items import Batch, ItemSource
 from claim_check.consume.loads.records import are_lines_of_payload, carries_data
@@ -355,6 +355,7 @@ class Loads:
             refused = progress.commit(transaction.end(), self._position_after(batch, staged_only))
             if refused is not None:
                 raise error_of_refusal(transaction, refused)
+        report_left_out(transaction, progress.log.telemetry, progress.log.fields)
         self._staged_only = staged_only
         if progress.duplicates is not None:
             progress.duplicates.has_loaded_nothing = staged_only == NOTHING_WRITTEN
