@@ -9,7 +9,7 @@
     ui/                   The web console
     _compat/              Keeps the commands, options, and module paths of earlier releases working
 
-The commands, each named for its folder or module::
+The other commands::
 
     find/                 Looks for an event everywhere that it can be
     catch_up/             Enqueues the files that a consumer wasn't notified about

@@ -127,7 +127,7 @@ class Fakes:
         decoder: Decoder | None = None,
         **changed: Any,
     ) -> Consumer:
-        """Create a consumer, as a cold start would. Extra keyword arguments override fields of its `settings`."""
+        """Create a consumer, as a cold start would. Extra keyword arguments set the remaining `settings`."""
         runtime = self.clock.runtime(telemetry=self.telemetry, random=random)
         inbox = self.inbox(max_attempts=max_attempts if dead_letter else UNLIMITED_ATTEMPTS, table=table)
         processor = Processor(
@@ -171,7 +171,7 @@ class Fakes:
         event_version: int = 1,
         **claim: Any,
     ) -> Envelope:
-        """Build an envelope, and store its payload unless it's inline. Extra arguments override the claim's fields."""
+        """Build an envelope, and store its payload unless it's inline. Extra arguments apply only to a claim."""
         identity = identity or f"event-{next(self._identities)}"
         sha256 = hashlib.sha256(content).hexdigest()
         payload: Inline | Claim

@@ -124,7 +124,7 @@ def rules_of(stack: cdk.Stack) -> set[str]:
 
 
 def warnings_of(stack: cdk.Stack, warning_id: str) -> list[str]:
-    """Synthesize a stack, and return its warnings with this ID."""
+    """Synthesize a stack, and return the warnings whose ID begins with a match for the pattern ``warning_id``."""
     found = Annotations.from_stack(stack).find_warning("*", Match.string_like_regexp(f"ack: claim-check:{warning_id}"))
     return [warning.entry.data for warning in found]
 
