@@ -43,7 +43,8 @@ POSTGRES_SECONDS: Final = 0.001
 DYNAMODB_SECONDS: Final = 0.010
 """Twice the usual latencies. Longer ones would flatter the ratios, because the delays after a conflict don't scale."""
 
-_LIBRARY: Final = child.ROOT / "lambda_src"
+SOURCE_ROOTS: Final = ("lambda_src", "ops")
+
 _START_SECONDS: Final = 60.0
 _FORK: Final = multiprocessing.get_context("fork")
 
@@ -93,20 +94,21 @@ class Result:
 
 
 def drain(
-    stand: Stand, workload: str, setting: str, *, messages: int, limit_seconds: float, library: Path = _LIBRARY
+    stand: Stand, workload: str, setting: str, *, messages: int, limit_seconds: float, checkout: Path = child.ROOT
 ) -> Result:
     """Run consumers on a new backlog and empty tables, until the queue is empty or the time limit is reached.
 
-    ``library`` is the folder that the consumers import ``claim_check`` from.
+    The consumers run the code in the `SOURCE_ROOTS` of ``checkout``.
 
     Raises:
         BenchmarkError: A consumer crashed, or the final total is wrong.
     """
+    python_path = os.pathsep.join(str(checkout / root) for root in SOURCE_ROOTS)
     with ExitStack() as stack:
         url = stack.enter_context(_database(stand)) if WORKLOADS[workload].store == "PostgreSQL" else None
         fields = child.run(
             f"{__name__}:drain_here",
-            environment=stand.bare_environment() | {"PYTHONPATH": str(library)},
+            environment=stand.bare_environment() | {"PYTHONPATH": python_path},
             timeout=limit_seconds + 2 * _START_SECONDS,
             workload=workload,
             setting=setting,

@@ -12,7 +12,7 @@ from typing import Final
 
 from benchmarks.child import ROOT
 from benchmarks.contention.comparison import Comparison, described
-from benchmarks.contention.run import drain
+from benchmarks.contention.run import SOURCE_ROOTS, drain
 from benchmarks.figure import BenchmarkError, Figure
 from benchmarks.stand import Stand
 
@@ -28,10 +28,10 @@ _RUNS: Final = (("bursts", "lambda", 200), ("orders", "worker", 120), ("few-dead
 def measure(stand: Stand) -> Iterator[Figure]:
     """Drain each backlog with both versions. The workloads run at the same time, because they mostly wait."""
     with tempfile.TemporaryDirectory(prefix="claim-check-bench-") as folder, ThreadPoolExecutor(len(_RUNS)) as threads:
-        library = _released_library(Path(folder))
+        old = _extract_release(Path(folder))
 
         def compare(workload: str, setting: str, messages: int) -> Comparison:
-            theirs = drain(stand, workload, setting, messages=messages, limit_seconds=_LIMIT_SECONDS, library=library)
+            theirs = drain(stand, workload, setting, messages=messages, limit_seconds=_LIMIT_SECONDS, checkout=old)
             if theirs.left or theirs.dead_letters:
                 raise BenchmarkError(f"{workload}: version {RELEASE} didn't process every message.")
             ours = drain(stand, workload, setting, messages=messages, limit_seconds=_LIMIT_SECONDS)
@@ -41,14 +41,14 @@ def measure(stand: Stand) -> Iterator[Figure]:
             yield _figure(comparison.result())
 
 
-def _released_library(folder: Path) -> Path:
+def _extract_release(folder: Path) -> Path:
     archive = folder / "release.zip"
-    command = ["git", "archive", f"--output={archive}", COMMIT, "lambda_src"]
+    command = ["git", "archive", f"--output={archive}", COMMIT, *SOURCE_ROOTS]
     if subprocess.run(command, cwd=ROOT, capture_output=True, check=False).returncode:  # noqa: S603 - a fixed command
         raise BenchmarkError(f"Commit {COMMIT} of version {RELEASE} is missing. Fix: run git fetch --unshallow.")
     with zipfile.ZipFile(archive) as files:
         files.extractall(folder)
-    return folder / "lambda_src"
+    return folder
 
 
 def _figure(run: Comparison) -> Figure:

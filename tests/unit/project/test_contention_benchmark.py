@@ -9,13 +9,15 @@ from benchmarks import child, page
 from benchmarks.contention import tables as tables_module
 from benchmarks.contention.comparison import Comparison
 from benchmarks.contention.queue import Queue
-from benchmarks.contention.run import Result, drain
+from benchmarks.contention.run import SOURCE_ROOTS, Result, drain
 from benchmarks.contention.tables import Tables
 from benchmarks.contention.workloads import CONTENDED, WORKLOADS
 from benchmarks.figure import BenchmarkError
 from benchmarks.figures.contention import figures_of
+from benchmarks.figures.partial_contention import RELEASE
 from benchmarks.stand import Stand
 from claim_check.backoff import MIN_RECEIVE_COUNT
+from tests.releases.released_code import files_of
 
 DRAINED = Result(seconds=10, messages=9, left=0, calls=9, failed_deliveries=0, dead_letters=0, write_units=0, total=9)
 ADD = {
@@ -109,3 +111,9 @@ def test_competing_consumers_drain_a_backlog(workload, setting):
 @pytest.mark.slow
 def test_a_run_ends_at_its_time_limit():
     assert drain(Stand(), "get-put", "lambda", messages=500, limit_seconds=0).left > 0
+
+
+@pytest.mark.slow
+def test_the_release_that_took_no_turns_can_drain_a_backlog():
+    checkout = files_of(RELEASE, *SOURCE_ROOTS)
+    assert drain(Stand(), "orders", "worker", messages=3, limit_seconds=120, checkout=checkout).total == 3
