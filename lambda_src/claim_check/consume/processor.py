@@ -56,6 +56,7 @@ from claim_check.limits import START_SECONDS
 from claim_check.messages.envelope import ComparedClaim
 from claim_check.metrics import Metric
 from claim_check.runtime import Runtime, published_to
+from claim_check.wire_format import TEST_PREFIX
 
 if TYPE_CHECKING:
     from claim_check.consume.dead_lettering import DeadLetterSender
@@ -285,7 +286,8 @@ class Processor:
         The period starts at the first of a series of failures. If no series is under way, the current attempt would be
         the first failure, so the period starts now.
         """
-        if not self._settings.retry_for_seconds:
+        is_test = task.envelope is not None and task.envelope.idempotency_key.startswith(TEST_PREFIX)
+        if not self._settings.retry_for_seconds or is_test:  # `claim-check verify` waits for its dead letter
             return None
         now = self._runtime.now()
         since = failing_since(lease, None, sent_at=task.delivery.sent_at, now=now)

@@ -748,3 +748,13 @@ def test_retry_later_sets_the_delay_before_the_next_attempt(seconds: float, hidd
     world.deliver(world.consumer(handle))
     assert world.hidden(sent.sqs_message_id) == hidden
     assert (world.row(sent).attempts, world.row(sent).last_code) == (1, ErrorCode.HANDLER_FAILED)
+
+
+@pytest.mark.parametrize("prefix, is_quick", [(TEST_PREFIX, True), ("", False)])
+def test_retry_for_does_not_keep_verify_waiting_for_its_missing_payload(prefix, is_quick):
+    world = Fakes()
+    sent = world.send(Fakes().envelope(identity=f"{prefix}1"))  # its payload is in another bucket
+    began = world.clock.now()
+    world.settle(lambda: world.consumer(retry_for_seconds=900))
+    assert world.dead_lettered() == [(sent.sqs_message_id, "MissingPayload")]
+    assert (world.clock.now() - began < 180) is is_quick
