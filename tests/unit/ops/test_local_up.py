@@ -96,7 +96,7 @@ def test_local_up_ignores_aws_profile_and_tells_the_user_to_unset_it(monkeypatch
     printed = CliRunner().invoke(app, ["local", "up"]).stdout.splitlines()
     assert "  Shop.Profile = default" in printed
     assert printed[printed.index("To point other programs at it, paste this into their shell:") + 1].startswith(
-        "  unset AWS_PROFILE "
+        "  unset AWS_PROFILE AWS_DEFAULT_PROFILE AWS_SESSION_TOKEN AWS_CREDENTIAL_EXPIRATION"
     )
 
 
