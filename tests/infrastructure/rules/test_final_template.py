@@ -271,6 +271,7 @@ MUTATIONS = [
     Mutation(pipeline, FUNCTION, "MemorySize", 1024),
     Mutation(with_files, FUNCTION, "EphemeralStorage.Size", 1024, "function-size"),
     Mutation(pipeline, FUNCTION, "ReservedConcurrentExecutions", 9, "concurrency"),
+    Mutation(pipeline, FUNCTION, "SnapStart.ApplyOn", "PublishedVersions", "idle-alias"),
     Mutation(pipeline, FUNCTION, "ReservedConcurrentExecutions", 11),
     Mutation(pipeline, FUNCTION, "Runtime", "python3.10", "function-options"),
     Mutation(pipeline, FUNCTION, "LoggingConfig.ApplicationLogLevel", "WARN", "log-level"),
