@@ -1,4 +1,4 @@
-"""A pipeline reads the settings of a queue, bucket, or table from the same app, and is told those of an import."""
+"""A pipeline reads the settings of a queue, bucket, or table in the same app. For an import, you state them."""
 
 from __future__ import annotations
 
