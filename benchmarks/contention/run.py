@@ -3,60 +3,38 @@
 from __future__ import annotations
 
 import json
-import multiprocessing
 import os
 import threading
 import time
 import uuid
-from collections.abc import Callable, Iterator, Mapping
-from contextlib import ExitStack, closing, contextmanager, suppress
+from collections.abc import Iterator, Mapping
+from contextlib import ExitStack, closing, contextmanager
 from dataclasses import asdict, dataclass
 from http import HTTPStatus
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
-from multiprocessing.connection import Connection
 from pathlib import Path
-from types import SimpleNamespace
-from typing import TYPE_CHECKING, Any, Final, cast
+from typing import TYPE_CHECKING, Any, Final
 
-import claim_check
 from benchmarks import child, large_tables
 from benchmarks.backlog import worker_variables
+from benchmarks.contention.instances import FORK, START_SECONDS, Instance, Setting
 from benchmarks.contention.queue import Queue
 from benchmarks.contention.tables import Tables
-from benchmarks.contention.workloads import CREATE_TABLE, TABLE, WORKLOADS, Workload
+from benchmarks.contention.workloads import CREATE_TABLE, TABLE, WORKLOADS
 from benchmarks.far_database import FarDatabase
 from benchmarks.far_services import SQS_SECONDS
 from benchmarks.figure import BenchmarkError
-from benchmarks.pipeline import HANDLING_SECONDS, VISIBILITY_SECONDS, json_record, record
-from claim_check.aws import wiring
-from claim_check.errors import InfrastructureUnavailable
-from claim_check.limits import SQS_MAX_BATCH_ENTRIES
+from benchmarks.pipeline import VISIBILITY_SECONDS, json_record
 from claim_check.settings import ConsumerSettings
 
 if TYPE_CHECKING:
-    from multiprocessing.sharedctypes import Synchronized
-
     from benchmarks.stand import Stand
-    from claim_check.consume.processor import Handler
 
 POSTGRES_SECONDS: Final = 0.001
 DYNAMODB_SECONDS: Final = 0.010
 """Twice the usual latencies. Longer ones would flatter the ratios, because the delays after a conflict don't scale."""
 
 SOURCE_ROOTS: Final = ("lambda_src", "ops")
-
-_START_SECONDS: Final = 60.0
-_FORK: Final = multiprocessing.get_context("fork")
-
-
-@dataclass(frozen=True, slots=True)
-class Setting:
-    """How the consumer runs: in how many processes, at what concurrency, and whether as a worker or in Lambda."""
-
-    processes: int = 1
-    concurrency: int = SQS_MAX_BATCH_ENTRIES
-    is_worker: bool = False
-
 
 BASELINE: Final = "one-at-a-time"
 SETTINGS: Final[Mapping[str, Setting]] = {
@@ -65,6 +43,9 @@ SETTINGS: Final[Mapping[str, Setting]] = {
     "four": Setting(processes=4),
     "worker": Setting(is_worker=True),
     "ten": Setting(processes=10),
+    "one-message": Setting(one_message=True),
+    "one-message-ten": Setting(processes=10, one_message=True),
+    "one-message-thirty": Setting(processes=30, one_message=True),
 }
 
 
@@ -81,6 +62,7 @@ class Result:
         dead_letters: The messages that ended in the dead-letter queue.
         write_units: The write units that DynamoDB would bill, without indexes.
         total: The sum of all amounts in the database.
+        deaths: The invocations whose process crashed, or was killed at the function's timeout.
     """
 
     seconds: float
@@ -91,6 +73,7 @@ class Result:
     dead_letters: int
     write_units: int
     total: int
+    deaths: int = 0
 
 
 def drain(
@@ -109,7 +92,7 @@ def drain(
         fields = child.run(
             f"{__name__}:drain_here",
             environment=stand.bare_environment() | {"PYTHONPATH": python_path},
-            timeout=limit_seconds + 2 * _START_SECONDS,
+            timeout=limit_seconds + 2 * START_SECONDS,
             workload=workload,
             setting=setting,
             messages=messages,
@@ -117,6 +100,8 @@ def drain(
             url=url,
         )
     result = Result(**fields)
+    if result.deaths:
+        raise BenchmarkError(f"{workload}, {setting}: {result.deaths} invocations crashed or timed out.")
     expected = messages * WORKLOADS[workload].keys_per_message
     is_complete = not result.left and not result.dead_letters
     if result.total > expected or (is_complete and result.total < expected):
@@ -151,9 +136,11 @@ def drain_here(workload: str, setting: str, messages: int, limit_seconds: float,
         ConsumerSettings.variable("concurrency"): str(chosen.concurrency),
         ConsumerSettings.variable("visibility_seconds"): str(VISIBILITY_SECONDS),
     }
-    calls = _FORK.Value("i", 0)
+    if chosen.one_message:
+        os.environ[ConsumerSettings.variable("one_message")] = "true"
+    calls = FORK.Value("i", 0)
     with ExitStack() as stack:
-        consumers = [stack.enter_context(_Consumer(work, chosen, calls)) for _ in range(chosen.processes)]
+        consumers = [stack.enter_context(Instance(work, chosen, calls)) for _ in range(chosen.processes)]
         threading.Thread(target=services.serve_forever, daemon=True).start()
         if far:
             stack.enter_context(far)
@@ -176,6 +163,7 @@ def drain_here(workload: str, setting: str, messages: int, limit_seconds: float,
         dead_letters=queue.dead_letters,
         write_units=tables.write_units,
         total=_total_in_postgres(url) if url else tables.total(TABLE, "amount"),
+        deaths=sum(consumer.deaths for consumer in consumers),
     )
     return asdict(result)
 
@@ -184,89 +172,6 @@ def _total_in_postgres(url: str) -> int:
     with closing(large_tables.connect(url)) as database:
         [(total,)] = database.execute(b"SELECT coalesce(sum(amount), 0) FROM totals")
     return int(total)
-
-
-class _Consumer:
-    """A context manager for one consumer process."""
-
-    def __init__(self, workload: Workload, setting: Setting, calls: Synchronized[int]) -> None:
-        def handle(message: claim_check.Message, tx: Any) -> None:
-            with calls.get_lock():
-                calls.value += 1
-            workload.handler(message, tx)
-
-        self._is_worker = setting.is_worker
-        self._pipe, theirs = _FORK.Pipe()
-        serve = _serve_as_worker if setting.is_worker else _serve_as_function
-        self._process = _FORK.Process(target=_until_orphaned, args=(serve, handle, theirs))
-
-    def __enter__(self) -> _Consumer:  # noqa: PYI034 - has no subclasses
-        self._process.start()
-        return self
-
-    def __exit__(self, *_: object) -> None:
-        self._process.kill()
-        self._process.join()
-
-    def wait_until_ready(self) -> None:
-        if not self._pipe.poll(_START_SECONDS):
-            raise BenchmarkError("A consumer didn't start; see above.")
-        self._pipe.recv()
-
-    def start(self, queue: Queue) -> None:
-        if self._is_worker:
-            self._pipe.send("start")
-        else:
-            threading.Thread(target=self._poll, args=[queue], daemon=True).start()
-
-    def check_is_alive(self) -> None:
-        if not self._process.is_alive():
-            raise BenchmarkError(f"A consumer ended with {self._process.exitcode}; see above.")
-
-    def _poll(self, queue: Queue) -> None:
-        """Act as Lambda's poller. Its own calls to SQS take no time, because Lambda receives ahead."""
-        while not queue.drained.is_set():
-            messages = queue.receive(SQS_MAX_BATCH_ENTRIES, VISIBILITY_SECONDS, wait_seconds=1)
-            if not messages:
-                continue
-            self._pipe.send({"Records": [_lambda_record(message) for message in messages]})
-            failed = self._pipe.recv()
-            for message in messages:
-                if message["MessageId"] not in failed:
-                    queue.delete(message["ReceiptHandle"])
-
-
-def _lambda_record(message: dict[str, Any]) -> dict[str, Any]:
-    received = {"receiptHandle": message["ReceiptHandle"], "attributes": message["Attributes"]}
-    return record(message["Body"], message["MessageId"]) | received
-
-
-def _until_orphaned(serve: Callable[[Handler, Connection], None], handler: Handler, pipe: Connection) -> None:
-    def exit_with_parent() -> None:
-        cast("multiprocessing.Process", multiprocessing.parent_process()).join()
-        os._exit(1)
-
-    threading.Thread(target=exit_with_parent, daemon=True).start()
-    serve(handler, pipe)
-
-
-def _serve_as_worker(handler: Handler, pipe: Connection) -> None:
-    worker = wiring.worker(ConsumerSettings.from_environment(os.environ), handler=handler)
-    pipe.send("ready")
-    pipe.recv()
-    worker.run()
-
-
-def _serve_as_function(handler: Handler, pipe: Connection) -> None:
-    function = claim_check.lambda_handler(handler)
-    context: Any = SimpleNamespace(get_remaining_time_in_millis=lambda: HANDLING_SECONDS * 1000)
-    pipe.send("ready")
-    while True:
-        event = pipe.recv()
-        failed = {record["messageId"] for record in event["Records"]}
-        with suppress(InfrastructureUnavailable):
-            failed = {failure["itemIdentifier"] for failure in function(event, context)["batchItemFailures"]}
-        pipe.send(failed)
 
 
 class _Services(ThreadingHTTPServer):
