@@ -1,33 +1,113 @@
-"""The contention benchmark's child process, with functions that get one message in each invocation."""
+"""Runs handlers on the contention benchmark's instances of a function, which get one message in each invocation.
 
+Each payload is its message's number, and each handler that commits adds one to the total.
+"""
+
+import json
 import os
+import signal
+import sys
+import tempfile
 import threading
-from dataclasses import replace
+import time
+from collections import Counter
+from dataclasses import dataclass
+from pathlib import Path
 from unittest import mock
 
+from benchmarks import child
 from benchmarks.contention import run
-from benchmarks.contention.queue import Queue
-from benchmarks.contention.workloads import WORKLOADS
-from claim_check import PermanentError
+from benchmarks.contention.instances import Setting
+from benchmarks.contention.workloads import TABLE, WORKLOADS, Workload
+from benchmarks.stand import Stand
+from claim_check import PermanentError, Table
 from claim_check.settings import ConsumerSettings
 
+TOTALS = Table(TABLE, "pk")
+QUICK_MESSAGES = 5
+SLOW_MESSAGES = 2
 
-class _BatchesOfOne(Queue):
-    def receive(self, _count, visibility_seconds, *, wait_seconds):
-        return super().receive(1, visibility_seconds, wait_seconds=wait_seconds)
+
+def add(_, tx):
+    if threading.current_thread() is not threading.main_thread():
+        raise PermanentError("the handler runs in a thread pool")
+    tx.update(TOTALS, {"pk": "all"}, "ADD amount :n", values={":n": 1})
 
 
-def drain_here(workload, **arguments):
-    work = WORKLOADS[workload]
+def compute(*_):
+    while True:
+        pass
 
-    def handle(message, tx):
-        if threading.current_thread() is not threading.main_thread():
-            raise PermanentError("the handler runs in a thread pool")
-        work.handler(message, tx)
 
-    with (
-        mock.patch.dict(os.environ, {ConsumerSettings.variable("one_message"): "true"}),
-        mock.patch.dict(WORKLOADS, {workload: replace(work, handler=handle)}),
-        mock.patch.object(run, "Queue", _BatchesOfOne),
-    ):
-        return run.drain_here(workload, **arguments)
+def _download_and(die, message, tx):
+    if list(Path(tempfile.gettempdir()).rglob("input.pdf")):
+        raise PermanentError("an earlier download is still there")
+    with tempfile.TemporaryDirectory() as folder:
+        message.download(f"{folder}/input.pdf")
+        if message.attempt == 1:
+            die()
+    add(message, tx)
+
+
+def time_out_once(message, tx):
+    _download_and(threading.Event().wait, message, tx)
+
+
+def run_out_of_memory_once(message, tx):
+    _download_and(lambda: os.kill(os.getpid(), signal.SIGKILL), message, tx)
+
+
+def exit_after_quick_messages(message, tx):
+    if message.json() == [QUICK_MESSAGES] and message.attempt == 1:
+        sys.exit(0)
+    add(message, tx)
+
+
+def slow_among_quick(message, tx):
+    if message.json()[0] >= SLOW_MESSAGES:
+        add(message, tx)
+        return
+    total = tx.get(TOTALS, {"pk": "all"}) or {"pk": "all", "amount": 0}
+    time.sleep(0.25)  # the handler's work
+    tx.put(TOTALS, total | {"amount": total["amount"] + 1})
+
+
+@dataclass(frozen=True)
+class Drained:
+    result: run.Result
+    log: str
+
+    @property
+    def counts(self):
+        """The sum of each metric."""
+        counts = Counter()
+        for line in self.log.splitlines():
+            if line.startswith("{") and "_aws" in (fields := json.loads(line)):
+                for metric in fields["_aws"]["CloudWatchMetrics"][0]["Metrics"]:
+                    value = fields[metric["Name"]]
+                    counts[metric["Name"]] += sum(value) if isinstance(value, list) else value
+        return counts
+
+
+def drain(handler, *, messages, processes, timeout=60, **settings):
+    """Process a backlog with one of this module's handlers. ``settings`` are fields of `ConsumerSettings`."""
+    variables = {ConsumerSettings.variable(name): str(value) for name, value in settings.items()}
+    with tempfile.NamedTemporaryFile("r") as log:
+        fields = child.run(
+            f"{__name__}:drain_here",
+            environment=Stand.bare_environment() | variables | {"PYTHONUNBUFFERED": "1"},
+            handler=handler.__name__,
+            messages=messages,
+            processes=processes,
+            seconds=timeout,
+            log=log.name,
+        )
+        return Drained(run.Result(**fields), log.read())
+
+
+def drain_here(handler, messages, processes, seconds, log):
+    os.dup2(os.open(log, os.O_WRONLY | os.O_APPEND), sys.stdout.fileno())
+    WORKLOADS["test"] = Workload("DynamoDB", globals()[handler], lambda number: [number], 1, 0)
+    run.SETTINGS["test"] = Setting(processes=processes, one_message=True, timeout_seconds=seconds)
+    with mock.patch("claim_check.consume.repeats.MAX_CALLS", 2):  # twenty calls of a slow handler take 15 seconds
+        return run.drain_here("test", "test", messages, limit_seconds=120, url=None)

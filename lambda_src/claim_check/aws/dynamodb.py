@@ -468,9 +468,11 @@ def _refusal(
     if _CONDITION in codes:
         index = codes.index(_CONDITION)
         return ConditionFailed(index, _item_of(reasons[index]))
-    cause = next((code for code in codes if code != "None"), code_of(error))
+    causes = list(dict.fromkeys(code for code in codes if code != "None")) or [code_of(error)]
+    cause = causes[0]
     if _is_temporary(cause, error):
-        raise Unavailable(f"DynamoDB: {cause}, HTTP {status_of(error)}") from None
+        named = ", ".join(causes)
+        raise Unavailable(f"DynamoDB: {named}, HTTP {status_of(error)}")._with_aws_code(named) from None  # noqa: SLF001 - not public API
     if cause in _INVALID:
         refused = invalid or refused
     raise refused(f"DynamoDB rejected the write: {cause}, HTTP {status_of(error)}{detail}") from None

@@ -194,6 +194,7 @@ class Attempt:
         lease = self.held.lease
         kept = self.inbox.kept_message(self.envelope, lease.row, self.delivery)
         self._commits += 1
+        self.permit.downloads.clear()
         complete = partial(
             self.inbox.complete, lease, writes, at=self.runtime.now(), message=kept, number=self._commits
         )

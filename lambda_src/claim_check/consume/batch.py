@@ -40,7 +40,7 @@ from typing import Any, Final, TypeAlias
 from claim_check._former import former, forward
 from claim_check.consume.contexts import without_cache_clients
 from claim_check.consume.outcomes import MessageProcessor, Outcome, Reading, takes_one_message
-from claim_check.consume.timeouts import WatchedDeadline, abandon
+from claim_check.consume.timeouts import WatchedDeadline, abandon, ahead_of_handler
 from claim_check.errors import InfrastructureUnavailable, InvalidEnvelope, MalformedBatch, PermanentError
 from claim_check.limits import LEASE_SLACK_SECONDS, SQS_MAX_BATCH_ENTRIES, START_SECONDS, STOP_SECONDS
 from claim_check.messages.delivery import Delivery, MessageQueue, VisibilityChange, from_lambda, is_fifo
@@ -116,6 +116,7 @@ class Consumer:
         self.processor: MessageProcessor[Any] = processor
         self.queue_url: str = queue_url
         self.fifo: bool = is_fifo(queue_url)
+        self._one_message = takes_one_message(processor)
         self._queue = queue
         self._concurrency = concurrency
         self._visibility = visibility_seconds
@@ -165,7 +166,7 @@ class Consumer:
         batch = _Batch(deliveries, began=began, ends_at=began + remaining_seconds)
         groups = self._groups([self.read(delivery) for delivery in deliveries])
         shorten = partial(self._shorten_visibility, deliveries, remaining_seconds)
-        if groups and takes_one_message(self.processor):
+        if groups and self._one_message:
             return self._handle_on_this_thread(groups, batch, meanwhile=shorten)
         with emitted_at_end():
             for group in self._run_groups(groups, batch, meanwhile=shorten):
@@ -174,7 +175,7 @@ class Consumer:
 
     def _is_outage(self, deliveries: Sequence[Delivery], outcomes: Sequence[Outcome]) -> bool:
         """Whether to fail the invocation. With batches of one, only a retry tells an outage from a stray error."""
-        if takes_one_message(self.processor) and all(delivery.receive_count == 1 for delivery in deliveries):
+        if self._one_message and all(delivery.receive_count == 1 for delivery in deliveries):
             return False
         return bool(outcomes) and all(outcome.infrastructure for outcome in outcomes)
 
@@ -265,11 +266,12 @@ class Consumer:
 
         def watch() -> list[Outcome] | None:
             meanwhile([ended])
-            if _all_end([ended], within=max(0.0, give_up_at - time.monotonic())) or not batch.deadlines:
+            if wait([ended], timeout=max(0.0, give_up_at - time.monotonic())).done or not batch.deadlines:
                 return None
-            index = batch.latest
-            batch.outcomes[index] = batch.deadlines[-1].time_out()
-            return self._finish(batch)
+            with ahead_of_handler():
+                index = batch.latest
+                batch.outcomes[index] = batch.deadlines[-1].time_out()
+                return self._finish(batch)
 
         with emitted_at_end(), self._threads() as (pool, calls):
             watching = pool.submit(copy_context().run, watch)
@@ -278,8 +280,12 @@ class Consumer:
                 set_aside = [self._run_group(group, batch, alone=len(batch.deliveries) == 1) for group in groups]
                 for group in set_aside:
                     self._run_group(group, batch, alone=True)
-            finally:
+            except BaseException as error:  # the process is ending, so the watcher must shorten the visibility
+                ended.set_exception(error)
+                raise
+            else:
                 ended.set_result([])
+            finally:
                 outcomes = watching.result() if os.getpid() == process else None  # a forked child has no such thread
         return outcomes or self._finish(batch)
 

@@ -23,6 +23,9 @@ _LOG_EVERY: Final = 64
 _COUNTED_FROM: Final = 4
 """Failed commits count toward the error metric from this one on. Brief conflicts are normal, and shouldn't alarm."""
 
+_USUAL_CONFLICT_SECONDS: Final = 60
+"""For this long, DynamoDB's conflicts aren't counted. They're routine when many processes update the same item."""
+
 _Answer = TypeVar("_Answer")
 
 
@@ -60,6 +63,7 @@ def commit(
         DeadlineExceeded: There was no time left to start.
     """
     deadline.check()
+    began = runtime.monotonic()
     failures = 0
     while True:
         try:
@@ -70,7 +74,9 @@ def commit(
             pause = _COMMIT_BACKOFF.pause(failures, runtime.random())
             if deadline.remaining() <= pause:
                 raise CommitUnavailable(str(error)) from None
-            report_repeat(error, failures, runtime, log_fields)
+            is_conflict = error._aws_code == "TransactionConflict"  # noqa: SLF001 - not public API
+            is_usual = is_conflict and runtime.monotonic() - began < _USUAL_CONFLICT_SECONDS
+            report_repeat(error, failures, runtime, log_fields, is_usual=is_usual)
             runtime.sleep(pause)
 
 
@@ -79,13 +85,18 @@ def _unanswered() -> CommitUnavailable:
 
 
 def report_repeat(
-    error: ConsumeError, failures: int, runtime: Runtime, log_fields: Mapping[str, str | float | None]
+    error: ConsumeError,
+    failures: int,
+    runtime: Runtime,
+    log_fields: Mapping[str, str | float | None],
+    *,
+    is_usual: bool = False,
 ) -> None:
-    """Log and count a commit that's repeated after ``failures`` failures in a row."""
+    """Log a commit that's repeated after ``failures`` failures in a row, and count it unless it ``is_usual``."""
     if failures.bit_count() == 1 or failures % _LOG_EVERY == 0:  # a worker can retry a commit for hours
         fix = ". Fix: sort the rows by key before you write them" if isinstance(error, Deadlock) else ""
         runtime.telemetry.log(
             "warning", f"the commit is repeated: {error}{fix}", errorCode=error.code, attempts=failures, **log_fields
         )
-    if failures >= _COUNTED_FROM:
+    if failures >= _COUNTED_FROM and not is_usual:
         runtime.telemetry.count(error.code)

@@ -39,6 +39,12 @@ _MEMORY_SECONDS: Final = 300
 _TANGLED_CALLS: Final = 3
 """A call may be part of a deadlock if it has run for less than this many times as long as the call that lost it."""
 
+_SILENCE_BEFORE_LOOK: Final = 0.5
+_SILENCE_BEFORE_LOOK_AFTER_DEADLOCK: Final = 0.1
+"""How long a lone message's statement must have been waiting before the message looks for a deadlock."""
+
+_LONGEST_PAUSE_BETWEEN_LOOKS: Final = 4
+
 
 class Congestion:
     """One process's recent conflicts. Times are on the monotonic clock, and the caller provides the locking.
@@ -57,6 +63,8 @@ class Congestion:
         self._deadlocked_at = -math.inf
         self._deadlock_seconds = 0.0
         self._wins_since_deadlock = deque[float](maxlen=_MAX_WINS)
+        self._next_look_at = -math.inf
+        self._pause_between_looks = 0.0
 
     def note_win(self, seconds: float = 0, *, had_turn: bool) -> None:
         """Record that a call committed after running for ``seconds``."""
@@ -77,6 +85,8 @@ class Congestion:
             self._deadlocked_at = now
             self._deadlock_seconds = seconds
             self._wins_since_deadlock.clear()
+            self._next_look_at = -math.inf
+            self._pause_between_looks = 0
         if now < self.until or have_most_lost or is_repeated_deadlock:
             longest = MAX_CONGESTION_SECONDS_AFTER_DEADLOCK if self.has_deadlocks(now) else MAX_CONGESTION_SECONDS
             self.until = min(max(self.until, now) + period, now + longest)
@@ -100,6 +110,15 @@ class Congestion:
 
     def has_deadlocks(self, now: float) -> bool:
         return now < self._deadlocked_at + _MEMORY_SECONDS
+
+    def takes_look(self, silent_seconds: float, now: float) -> bool:
+        """Whether to look for a deadlock now. Looks become rarer while they find none, because each is a query."""
+        shortest = _SILENCE_BEFORE_LOOK_AFTER_DEADLOCK if self.has_deadlocks(now) else _SILENCE_BEFORE_LOOK
+        if silent_seconds < shortest or now < self._next_look_at:
+            return False
+        self._pause_between_looks = min(max(shortest, 1.5 * self._pause_between_looks), _LONGEST_PAUSE_BETWEEN_LOOKS)
+        self._next_look_at = now + self._pause_between_looks
+        return True
 
     def may_be_tangled(self, began: float, now: float) -> bool:
         """Whether a concurrent call may be caught in the current deadlocks, and would lose little by starting again."""

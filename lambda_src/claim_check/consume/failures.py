@@ -7,9 +7,10 @@ Consumers and ingesters both use `is_final` and `delay_within`, which rely on at
 from __future__ import annotations
 
 import math
+import os
 import re
-from collections.abc import Callable
-from contextlib import suppress
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
 from dataclasses import replace
 from typing import Final
 
@@ -18,11 +19,11 @@ from claim_check.consume.commit import CommitUnavailable, Deadlock, EmptyKey, Tr
 from claim_check.consume.frames import frames_of, last_line, own_line, type_name
 from claim_check.consume.inbox import PAUSED, RERUN, InboxRow
 from claim_check.consume.inbox.rows import storable_text
-from claim_check.consume.message_log import Reason
+from claim_check.consume.message_log import MessageLog, Reason
 from claim_check.consume.outcomes import Outcome
 from claim_check.consume.own_code import OwnCode
 from claim_check.consume.own_failures import OwnFailures
-from claim_check.consume.races import NoTimeAfterRace
+from claim_check.consume.races import ItemChanged, NoTimeAfterRace, Outraced
 from claim_check.consume.retry_time import RetryTime, ScheduledFailure, ScheduledPause, ScheduleOver
 from claim_check.consume.tracebacks import traceback_of
 from claim_check.errors import ConsumeError, ErrorCode, PermanentError, RetryLater
@@ -45,7 +46,9 @@ _RAISED_BY_COMMITS: Final = {
     CommitUnavailable,
     Deadlock,
     EmptyKey,
+    ItemChanged,
     NoTimeAfterRace,
+    Outraced,
     TransactionConflict,
     errors.TransactionLimit,
 }
@@ -71,6 +74,10 @@ _DENIED_BY_IAM: Final = r"to perform: (dynamodb:\w+) on resource: arn:[\w:-]+:ta
 _DENIED_BY_POSTGRES: Final = r"permission denied for [a-z ]+ [\w$]+"
 """Patterns for the parts of an access error that contain no item or value. They're compiled on first use."""
 
+_EXITED: Final = (
+    "SystemExit at {}: the process ends, and nothing more is committed. Fix: return from the handler, or raise an error"
+)
+
 _MAX_DELAY_SECONDS: Final = SQS_MAX_VISIBILITY_SECONDS - 3600
 """The longest retry delay that a handler can request. It leaves an hour, as SQS's limit counts from the receive."""
 
@@ -85,7 +92,7 @@ def is_outage(error: Exception) -> bool:
 
     If every message in a batch fails with such an error, the Lambda invocation fails, or the worker backs off.
     """
-    return is_refunded(error) and not isinstance(error, RetryLater | errors.DeadlineExceeded | NoTimeAfterRace)
+    return is_refunded(error) and not isinstance(error, RetryLater | errors.DeadlineExceeded | Outraced)
 
 
 def is_permanent(error: Exception) -> bool:
@@ -210,6 +217,19 @@ def reason_of(error: Exception, *handlers: Callable[..., object], with_traceback
     text = storable_text(text).encode()[:_REASON_BYTES].decode(errors="ignore")
     traceback = traceback_of(error) if with_traceback else None
     return Reason(_code_of(error), text, traceback, frames_of(error) if line else None)
+
+
+@contextmanager
+def logging_exit(log: MessageLog, *handlers: Callable[..., object]) -> Iterator[None]:
+    """Log where a handler calls `sys.exit`, but not its argument. A forked child exits unlogged."""
+    process = os.getpid()
+    try:
+        yield
+    except SystemExit as error:
+        if os.getpid() == process:
+            line = own_line(error, OwnCode(handlers)) or last_line(error)
+            log.uncounted_failure(Reason(ErrorCode.HANDLER_CRASHED, _EXITED.format(line), frames=frames_of(error)))
+        raise
 
 
 def _code_of(error: Exception) -> str:

@@ -65,7 +65,7 @@ class MessageLog:
 
         An interruption by a worker's shutdown is only logged, because it isn't a real failure.
         """
-        self._log_failure(reason)
+        self.uncounted_failure(reason)
         self._count_failure(reason)
 
     @contextmanager
@@ -74,7 +74,7 @@ class MessageLog:
 
         If the lease turns out to be lost, the failure has no effect on the message, so it must not raise an alarm.
         """
-        self._log_failure(reason)
+        self.uncounted_failure(reason)
         try:
             yield
         except LostLease:
@@ -88,7 +88,8 @@ class MessageLog:
                 if blocks_group:
                     self.telemetry.count(Metric.GROUP_BLOCKED)
 
-    def _log_failure(self, reason: Reason) -> None:
+    def uncounted_failure(self, reason: Reason) -> None:
+        """Log a failure, and record it in the trace but not in the metrics."""
         if reason.code == WorkerStopped.code:
             self.note(reason.text)
             return

@@ -89,6 +89,6 @@ class MessageProcessor(Protocol[_Content]):
         """
 
 
-def takes_one_message(processor: MessageProcessor[_Content]) -> bool:
-    """Whether a processor's settings have ``one_message``. An application's own processor has no settings."""
-    return getattr(processor, "_one_message", False)
+def takes_one_message(part: object) -> bool:
+    """Whether a processor or a consumer has the ``one_message`` setting. An application's own processor has none."""
+    return getattr(part, "_one_message", False)

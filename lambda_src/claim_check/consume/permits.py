@@ -20,6 +20,7 @@ from claim_check.consume.paths import ReservedPaths
 from claim_check.consume.turns import Line, TryLock, Turn
 from claim_check.errors import NoTurn, PayloadTooLarge
 from claim_check.limits import FUNCTION_BASE_MEMORY_MIB, MAX_READ_AHEAD_BYTES, MIB
+from claim_check.payloads.leftovers import DownloadNote, delete_leftovers
 from claim_check.payloads.room import Amount, Room, StartOver
 from claim_check.runtime import PerProcess
 
@@ -74,7 +75,7 @@ class Permits:
     ) -> None:
         self.settings = settings
         self.total = Amount(settings.memory_budget_bytes - read_ahead, settings.temp_budget_bytes)
-        self.line = PerProcess(lambda: Line(try_lock))
+        self.line = PerProcess(lambda: Line(try_lock, is_for_one=settings.concurrency == 1))
         self._usage = PerProcess(_Usage)
 
     @property
@@ -96,6 +97,7 @@ class Permits:
         Yield the `Permit` that tracks the message's reservation, or None if the space isn't available before the
         deadline.
         """
+        delete_leftovers()
         advance = self.need(content_length)
         permit = Permit(self, deadline, advance)
         try:
@@ -104,6 +106,7 @@ class Permits:
             else:
                 yield None
         finally:
+            permit.downloads.clear()
             permit.paths.close()
             self.release(permit)
 
@@ -205,6 +208,7 @@ class Permit(Room):
         spool_first: Whether to copy the payload to a temporary file before calling the handler.
         turn: The message's place in `Permits.line`.
         paths: The paths that the message has downloaded its payload to.
+        downloads: Which of those files to delete if the process dies.
     """
 
     def __init__(self, permits: Permits, deadline: Deadline, advance: Amount) -> None:
@@ -213,6 +217,7 @@ class Permit(Room):
         self.spool_first = False
         self.turn = Turn(permits.line.get(), deadline)
         self.paths: ReservedPaths = ReservedPaths(self.turn, longest_wait=partial(_longest_wait, deadline))
+        self.downloads: DownloadNote = DownloadNote()
         self._permits = permits
         self._least = advance
         self._wanted = advance

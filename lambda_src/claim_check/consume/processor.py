@@ -35,6 +35,7 @@ from claim_check.consume.failures import (
     is_final,
     is_outage,
     is_refunded,
+    logging_exit,
     reason_of,
     retried_after_backoff,
     seconds_until,
@@ -47,7 +48,7 @@ from claim_check.consume.own_failures import OwnFailures
 from claim_check.consume.payload_reader import PayloadReader
 from claim_check.consume.permits import Permit, Permits, read_ahead_bytes
 from claim_check.consume.progress import Paused
-from claim_check.consume.races import NoTimeAfterRace
+from claim_check.consume.races import NoTimeAfterRace, refunded_if_outraced
 from claim_check.consume.replacement import is_compared_file
 from claim_check.consume.retry_time import RetryTime, ScheduledRetry, failing_since
 from claim_check.consume.timeouts import Timeout
@@ -82,7 +83,11 @@ _SKIPPED: Final = Outcome(Metric.DUPLICATE, acknowledged=True)
 
 @dataclass(frozen=True, slots=True)
 class _Task:
-    """A received message, with the deadline, lease duration, and log for processing it."""
+    """A received message, with the deadline, lease duration, and log for processing it.
+
+    Attributes:
+        is_timing_out: Whether Lambda is about to kill the process, because the handler hasn't returned.
+    """
 
     delivery: Delivery
     deadline: Deadline
@@ -92,6 +97,7 @@ class _Task:
     began: float
     failure: Exception | None = None
     envelope: Envelope | None = None
+    is_timing_out: bool = False
 
 
 @former(arguments=True)
@@ -319,11 +325,11 @@ class Processor:
         if task.failure is not None:
             return self._failed(task, attempt, task.failure)
         published_to.set(set())
-        timeout = Timeout(task.deadline, partial(self._failed, task, attempt))
+        timeout = Timeout(task.deadline, lambda error: self._failed(replace(task, is_timing_out=True), attempt, error))
         try:
             if task.on_lease is not None:
                 task.on_lease(attempt.held)
-            with timeout:
+            with timeout, logging_exit(task.log, self._handler):
                 attempt.run()
         except LostLease:
             raise
@@ -369,6 +375,8 @@ class Processor:
             error = errors.WorkerStopped()
         elif task.deadline.stopping and isinstance(error, errors.NoTurn | NoTimeAfterRace):
             error = errors.WorkerStopped("the worker was asked to stop before the message had its turn")
+        failures = self._own_failures.count(task.delivery, since=lease.row.first_seen_at)
+        error = refunded_if_outraced(error, failures=failures)
         retry_time = self._retry_time(lease, task)
         since = None
         failing_for = None
@@ -415,7 +423,22 @@ class Processor:
 
     def _give_up(self, task: _Task, reason: Reason, row: InboxRow) -> Outcome:
         """Dead-letter a message, and record that in its event's inbox row."""
-        return self._dead_letter(task, reason, partial(self._inbox.start_dead_lettering, row, envelope=task.envelope))
+        start = partial(self._inbox.start_dead_lettering, row, envelope=task.envelope)
+        if task.is_timing_out:
+            return self._dead_letter_on_redelivery(task, reason, start)
+        return self._dead_letter(task, reason, start)
+
+    def _dead_letter_on_redelivery(self, task: _Task, reason: Reason, start: Callable[..., InboxRow]) -> Outcome:
+        """Only mark the inbox row. The next delivery sends the copy and counts the failure, because it has the time.
+
+        A kill among those steps would leave two copies in the DLQ, or one that was never counted.
+        """
+        task.log.uncounted_failure(reason)
+        try:
+            start(task.delivery, code=reason.code, message=reason.text, lease_seconds=task.lease_seconds)
+        except Unavailable as error:
+            return self._not_dead_lettered(task, error)
+        return Outcome(None, hide_seconds=1)
 
     def _dead_letter(self, task: _Task, reason: Reason, start: Callable[..., InboxRow | None]) -> Outcome:
         """Mark the inbox row by calling ``start``, send a copy to the DLQ, and then mark the row as dead-lettered.

@@ -16,6 +16,12 @@ if TYPE_CHECKING:
 MAX_CALLS: Final = 20
 """The most times that a handler is called in one attempt if it keeps losing races."""
 
+_REFUNDED_FAILURES: Final = 10
+"""How often a message can lose to other writers without using an attempt. Their backoffs add up to over 15 minutes.
+
+There has to be a limit, because a handler that changes the item through its own client looks the same, and never wins.
+"""
+
 _TORN_READS: Final = (
     "the handler raised an error, but the items it read with tx.get() kept changing on every call. Fix: put the "
     "messages that change these items into one FIFO group"
@@ -38,13 +44,18 @@ class LostRace(Exception):
         self.condition = condition
 
 
-class NoTimeAfterRace(CommitFailed):
-    """Another writer may have changed the handler's data first, and there's no time to call the handler again.
+class ItemChanged(CommitFailed):
+    """An item changed between ``tx.get`` and the commit."""
 
-    The attempt doesn't count toward ``max_attempts``.
-    """
+
+class Outraced(CommitFailed):
+    """Other writers changed the handler's data first. The attempt doesn't count, but this isn't an outage."""
 
     refunded = True
+
+
+class NoTimeAfterRace(Outraced):
+    """Another writer may have changed the handler's data first, and there's no time to call the handler again."""
 
 
 class RacingTransaction(ABC):
@@ -57,6 +68,13 @@ class RacingTransaction(ABC):
     @abstractmethod
     def _has_torn_reads(self) -> bool:
         """Whether the reads may be inconsistent, because another writer committed between them."""
+
+
+def refunded_if_outraced(error: Exception, *, failures: int) -> Exception:
+    """Return the error that fails an attempt. ``failures`` counts the message's deliveries that have failed."""
+    if isinstance(error, ItemChanged) and failures <= _REFUNDED_FAILURES:
+        return Outraced(str(error)).with_traceback(error.__traceback__)
+    return error
 
 
 def is_interruption(error: BaseException) -> bool:

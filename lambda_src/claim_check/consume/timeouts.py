@@ -9,8 +9,8 @@ from __future__ import annotations
 import sys
 import threading
 import traceback
-from collections.abc import Callable, Iterable
-from contextlib import suppress
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import contextmanager, suppress
 from types import TracebackType
 from typing import TYPE_CHECKING, Final, TypeAlias
 
@@ -27,6 +27,8 @@ if TYPE_CHECKING:
     from claim_check.messages.delivery import Delivery
 
 _Fail: TypeAlias = Callable[[Exception], Outcome]
+
+_SWITCH_SECONDS: Final = 0.000_05
 
 _ABOUT_TO_TIME_OUT: Final = (
     "the function is about to time out. Fix: set a timeout on the call that the handler is waiting for, or raise the "
@@ -115,6 +117,17 @@ class Timeout:
     def _record(self, error: Exception) -> Outcome:
         self.outcome = self._fail(error)
         return self.outcome
+
+
+@contextmanager
+def ahead_of_handler() -> Iterator[None]:
+    """Let this thread interrupt a computing handler at once, instead of waiting 5 ms for it after each system call."""
+    usual = sys.getswitchinterval()
+    sys.setswitchinterval(_SWITCH_SECONDS)
+    try:
+        yield
+    finally:
+        sys.setswitchinterval(usual)
 
 
 def abandon(deadlines: Iterable[WatchedDeadline]) -> None:

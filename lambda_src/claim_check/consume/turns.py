@@ -4,6 +4,9 @@ One message in a process has the *turn* at a time. A message waits for it before
 conflicts, or while the process is congested, which `claim_check.consume.congestion` decides. After a deadlock, the turn
 includes a lock in the database, which extends it to the consumer's other processes.
 
+A message that's alone in its process can't learn of deadlocks from its neighbors. It asks the database whether it's
+stuck in one, and needs the turn after its first.
+
 Turns only save work. The database still decides every conflict, so any turn can be cut short or skipped. Times are
 real, even if the runtime has a fake clock, because a message waits for other threads.
 
@@ -46,8 +49,9 @@ TryLock: TypeAlias = Callable[[float], Unlock | None]
 class Line:
     """The message in one process that has the turn, and those that wait for it. `lock` guards every change."""
 
-    def __init__(self, try_lock: TryLock | None = None) -> None:
+    def __init__(self, try_lock: TryLock | None = None, *, is_for_one: bool = False) -> None:
         self.try_lock = try_lock
+        self.is_for_one = is_for_one
         self.lock = threading.Lock()
         self.congestion = Congestion()
         self.waiting: dict[Turn, threading.Condition] = {}
@@ -81,6 +85,7 @@ class Turn:
         self._line = line
         self._began: float | None = None
         self._has_turn = False
+        self._has_deadlocked_alone = False
         self._unlock: Unlock | None = None
         before_start = seconds_before_start(deadline)
         self._lost_seconds = before_start if line.waited_at > monotonic() - before_start else 0.0
@@ -99,6 +104,7 @@ class Turn:
         line = self._line
         self.leave()
         self.is_first_to_wait = False
+        is_required |= self._has_deadlocked_alone
         if is_required or monotonic() < line.congestion.until:
             share = _SHARE_IF_REQUIRED if is_required else _SHARE_IF_OPTIONAL
             asked_at = monotonic()
@@ -118,6 +124,7 @@ class Turn:
 
     def win(self) -> None:
         """Record that the call has committed."""
+        self._has_deadlocked_alone = False
         if self._began is not None:
             with self._line.lock:
                 self._line.congestion.note_win(monotonic() - self._began, had_turn=self._has_turn)
@@ -133,6 +140,7 @@ class Turn:
         now = monotonic()
         seconds = 0 if self._began is None else now - self._began
         self._lost_seconds += seconds
+        self._has_deadlocked_alone |= is_deadlock and self._line.is_for_one
         with self._line.lock:
             congestion.note_loss(seconds, now, had_turn=self._has_turn, is_deadlock=is_deadlock)
             return congestion.losses_in_turn if self._has_turn else 0
@@ -155,6 +163,14 @@ class Turn:
         """
         began = self._began
         return not self._has_turn and began is not None and self._line.congestion.may_be_tangled(began, monotonic())
+
+    def may_look_for_deadlock(self, silent_seconds: float) -> bool:
+        """Whether a lone message without the turn should now ask the database if its statement is in a deadlock."""
+        line = self._line
+        if not line.is_for_one or self._has_turn:
+            return False
+        with line.lock:
+            return line.congestion.takes_look(silent_seconds, monotonic())
 
     def _wait_in_line(self, may_wait: Callable[[], bool]) -> bool:
         line = self._line

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any, Final, NoReturn
 from claim_check.caller_warning import warn_caller
 from claim_check.consume.commit_checks import LeftOut, Outages, check_process
 from claim_check.consume.handler_transaction import BaseTransaction
-from claim_check.consume.races import LostRace, RacingTransaction
+from claim_check.consume.races import ItemChanged, LostRace, RacingTransaction
 from claim_check.dynamodb.writes import Action as Action  # noqa: PLC0414 - re-exported for compatibility
 from claim_check.dynamodb.writes import AnyCondition, checked_write, condition_alone, size_of
 from claim_check.dynamodb.writes import Attributes as Attributes  # noqa: PLC0414 - re-export
@@ -394,7 +394,7 @@ class Transaction(BaseTransaction, RacingTransaction):
 
     def _error_of_refusal(self, index: int) -> Exception:
         write = self.end()[index]
-        changed = LostRace(CommitFailed(_CHANGED.format(write.table)))
+        changed = LostRace(ItemChanged(_CHANGED.format(write.table)))
         if index >= len(self._pending.writes) or not self._pending.writes[index].condition:
             return changed
         own = self._pending.writes[index]

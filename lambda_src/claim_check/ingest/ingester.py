@@ -17,11 +17,14 @@ from claim_check.consume.failures import (
     is_outage,
     is_permanent,
     is_refunded,
+    logging_exit,
     reason_of,
     retried_after_backoff,
 )
+from claim_check.consume.message_log import MessageLog
 from claim_check.consume.outcomes import Outcome, Reading
 from claim_check.consume.permits import Permits
+from claim_check.consume.races import refunded_if_outraced
 from claim_check.consume.repeats import Repeats
 from claim_check.consume.retry_time import RetryTime
 from claim_check.consume.timeouts import Timeout
@@ -143,15 +146,16 @@ class _Processor:
         began = self._runtime.now()
         applied = False
         errors: list[tuple[Parsed, Exception]] = []
+        log = MessageLog(self._telemetry, delivery, None)
         for record in records:
             if deadline.remaining() < START_SECONDS:
                 return Outcome(Metric.DEFERRED, hide_seconds=1)
             timeout = Timeout(deadline, partial(self._timed_out, delivery, record, began=began))
             try:
-                with timeout:
+                with timeout, logging_exit(log, *self._applier.handlers):
                     applied |= self._handle(record, deadline)
             except Exception as error:  # noqa: BLE001 - anything that a handler raises must become an outcome
-                errors.append((record, error))
+                errors.append((record, refunded_if_outraced(error, failures=delivery.receive_count)))
             if timeout.outcome is not None:
                 return timeout.outcome
         if errors:

@@ -11,6 +11,8 @@ from claim_check.errors import ConsumeError
 if TYPE_CHECKING:
     from pathlib import Path
 
+    from claim_check.payloads.leftovers import DownloadNote
+
 
 class Amount(NamedTuple):
     """An amount of memory and of temporary storage, in bytes."""
@@ -69,6 +71,7 @@ class Room:
 
     concurrency = 1
     paths = Paths()
+    downloads: DownloadNote | None = None
 
     def check(self, need: Amount, *, is_minimum: bool = False) -> None:
         """Raise `PayloadTooLarge` if ``need`` exceeds the consumer's total budget of memory or temporary storage.

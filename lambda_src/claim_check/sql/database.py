@@ -102,6 +102,9 @@ class Database:
         """The idle connections that this process opened. A forked child must leave its parent's connections alone."""
         return self._idle_by_process.get()
 
+    def _has_idle(self) -> bool:
+        return bool(self._idle)
+
     def take(self) -> Connection:
         """Check out a connection, preferring the most recently used one, which is the least likely to be stale."""
         try:
@@ -167,7 +170,7 @@ class Database:
         """
         left = _REPETITIONS
         while True:
-            kept = bool(self._idle)
+            kept = self._has_idle()
             left -= 1
             try:
                 with self.connection() as connection:

@@ -196,6 +196,8 @@ class HandlerConnection(psycopg.Connection[tuple[Any, ...]]):
     def _giving_way(self, request: Generator[Any, Any, Any]) -> Generator[Any, Any, Any]:
         """Run a request, and cancel it if it waits for a lock while other messages keep losing deadlocks.
 
+        A message that's alone in its process cancels it only if the server shows it a deadlock.
+
         While the server is silent, psycopg resumes the request ten times a second, with nothing ready. Some 3.2
         releases don't, and PostgreSQL then ends the deadlocks one by one.
         """
@@ -213,6 +215,9 @@ class HandlerConnection(psycopg.Connection[tuple[Any, ...]]):
                         heard_at = math.inf
                     else:
                         heard_at = time.monotonic()
+                elif state.may_look_for_deadlock(time.monotonic() - heard_at) and state.waits_for_deadlock():
+                    state.interruptions.give_way(is_confirmed=True)
+                    heard_at = math.inf
                 awaited = request.send(ready)
         except StopIteration as end:
             return end.value

@@ -42,6 +42,7 @@ class Interruptions:
         self.lock_seconds = math.inf
         self.has_given_way = False
         self.has_lost_server = False
+        self._was_deadlocked = False
         self._connection = connection
         self._can_repeat = can_repeat
         self._first: psycopg.Error | None = None
@@ -60,12 +61,16 @@ class Interruptions:
             raise error_for(self._first) from self._first
         if self.has_given_way:
             error = Deadlock("PostgreSQL: the library canceled a statement to end other messages' deadlocks")
-            error.gave_way = True
+            error.gave_way = not self._was_deadlocked
             raise error
 
-    def give_way(self) -> None:
-        """Cancel the running statement. The transaction can't commit afterward, whether or not that succeeds."""
+    def give_way(self, *, is_confirmed: bool = False) -> None:
+        """Cancel the running statement. The transaction can't commit afterward, whether or not that succeeds.
+
+        ``is_confirmed`` means that the statement was seen in a deadlock, so it counts like one that PostgreSQL ends.
+        """
         self.has_given_way = True
+        self._was_deadlocked = is_confirmed
         with suppress(psycopg.Error):  # RDS Proxy doesn't cancel statements
             self._connection.cancel_safe(timeout=_CANCEL_SECONDS)
 

@@ -244,6 +244,7 @@ class Transaction(BaseTransaction):
             if self._progress is not None:
                 self._state.log = self._progress.log
                 self._state.must_give_way = self._progress.turn.must_give_way
+                self._state.may_look_for_deadlock = self._progress.turn.may_look_for_deadlock
             self._state.after_reset_all = partial(self._restore_timeouts, self._state.connection)
             if isinstance(self._deadline, LeasedDeadline) and not self._database.dsql:
                 self._state.before_streaming = partial(self._lift_idle_timeout, self._state.connection)

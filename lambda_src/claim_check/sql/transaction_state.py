@@ -19,7 +19,7 @@ from claim_check._former import load
 from claim_check.consume.commit_checks import check_process
 from claim_check.errors import CommitFailed
 from claim_check.sql.interruptions import Interruptions
-from claim_check.sql.lock_waits import may_wait_for_lock
+from claim_check.sql.lock_waits import may_wait_for_lock, waits_for_deadlock
 from claim_check.sql.reset import Reset
 from claim_check.sql.statements import names_reset_by
 
@@ -96,6 +96,7 @@ class TransactionState:
         is_shared: Returns whether the handler has used ``tx.join()`` or begun a resumable load. In both cases, other
             code writes in this transaction, and a rollback would undo that code's writes.
         must_give_way: Returns whether a statement that's waiting for a lock should be canceled.
+        may_look_for_deadlock: Returns whether to call `waits_for_deadlock`, given the seconds of the server's silence.
         log: The message's log, if this is a handler's transaction.
     """
 
@@ -134,6 +135,7 @@ class TransactionState:
         self.users: dict[object, dict[str, Any]] = {}
         self.is_shared: Callable[[], bool] = lambda: False
         self.must_give_way: Callable[[], bool] = lambda: False
+        self.may_look_for_deadlock: Callable[[float], bool] = lambda _: False
         self.log: MessageLog | None = None
         self._process = os.getpid()
         self._name_outside: bytes | None = None
@@ -165,6 +167,10 @@ class TransactionState:
     def may_wait_for_lock(self) -> bool:
         """Return whether the running statement is waiting for a lock, or True if the server can't be asked."""
         return may_wait_for_lock(self.connection, self._database, is_behind_proxy=self.reset.is_session_shared)
+
+    def waits_for_deadlock(self) -> bool:
+        """Return whether the server confirms that the running statement is part of a deadlock, or waits for one."""
+        return waits_for_deadlock(self.connection, self._database, is_behind_proxy=self.reset.is_session_shared)
 
     def is_in_block(self) -> bool:
         """Return whether the handler is inside a savepoint, a pipeline, or a running statement."""

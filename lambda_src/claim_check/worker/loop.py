@@ -124,7 +124,7 @@ class Worker:
         self._consumer = consumer
         self._runtime = runtime
         self._telemetry = runtime.telemetry
-        self._one_message = takes_one_message(consumer.processor)
+        self._one_message = takes_one_message(consumer)
         self._concurrency = 1 if self._one_message else concurrency
         self._visibility = visibility_seconds
         self._grace = grace_seconds
