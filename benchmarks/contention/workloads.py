@@ -122,11 +122,19 @@ def _load_with_shared_total(message: Message, tx: Transaction) -> None:
     tx.load(message.json(), save, size=10)
 
 
-def _increment_item(work_seconds: float) -> Callable[[Message, Transaction], None]:
+def _compute(seconds: float) -> None:
+    ends_at = time.thread_time() + seconds
+    while time.thread_time() < ends_at:
+        pass
+
+
+def _increment_item(
+    work_seconds: float, work: Callable[[float], None] = time.sleep
+) -> Callable[[Message, Transaction], None]:
     def handle(message: Message, tx: Transaction) -> None:
         [key] = message.json()
         item = tx.get(_TOTALS, {"pk": str(key)}) or {"pk": str(key), "amount": 0}
-        time.sleep(work_seconds)
+        work(work_seconds)
         tx.put(_TOTALS, item | {"amount": item["amount"] + 1})
 
     return handle
@@ -155,4 +163,7 @@ PARTLY_CONTENDED: Final[Mapping[str, Workload]] = {
     "orders": Workload("DynamoDB", _increment_item(SLOW_WORK_SECONDS), _three_share_each_key, 1, 0.44),
     "few-deadlocks": Workload("PostgreSQL", _upsert_two_slowly, _one_pair_in_fifty_deadlocks, 2, 0.42),
 }
-WORKLOADS: Final = {**CONTENDED, **CONTROLS, **PARTLY_CONTENDED}
+COMPUTING: Final[Mapping[str, Workload]] = {
+    "get-compute-put": Workload("DynamoDB", _increment_item(0.2, _compute), 1, 1, 0.24),
+}
+WORKLOADS: Final = {**CONTENDED, **CONTROLS, **PARTLY_CONTENDED, **COMPUTING}

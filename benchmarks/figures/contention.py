@@ -25,6 +25,11 @@ AT_ONCE: Final = 3
 """How many workloads are measured at the same time. Each spends most of its time waiting."""
 
 _SETTINGS: Final = ("lambda", "four", "worker")
+_ONE_MESSAGE_SETTINGS: Final[Mapping[str, Sequence[str]]] = {
+    "upserts": ("one-message-ten", "one-message-thirty"),
+    "rare-postgres": ("one-message-ten",),
+    "rare-dynamodb": ("one-message-ten",),
+}
 _ROWS: Final[Mapping[str, Sequence[str]]] = {
     "Time for files that upsert the same PostgreSQL rows": ("upserts", "upsert-loads"),
     "Time for small updates of the same PostgreSQL rows": ("transfers", "serializable"),
@@ -33,8 +38,9 @@ _ROWS: Final[Mapping[str, Sequence[str]]] = {
 }
 _TOPIC: Final = Topic(Section.CONSUMING, "Conflicting messages vs. one at a time", "Concurrency 1", "Default settings")
 _METHOD: Final = (
-    "Each workload drains a backlog in one Lambda process, in four, and in a worker. A row shows the worst ratio among "
-    "its workloads and these three settings. The other side is the same consumer in one process at concurrency 1. The "
+    "Each workload drains a backlog on threads: in one Lambda process, in four, and in a worker. With one message per "
+    "invocation, the files also run in ten and in thirty processes, and the rare conflicts in ten. A row shows the "
+    "worst ratio among these runs. The other side is the same consumer in one process at concurrency 1. The "
     "files each upsert 200 of 2,000 keys in their own order, with and without `tx.load`. The small updates are "
     "transfers among ten accounts, and one counter under `SERIALIZABLE`. The DynamoDB item is updated with `ADD`, by "
     "loads that share a total, and with `tx.get` and `tx.put`. For rare conflicts, each message reads one of 300 "
@@ -49,14 +55,15 @@ def measure(stand: Stand) -> Iterator[Figure]:
 
     def runs_of(workload: str) -> list[Comparison]:
         stand.say(workload)
+        settings = [*_SETTINGS, *_ONE_MESSAGE_SETTINGS.get(workload, ())]
         with Stand() as own:  # one PostgreSQL server doesn't accept enough connections for several workloads
-            _, *runs = compare(own, workload, _SETTINGS, messages=WORKLOADS[workload].messages_for(SECONDS))
+            _, *runs = compare(own, workload, settings, messages=WORKLOADS[workload].messages_for(SECONDS))
         return runs
 
     threads = ThreadPoolExecutor(AT_ONCE)
     try:
         backlog = threads.submit(
-            drain, stand, "get-put", "ten", messages=BACKLOG_MESSAGES, limit_seconds=BACKLOG_LIMIT_SECONDS
+            drain, stand, "get-put", "one-message-ten", messages=BACKLOG_MESSAGES, limit_seconds=BACKLOG_LIMIT_SECONDS
         )
         runs = [run for of_workload in threads.map(runs_of, [*CONTENDED, *CONTROLS]) for run in of_workload]
         yield from figures_of(runs, backlog.result())

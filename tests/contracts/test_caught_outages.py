@@ -69,6 +69,20 @@ def test_an_event_is_not_redelivered_when_the_handler_successfully_retries_a_fai
     assert (last_errors, result.rows(table)) == ({None}, [{"pk": "7"}])
 
 
+def test_a_handler_whose_reads_need_retries_twice_waits_for_the_queues_backoff(clients, table, monkeypatch):
+    last_errors = []
+
+    def handle(message, tx):
+        last_errors.append(message.last_error)
+        if len(last_errors) <= 2:
+            fail_once(monkeypatch, DynamoDbItems, "get", Unavailable("throttled"))
+        create(table, ["1", "1"], tx)
+
+    result = run(handle, dynamodb=clients.dynamodb, max_attempts=1)
+    assert (last_errors[:2], result.rows(table)) == ([None, None], [{"pk": "1"}])
+    assert "tx.get() failed during an outage" in last_errors[2]
+
+
 @pytest.mark.parametrize("where", ["handler", "load", "ingest"])
 def test_a_later_read_of_an_item_does_not_hide_the_row_that_was_skipped_without_it(clients, table, where):
     def book(orders, tx):

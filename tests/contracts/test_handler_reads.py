@@ -137,9 +137,22 @@ def test_retries_after_concurrent_changes_do_not_count_toward_max_attempts(bank,
 
 
 def test_message_is_dead_lettered_if_the_item_it_reads_changes_before_every_commit(bank):
-    deposits = [lambda balance=balance: bank.put(A, balance=balance) for balance in range(2 * MAX_CALLS)]
-    assert bank.run(bank.withdraw, *deposits, max_attempts=2) == [{**A, "balance": 2 * MAX_CALLS - 1}]
-    assert (bank.result.attempts, bank.result.dead_lettered) == (2 * MAX_CALLS, "CommitFailed")
+    calls = (10 + 2) * MAX_CALLS  # ten deliveries are refunded
+    deposits = [lambda balance=balance: bank.put(A, balance=balance) for balance in range(calls)]
+    assert bank.run(bank.withdraw, *deposits, max_attempts=2) == [{**A, "balance": calls - 1}]
+    assert (bank.result.attempts, bank.result.dead_lettered) == (calls, "CommitFailed")
+
+
+def test_an_ingest_that_loses_for_five_deliveries_is_not_dead_lettered(bank):
+    deposits = list(range(5 * MAX_CALLS))
+
+    def withdraw(change, _, tx):
+        bank.withdraw(change, tx)
+        if deposits:
+            bank.put(A, balance=deposits.pop())
+
+    result = run_ingest(withdraw, print, ("a", b""), dynamodb=bank.client)
+    assert (result.dead_lettered, bank.balance()) == (None, -10)
 
 
 def test_a_conflict_with_no_time_left_to_retry_does_not_count_as_an_attempt(clients, bank):

@@ -9,7 +9,7 @@ import pytest
 from claim_check.consume.turns import Turn
 from claim_check.sql import Database, lock_waits
 from tests.support.busy_pool import busy_pool
-from tests.support.contention import add, running, stock, url_with_empty_stock
+from tests.support.contention import add, running, stock, turn_locks, url_with_empty_stock
 from tests.support.worker_world import PATIENCE_SECONDS, wait_for
 
 pytestmark = pytest.mark.integration
@@ -100,3 +100,48 @@ def test_a_statement_counts_as_waiting_if_the_proxy_has_no_free_session(url):
                 connection.execute("BEGIN")
             assert lock_waits.may_wait_for_lock(connection, pooled, is_behind_proxy=True)
         wait_for(lambda: not lock_waits._asking.get().locked(), "the abandoned query has ended")
+
+
+# --- A message that's alone in its process ----------------------------------------------------------------------------
+
+
+@pytest.mark.parametrize("route", ["direct", "proxy"])
+def test_a_lone_message_leaves_a_deadlock_by_itself_and_then_takes_the_turn(database, url, monkeypatch, route):
+    def handle(_, tx, __, call):
+        if call == 1:
+            tx.connection.execute("SET LOCAL deadlock_timeout = '1h'")
+        locks.append(len(turn_locks(database)))
+        add(tx, 1, 2)
+
+    locks = []
+    if route == "proxy":
+        monkeypatch.setattr(psycopg.ConnectionInfo, "backend_pid", property(lambda info: -info.pgconn.backend_pid))
+    with running(url, handle, one_message=True) as process, ThreadPoolExecutor(1) as pool:
+        with psycopg.connect(url) as other:
+            other.execute("SET deadlock_timeout = '1h'")
+            other.execute("INSERT INTO stock VALUES (2, 0)")
+            process.send_numbers([0])
+            failed = pool.submit(process.invoke, remaining=PATIENCE_SECONDS)
+            wait_for(lambda: database.execute(b"SELECT FROM pg_locks WHERE NOT granted"), "the handler waits")
+            other.execute("INSERT INTO stock VALUES (1, 0)")
+        assert failed.result(PATIENCE_SECONDS) == 0
+    assert (locks, stock(database)) == ([0, 1], {1: 1, 2: 1})
+
+
+def test_a_lone_message_that_only_waits_for_a_lock_is_not_canceled_and_keeps_no_extra_connection(url, monkeypatch):
+    looks = []
+
+    def look(*arguments, **options):
+        looks.append(lock_waits.waits_for_deadlock(*arguments, **options))
+        return looks[-1]
+
+    monkeypatch.setattr("claim_check.sql.transaction_state.waits_for_deadlock", look)
+    monkeypatch.setattr(lock_waits, "_ANSWER_SECONDS", PATIENCE_SECONDS)
+    with running(url, lambda _, tx, *__: add(tx, 1), one_message=True) as process, ThreadPoolExecutor(1) as pool:
+        with psycopg.connect(url) as other:
+            other.execute("INSERT INTO stock VALUES (1, 0)")
+            process.send_numbers([0])
+            failed = pool.submit(process.invoke, remaining=PATIENCE_SECONDS)
+            wait_for(lambda: len(looks) > 1, "the library has looked twice")
+        assert (failed.result(PATIENCE_SECONDS), process.handled[0]) == (0, 1)
+        assert sum(not connection.closed for connection in process.connections) == 1

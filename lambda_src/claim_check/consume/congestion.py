@@ -24,6 +24,9 @@ MAX_CONGESTION_SECONDS: Final = 1
 MAX_CONGESTION_SECONDS_AFTER_DEADLOCK: Final = 30
 """Trying concurrency again can then stall the process for several seconds."""
 
+_NOTICEABLE_CPU_SECONDS: Final = 0.02
+"""A call that used more than this was computing. Threads can't do that in parallel, so turns cost them nothing."""
+
 _MIN_WINS: Final = 20
 _MAX_WINS: Final = 1000
 """The range of the number of calls between two deadlocks from which a call's usual duration is estimated."""
@@ -74,8 +77,10 @@ class Congestion:
             self._have_lost.append(False)
             self._wins_since_deadlock.append(seconds)
 
-    def note_loss(self, seconds: float, now: float, *, had_turn: bool, is_deadlock: bool) -> None:
-        """Record that a call lost a conflict after running for ``seconds``."""
+    def note_loss(
+        self, seconds: float, now: float, *, had_turn: bool, is_deadlock: bool, cpu_seconds: float = 0
+    ) -> None:
+        """Record that a call lost a conflict after running for ``seconds``, with ``cpu_seconds`` of computing."""
         self._have_lost.append(True)
         period = _CONGESTION_PER_LOSS * seconds
         have_most_lost = sum(self._have_lost) > _LOSING_SHARE * _RECENT_CALLS
@@ -88,13 +93,20 @@ class Congestion:
             self._next_look_at = -math.inf
             self._pause_between_looks = 0
         if now < self.until or have_most_lost or is_repeated_deadlock:
-            longest = MAX_CONGESTION_SECONDS_AFTER_DEADLOCK if self.has_deadlocks(now) else MAX_CONGESTION_SECONDS
-            self.until = min(max(self.until, now) + period, now + longest)
+            self.until = min(max(self.until, now) + period, now + self._longest_congestion(now, cpu_seconds))
         if had_turn:
             self.losses_in_turn += 1
         if had_turn and _TURN_PER_LOSS * seconds > self.turn_seconds(now):
             self._long_turn_seconds = _TURN_PER_LOSS * seconds
             self._long_turns_until = now + self._long_turn_seconds + _MEMORY_SECONDS
+
+    def _longest_congestion(self, now: float, cpu_seconds: float) -> float:
+        if self.has_deadlocks(now):
+            return MAX_CONGESTION_SECONDS_AFTER_DEADLOCK
+        if cpu_seconds <= _NOTICEABLE_CPU_SECONDS:
+            return MAX_CONGESTION_SECONDS
+        earned = max(0, self.until - now) + _CONGESTION_PER_LOSS * cpu_seconds
+        return min(max(MAX_CONGESTION_SECONDS, earned), MAX_CONGESTION_SECONDS_AFTER_DEADLOCK)
 
     def _has_outrun_turns(self, seconds: float) -> bool:
         """Whether the calls that committed since the last deadlock would have taken more than ``seconds`` in turns.

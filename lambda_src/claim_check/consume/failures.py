@@ -226,7 +226,7 @@ def logging_exit(log: MessageLog, *handlers: Callable[..., object]) -> Iterator[
     try:
         yield
     except SystemExit as error:
-        if os.getpid() == process:
+        if os.getpid() == process and type(error) is SystemExit:  # the test kit's subclass imitates a silent death
             line = own_line(error, OwnCode(handlers)) or last_line(error)
             log.uncounted_failure(Reason(ErrorCode.HANDLER_CRASHED, _EXITED.format(line), frames=frames_of(error)))
         raise

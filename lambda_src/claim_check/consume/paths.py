@@ -7,6 +7,9 @@ aborted. Its message releases everything, waits for its paths, and then calls th
 An aborted handler may delete the file as it exits, typically in a ``finally`` block. If the file changes at such a
 time, the message that has the path starts over too, instead of failing or committing.
 
+A handler that catches the abort and downloads again gets the path once it's free, so that its retry loop can end. That
+call still can't commit, because it may have skipped something.
+
 Waits are in real time, even if the runtime has a fake clock, because a message waits for other threads.
 """
 
@@ -69,12 +72,14 @@ class ReservedPaths(Paths):
         waits_for_space: Whether the message is waiting for memory or disk space.
     """
 
-    def __init__(self, turn: Turn, *, longest_wait: Callable[[], float]) -> None:
+    def __init__(self, turn: Turn, *, longest_wait: Callable[[], float], is_alone: bool = False) -> None:
+        """With ``is_alone``, the concurrency is 1, so the consumer has already waited for any overdue handler."""
         self.log: Callable[..., None] = lambda *_: None
         self.waits_for_space = False
         self._turn = turn
         self._deadline = turn.deadline
         self._longest_wait = longest_wait
+        self._is_alone = is_alone
         self._has_ended = False
         """Whether the attempt has ended. A thread that the handler started may still be running."""
 
@@ -101,6 +106,11 @@ class ReservedPaths(Paths):
         """The version of each downloaded file at the last look."""
         self._is_disturbed = False
         """Whether another handler may have changed one of those files, so that this call must not commit."""
+        self._is_retrying = False
+        """Whether the handler has caught its abort and downloads again."""
+
+    def note_retry(self) -> None:
+        self._is_retrying = True
 
     def reserve(self, path: Path, *, before_waiting: Callable[[], None], in_transaction: bool) -> None:
         names = _names_of(path)
@@ -112,7 +122,7 @@ class ReservedPaths(Paths):
                 self._wanted |= names
                 if self not in users.messages and not self._has_ended:
                     users.messages.append(self)
-                if self._take(names):
+                if self._take(names) or (self._is_alone and self._take_from_overdue()):
                     return
                 is_first_wait = not users.has_warned
                 users.has_warned = True
@@ -147,7 +157,7 @@ class ReservedPaths(Paths):
                 super().remove(path)
 
     def check(self) -> None:
-        if not self._held:
+        if not self._held or self._is_retrying:
             return
         with _users.get().changed:
             if any(other._denied for other in self._others()):
@@ -166,8 +176,8 @@ class ReservedPaths(Paths):
         if self._is_disturbed and monotonic() - self._taken_at > self._deadline.remaining():
             raise NoTurn(_NO_TURN)  # another call would time out, which would use up the attempt
         self._release()
-        if not self._wait(self._wanted):
-            self._take_from_overdue()
+        if not (self._wait(self._wanted) or self._take_from_overdue()):
+            raise NoTurn(_NO_TURN)
         self._blocks_since = -math.inf  # the deadlock would probably recur, so don't wait to detect it again
 
     def close(self) -> None:
@@ -191,10 +201,11 @@ class ReservedPaths(Paths):
         return _BEING_WRITTEN in self._saved.values() and not is_held_up
 
     def _blockers(self, names: set[str]) -> list[ReservedPaths]:
+        """Return the messages that have these paths, or may still touch them. That can't harm a retrying handler."""
         return [
             other
             for other in self._others()
-            if names & other._held or (names & other._denied and not other._is_overdue())
+            if names & other._held or (names & other._denied and not (other._is_overdue() or self._is_retrying))
         ]
 
     def _take(self, names: set[str]) -> bool:
@@ -261,18 +272,19 @@ class ReservedPaths(Paths):
                     return True
         return False
 
-    def _take_from_overdue(self) -> None:
-        """Take the paths from handlers that may never return, and that can no longer download or commit."""
+    def _take_from_overdue(self) -> bool:
+        """Take the paths if their handlers are all overdue, and so can no longer download or commit."""
         with _users.get().changed:
             blockers = self._blockers(self._wanted)
             if not blockers or not all(blocker._is_overdue() for blocker in blockers):
-                raise NoTurn(_NO_TURN)
+                return False
             for blocker in blockers:
                 blocker._denied |= blocker._held
                 blocker._held = set()
             self._held |= self._wanted
             self._taken_at = monotonic()
         self.log("error", _TAKEN_OVER)
+        return True
 
     def _release(self) -> None:
         changed = _users.get().changed
@@ -285,6 +297,7 @@ class ReservedPaths(Paths):
             self._saved = {}
             self._blocks_since = math.inf
             self._is_disturbed = False
+            self._is_retrying = False
             changed.notify_all()
 
     def _look_for_changes(self, leaving: ReservedPaths | None = None) -> None:

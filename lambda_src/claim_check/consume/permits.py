@@ -216,7 +216,9 @@ class Permit(Room):
         self.concurrency = permits.settings.concurrency
         self.spool_first = False
         self.turn = Turn(permits.line.get(), deadline)
-        self.paths: ReservedPaths = ReservedPaths(self.turn, longest_wait=partial(_longest_wait, deadline))
+        self.paths: ReservedPaths = ReservedPaths(
+            self.turn, longest_wait=partial(_longest_wait, deadline), is_alone=self.concurrency == 1
+        )
         self.downloads: DownloadNote = DownloadNote()
         self._permits = permits
         self._least = advance

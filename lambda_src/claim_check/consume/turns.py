@@ -19,7 +19,7 @@ import math
 import threading
 from collections.abc import Callable
 from random import SystemRandom
-from time import monotonic, sleep
+from time import monotonic, sleep, thread_time
 from typing import TYPE_CHECKING, Final, TypeAlias
 
 from claim_check.consume.congestion import Congestion
@@ -84,6 +84,7 @@ class Turn:
         self.is_first_to_wait = False
         self._line = line
         self._began: float | None = None
+        self._cpu_at_start = 0.0
         self._has_turn = False
         self._has_deadlocked_alone = False
         self._unlock: Unlock | None = None
@@ -120,6 +121,7 @@ class Turn:
             if not self._has_turn:
                 self.leave()
         self._began = monotonic()
+        self._cpu_at_start = thread_time()
         return self._has_turn or not is_required
 
     def win(self) -> None:
@@ -139,10 +141,13 @@ class Turn:
         self._unlock_other_processes()
         now = monotonic()
         seconds = 0 if self._began is None else now - self._began
+        cpu_seconds = min(seconds, thread_time() - self._cpu_at_start)
         self._lost_seconds += seconds
         self._has_deadlocked_alone |= is_deadlock and self._line.is_for_one
         with self._line.lock:
-            congestion.note_loss(seconds, now, had_turn=self._has_turn, is_deadlock=is_deadlock)
+            congestion.note_loss(
+                seconds, now, had_turn=self._has_turn, is_deadlock=is_deadlock, cpu_seconds=cpu_seconds
+            )
             return congestion.losses_in_turn if self._has_turn else 0
 
     def leave(self) -> None:

@@ -315,7 +315,6 @@ class Applier:
         )
         seen = None if step.row is None else step.row.revision
         write = partial(self._ledger.write, row, seen=seen, writes=transaction.end())
-        step.permit.downloads.clear()
         refused = commit(write, step.deadline, self._runtime, payloadKeyHash=step.event.key.hash)
         if isinstance(refused, WriteRefused):
             raise error_of_refusal(transaction, refused.index)

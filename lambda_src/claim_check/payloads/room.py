@@ -54,6 +54,9 @@ class Paths:
     def reserve(self, path: Path, *, before_waiting: Callable[[], None], in_transaction: bool) -> None:
         """Reserve a path, waiting while another message has it. Raise `StartOver` if that may be a deadlock."""
 
+    def note_retry(self) -> None:
+        """Record that the handler has caught `StartOver` and saves the payload again. That call won't commit."""
+
     def writing(self, path: Path) -> AbstractContextManager[None]:  # noqa: ARG002 - for the subclass
         """Mark a reserved file as incomplete until the block ends, and then record its version for `check`."""
         return nullcontext()

@@ -17,9 +17,13 @@ from urllib3 import HTTPResponse
 from claim_check.aws.dynamodb import get_item, get_items, query, to_dynamodb, update
 from claim_check.aws.inbox_table import DynamoDbInbox, inbox_item
 from claim_check.aws.session import config_for
+from claim_check.consume.commit import commit
 from claim_check.consume.inbox import Guard, InboxRow, Refused, WriteRefused
 from claim_check.dynamodb.transaction import TableWrite
 from claim_check.errors import ClaimCheckError, CommitFailed, InvalidEnvelope, Unavailable
+from claim_check.runtime import Deadline
+from claim_check.testing.clock import ManualClock
+from tests.support.fakes.telemetry import RecordedTelemetry
 
 ROW = InboxRow(
     key="documents#t-1#0", state="IN_PROGRESS", consumer="documents", sqs_message_id="s-1", owner="o-1", lease_until=9.5
@@ -176,6 +180,22 @@ def test_a_transaction_canceled_by_a_conflict_or_throttling_raises_unavailable(
     cancel(stub, *({"Code": code} if place == at else NONE for at in range(3)))
     with pytest.raises(Unavailable, match=code):
         CALLS["transact_write_items"](inbox)
+
+
+@pytest.mark.parametrize(
+    "other, conflicts, is_counted",
+    [(CONFLICT, 20, False), (CONFLICT, 100, True), ({"Code": "ThrottlingError"}, 4, True)],
+    ids=["brief conflicts", "over a minute", "a conflict beside throttling"],
+)
+def test_only_the_first_minute_of_pure_conflicts_is_not_counted_as_an_outage(inbox, stub, other, conflicts, is_counted):
+    for _ in range(conflicts):
+        cancel(stub, NONE, CONFLICT, other)
+    stub.add_response("transact_write_items", {})
+    telemetry = RecordedTelemetry()
+    runtime = ManualClock().runtime(telemetry=telemetry)
+    commit(lambda: CALLS["transact_write_items"](inbox), Deadline(runtime, 900), runtime)
+    assert (Unavailable.code in telemetry.counts) is is_counted
+    assert other["Code"] in telemetry.events("warning")[0]
 
 
 @pytest.mark.parametrize("code", ["ValidationError", "ItemCollectionSizeLimitExceeded", "SomethingNew"])

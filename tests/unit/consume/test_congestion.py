@@ -73,3 +73,25 @@ def test_turns_get_longer_for_a_while_only_if_a_long_call_loses_in_its_turn():
 def test_only_recent_calls_that_overlapped_repeated_deadlocks_may_be_tangled():
     assert not after("d").may_be_tangled(NOW - 1, NOW)
     assert [after("dd").may_be_tangled(began, NOW + 1) for began in (NOW - 600, NOW - 1, NOW)] == [False, True, False]
+
+
+@pytest.mark.parametrize("cpu_seconds, longest", [(0.01, 1), (0.2, 10), (60, 30)])
+def test_lost_computing_lengthens_a_congestion_but_lost_waiting_does_not(cpu_seconds, longest):
+    congestion = Congestion()
+    for _ in range(10):
+        congestion.note_loss(60, NOW, had_turn=False, is_deadlock=False, cpu_seconds=cpu_seconds)
+    assert longest / 3 < congestion.until - NOW <= longest
+
+
+def looks(congestion, seconds):
+    """When a lone message looks for a deadlock during one silent statement."""
+    return [tenths / 10 for tenths in range(10 * seconds) if congestion.takes_look(tenths / 10, NOW + tenths / 10)]
+
+
+def test_looks_for_a_deadlock_become_rare_until_there_is_one():
+    congestion = Congestion()
+    moments = looks(congestion, 60)
+    assert moments[0] == 0.5
+    assert 15 < len(moments) < 20
+    congestion.note_loss(1, NOW, had_turn=False, is_deadlock=True)
+    assert looks(congestion, 1)[0] == 0.1

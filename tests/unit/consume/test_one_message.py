@@ -5,12 +5,14 @@ import subprocess
 import sys
 import threading
 from contextlib import closing, suppress
+from types import SimpleNamespace
 
 import pytest
 
-from claim_check import Event
+from claim_check import Event, Worker
 from claim_check.consume.commit import TransactionConflict
 from claim_check.errors import ErrorCode, LostLease
+from claim_check.limits import LEASE_SLACK_SECONDS
 from claim_check.messages.delivery import OutgoingMessage
 from claim_check.metrics import Metric
 from claim_check.settings import ConsumerSettings
@@ -75,6 +77,41 @@ def test_a_quick_message_after_a_quick_one_makes_no_visibility_call(monkeypatch)
         world.send()
         world.deliver(consumer)
     assert world.faults.count("change_visibility") == 1
+
+
+@pytest.mark.parametrize("one_message", [True, False])
+def test_an_exit_after_a_quick_message_logs_its_line_and_shortens_the_visibility(monkeypatch, one_message):
+    monkeypatch.setattr("claim_check.consume.batch.QUICK_SECONDS", PATIENCE_SECONDS)
+    world = Fakes()
+    exits = lambda message, _: message.message_id == "event-1" or sys.exit("canary")  # noqa: E731 - one line
+    consumer = world.consumer(exits, one_message=one_message, visibility_seconds=1080)
+    world.send()
+    world.deliver(consumer)
+    sent = world.send()
+    with pytest.raises(SystemExit, match="canary"):
+        world.deliver(consumer, remaining=60)
+    [line] = world.telemetry.events("error")
+    assert line.startswith(f"SystemExit at test_one_message.py:{exits.__code__.co_firstlineno}:")
+    assert "canary" not in str(world.telemetry.lines)
+    assert world.hidden(sent.sqs_message_id) == 60 + LEASE_SLACK_SECONDS
+
+
+def test_an_ingesters_exit_is_logged():
+    world = IngestWorld()
+    with pytest.raises(SystemExit):
+        world.handle(world.bucket.put("a", b"x"), ingester=world.ingester(killed))
+    assert world.telemetry.events("error")[0].startswith("SystemExit at test_one_message.py:")
+
+
+def test_wrapping_the_processor_keeps_the_mode():
+    world = Fakes()
+    world.send()
+    threads = []
+    consumer = world.consumer(lambda *_: threads.append(threading.current_thread()), one_message=True)
+    consumer.processor = SimpleNamespace(read=consumer.processor.read, process=consumer.processor.process)
+    assert world.deliver(consumer) == []
+    assert threads == [threading.current_thread()]
+    assert Worker(consumer, world.queue, concurrency=10)._concurrency == 1
 
 
 def test_the_deadline_still_stops_the_commit():
@@ -148,6 +185,35 @@ def test_a_handler_that_always_hangs_is_dead_lettered_once(retry_for, attempts):
     assert world.effects(sent) == 0
 
 
+@pytest.mark.parametrize("retry_for", [0, 1])
+def test_a_last_attempt_that_times_out_is_only_marked_so_a_kill_cannot_spoil_its_dead_letter(retry_for):
+    world = Fakes()
+    sent = world.send()
+    options = {"max_attempts": 1, "retry_for_seconds": retry_for}
+    if retry_for:
+        time_out(world, **options)
+        world.clock.advance(10)
+    world.faults.clear()
+    time_out(world, **options)
+    assert world.faults.calls[-2:] == ["replace", "change_visibility"]
+    assert (world.row(sent).state, world.dead_lettered()) == ("DEAD_LETTERING", [])
+    world.telemetry.counts.clear()  # as if the kill had come before they were emitted
+    world.settle(lambda: world.consumer(killed, one_message=True, **options))
+    assert world.dead_lettered() == [(sent.sqs_message_id, ErrorCode.DEADLINE_EXCEEDED)]
+    assert "TimedOut at " in world.row(sent).last_message
+    assert world.telemetry.counts[ErrorCode.DEADLINE_EXCEEDED] == world.telemetry.counts[Metric.DEAD_LETTERED] == 1
+
+
+def test_the_report_interrupts_a_computing_handler_sooner_than_python_would():
+    world = Fakes()
+    world.send()
+    usual = sys.getswitchinterval()
+    intervals = []
+    world.faults.on("replace", lambda: intervals.append(sys.getswitchinterval()))
+    time_out(world)
+    assert intervals[0] < usual == sys.getswitchinterval()
+
+
 @pytest.mark.parametrize("max_attempts, metric", [(1, Metric.DEAD_LETTERED), (5, Metric.RETRIED)])
 def test_a_handler_that_returns_after_the_report_cannot_commit_and_fails_only_once(max_attempts, metric):
     world = Fakes()
@@ -155,6 +221,8 @@ def test_a_handler_that_returns_after_the_report_cannot_commit_and_fails_only_on
     call = Hang(world.telemetry, then=documents)
     consumer = call.watched(world.consumer(call.hang, one_message=True, max_attempts=max_attempts))
     assert world.deliver(consumer) == [sent.sqs_message_id]
+    if metric == Metric.DEAD_LETTERED:
+        world.settle()
     assert world.effects(sent) == 0
     assert world.telemetry.counts[ErrorCode.DEADLINE_EXCEEDED] == world.telemetry.counts[metric] == 1
     assert LostLease.code not in world.telemetry.counts

@@ -6,6 +6,7 @@ import os
 import shutil
 import tempfile
 import threading
+import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import nullcontext, suppress
 from pathlib import Path
@@ -317,6 +318,31 @@ def test_an_aborted_handler_spoils_no_result(world, path, reaction, loads, toler
 
 
 @pytest.mark.usefixtures("impatient")
+@pytest.mark.parametrize("size", [0, 2 * MIB])
+def test_a_handler_that_retries_after_its_abort_gets_the_path_but_cannot_commit_that_call(world, path, size):
+    lock = threading.Lock()
+    aborted = set()
+    give_up_at = time.monotonic() + 30
+
+    def handler(message, tx):
+        content = None
+        remark = ""
+        while content is None and time.monotonic() < give_up_at:
+            try:
+                with lock:
+                    content = message.download(path).read_text()
+                    path.unlink()
+            except Exception:  # noqa: BLE001 - as tenacity does
+                aborted.add(message.message_id)
+                remark = "may have skipped something"
+        wait_for(lambda: len(aborted) > 1, "other handlers to be aborted")
+        store(message, tx, remark or content)
+
+    deliver(world, handler, send_distinct(world, 5, size=size))
+    assert time.monotonic() < give_up_at
+
+
+@pytest.mark.usefixtures("impatient")
 @pytest.mark.parametrize("deletes_first", [False, True])
 def test_a_handler_that_deletes_its_own_file_is_not_called_again(world, path, deletes_first):
     has_path = threading.Event()
@@ -455,3 +481,16 @@ def test_the_cleanup_after_an_overdue_download_is_noticed(world, path, is_writin
             run_overdue_handler()
             with pytest.raises(StartOver):
                 payload.check_files()
+
+
+def test_at_a_concurrency_of_one_the_path_of_an_overdue_handler_is_not_waited_for_again(world, path, monkeypatch):
+    def handler(message, tx):
+        store(message, tx, message.download(path).read_text())
+
+    with new_permit(world) as overdue:
+        stream_of(b"overdue", overdue).save(path)
+        overdue.deadline.close()
+        monkeypatch.setattr(paths.ReservedPaths, "_wait", None)
+        sent = send_distinct(world, 1)
+        assert world.deliver(world.consumer(handler, one_message=True)) == []
+    check_results(world, sent)

@@ -1,0 +1,217 @@
+"""The next process deletes the downloads of an attempt that was killed, and nothing else."""
+
+import errno
+import os
+import shutil
+import signal
+import tempfile
+import threading
+from multiprocessing import get_context
+from pathlib import Path
+
+import pytest
+
+from claim_check.errors import Unavailable
+from claim_check.limits import MIB
+from claim_check.payloads import leftovers
+from claim_check.payloads.payload import Payload
+from claim_check.runtime import PerProcess
+from tests.support.harness import Fakes, documents
+from tests.support.worker_world import PATIENCE_SECONDS
+
+pytestmark = pytest.mark.filterwarnings("ignore:.*multi-threaded.*fork:DeprecationWarning")
+
+FORK = get_context("fork")
+CONTENT = bytes(3 * MIB)
+
+
+@pytest.fixture
+def folder(tmp_path, monkeypatch):
+    folder = tmp_path / "tmp"
+    folder.mkdir()
+    monkeypatch.setenv("AWS_LAMBDA_FUNCTION_NAME", "consumer")
+    monkeypatch.setenv("TMPDIR", str(folder))
+    monkeypatch.setattr(tempfile, "tempdir", None)
+    return folder
+
+
+def die(*_):
+    os.kill(os.getpid(), signal.SIGKILL)
+
+
+def deliver(handler, *, prepare=lambda _: None, one_message=True):
+    world = Fakes()
+    world.send(world.envelope(CONTENT))
+    prepare(world)
+    return world.deliver(world.consumer(handler, one_message=one_message))
+
+
+def killed(call, *arguments, **options):
+    process = FORK.Process(target=call, args=arguments, kwargs=options)
+    process.start()
+    process.join(PATIENCE_SECONDS)
+    assert process.exitcode == -signal.SIGKILL
+
+
+def seen_by_next_handler(folder):
+    seen = []
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(leftovers, "_sweep", PerProcess(leftovers._Sweep))
+        assert deliver(lambda *_: seen.extend(file.name for file in folder.rglob("*") if file.is_file())) == []
+    return sorted(seen)
+
+
+@pytest.mark.parametrize("one_message", [True, False])
+def test_every_download_goes_and_the_handlers_own_files_stay(folder, one_message):
+    def handle(message, _):
+        with tempfile.TemporaryDirectory() as inner, tempfile.NamedTemporaryFile() as file:
+            for path in (f"{inner}/input", file.name, folder / "fixed", folder / "fixed"):
+                message.download(path)
+            shutil.copy(file.name, f"{inner}/own")
+            die()
+
+    killed(deliver, handle, one_message=one_message)
+    assert seen_by_next_handler(folder) == ["own"]
+
+
+@pytest.mark.parametrize("moment", ["between writes", "during a write"])
+def test_a_half_written_download_goes(folder, monkeypatch, moment):
+    path = folder / "input"
+    read_at = Payload.read_at
+    record = leftovers.DownloadNote._record
+
+    def die_in_a_write(note, name, file, *, coming=0):
+        record(note, name, file, coming=coming)
+        if coming and file.tell():
+            die(os.write(file.fileno(), b"a part"))
+
+    with monkeypatch.context() as patch:
+        if moment == "between writes":
+            patch.setattr(Payload, "read_at", lambda self, at, size: die() if at else read_at(self, at, size))
+        else:
+            patch.setattr(leftovers, "_WRITE_NANOSECONDS", PATIENCE_SECONDS * 10**9)
+            patch.setattr(leftovers.DownloadNote, "_record", die_in_a_write)
+        killed(deliver, lambda message, _: message.download(path))
+    assert 0 < path.stat().st_size < len(CONTENT)
+    assert seen_by_next_handler(folder) == []
+
+
+def _overwrite(path):
+    downloaded_at = path.stat().st_ctime_ns
+    while path.stat().st_ctime_ns == downloaded_at:  # the file system's clock is coarse
+        path.write_bytes(b"1" * len(CONTENT))
+
+
+def _link_elsewhere(path):
+    path.symlink_to(path.rename(path.parent.parent / "moved"))
+
+
+@pytest.mark.parametrize("change", [_overwrite, lambda path: path.write_text("result"), _link_elsewhere])
+@pytest.mark.parametrize("when", ["before the kill", "after it"])
+def test_a_file_that_changed_after_its_download_stays(folder, change, when):
+    path = folder / "input"
+    then = change if when == "before the kill" else lambda _: None
+    killed(deliver, lambda message, _: die(then(message.download(path))))
+    if when == "after it":
+        change(path)
+    assert seen_by_next_handler(folder) == ["input"]
+
+
+def test_a_file_that_had_content_before_stays(folder):
+    (folder / "cache").write_text("earlier")
+    killed(deliver, lambda message, _: die(message.download(folder / "cache")))
+    assert seen_by_next_handler(folder) == ["cache"]
+
+
+@pytest.mark.parametrize("place", ["another folder", "through a link", "outside Lambda"])
+def test_a_download_outside_lambdas_temporary_folder_stays(folder, monkeypatch, place):
+    path = folder.parent / "input"
+    if place == "through a link":
+        (folder / "link").symlink_to(folder.parent)
+        path = folder / "link" / "input"
+    with monkeypatch.context() as patch:
+        if place == "outside Lambda":
+            patch.delenv("AWS_LAMBDA_FUNCTION_NAME")
+            path = folder / "input"
+        killed(deliver, lambda message, _: die(message.download(path)))
+    seen_by_next_handler(folder)
+    assert path.read_bytes() == CONTENT
+
+
+def test_a_mounted_file_system_is_not_lambdas_temporary_folder(folder, monkeypatch):
+    assert leftovers._temporary_folder() == folder.resolve()
+    monkeypatch.setenv("TMPDIR", "/mnt/shared/tmp")
+    assert not leftovers._temporary_folder().is_relative_to("/mnt")
+    assert tempfile.tempdir is None
+
+
+def test_the_download_of_a_message_that_may_have_committed_stays(folder):
+    def handle(message, tx):
+        documents(message, tx)
+        message.download(folder / "input")
+
+    killed(deliver, handle, prepare=lambda world: world.faults.on("complete", die, when="after"))
+    assert seen_by_next_handler(folder) == ["input"]
+
+
+def test_an_attempt_that_fails_leaves_its_file_and_no_note(folder):
+    assert deliver(lambda message, _: message.download(folder / "input") / None) != []
+    assert [file.name for file in folder.iterdir()] == ["input"]
+
+
+def test_a_running_attempts_download_stays(folder):
+    has_downloaded = FORK.Event()
+
+    def hang(message, _):
+        message.download(folder / "input")
+        has_downloaded.set()
+        threading.Event().wait()
+
+    other = FORK.Process(target=deliver, args=[hang])
+    other.start()
+    try:
+        assert has_downloaded.wait(PATIENCE_SECONDS)
+        assert "input" in seen_by_next_handler(folder)
+    finally:
+        other.kill()
+        other.join()
+    assert seen_by_next_handler(folder) == []
+
+
+def test_a_forked_child_that_exits_does_not_clear_the_note(folder):
+    def handle(message, _):
+        message.download(folder / "input")
+        if (child := os.fork()) == 0:
+            raise SystemExit
+        die(os.waitpid(child, 0))
+
+    killed(deliver, handle)
+    assert seen_by_next_handler(folder) == []
+
+
+def test_a_download_succeeds_if_its_note_cannot_be_written(folder, monkeypatch):
+    def fail(*_):
+        raise OSError(errno.ENOSPC, "full")
+
+    monkeypatch.setattr(os, "pwrite", fail)
+    assert deliver(lambda message, _: message.download(folder / "input")) == []
+    assert [file.read_bytes() for file in folder.iterdir()] == [CONTENT]
+
+
+@pytest.mark.parametrize("content", ["", "{", "[]", '{"/": 1}', "[" * 100])
+def test_a_damaged_note_is_only_removed(folder, content):
+    (folder / f"{leftovers._PREFIX}damaged").write_text(content)
+    assert seen_by_next_handler(folder) == []
+
+
+@pytest.mark.parametrize("code, fix", [(errno.ENOSPC, "leftover files.*ephemeral_storage"), (errno.EMFILE, "close")])
+def test_the_error_for_a_full_disk_names_its_fix(folder, monkeypatch, code, fix):
+    def fail(*_):
+        raise OSError(code, os.strerror(code))
+
+    def handle(message, _):
+        monkeypatch.setattr(Path, "open", fail)
+        with pytest.raises(Unavailable, match=f"Fix: .*{fix}"):
+            message.download(folder / "input")
+
+    assert deliver(handle) == []
