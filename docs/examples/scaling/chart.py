@@ -23,9 +23,10 @@ def width(rate: float) -> int:
     return round(DECADE * math.log10(rate / 10))
 
 
-answer = CliRunner().invoke(app, ["plan", "--rate", "1000", "--json"])
+command = ["plan", "--rate", "1000", "--batch-size", "1"]
+answer = CliRunner().invoke(app, [*command, "--json"])
 limits = json.loads(answer.stdout)["limits"]
-printed = CliRunner().invoke(app, ["plan", "--rate", "1000"], env={"COLUMNS": "100"}).stdout
+printed = CliRunner().invoke(app, command, env={"COLUMNS": "100"}).stdout
 rows_of_last_table = printed.rpartition("─")[2].strip().splitlines()[: len(limits)]
 labels = [row.strip().partition("  ")[0] for row in rows_of_last_table]
 height = TOP + ROW * len(limits)

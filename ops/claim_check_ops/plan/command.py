@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import json
 from dataclasses import replace
+from pathlib import Path
 from typing import Annotated, Final, cast
 
 import typer
@@ -11,16 +13,17 @@ from rich.filesize import decimal
 from claim_check.limits import DAY_SECONDS, MAX_COMPRESSED_SHARE, SQS_MAX_BATCH_ENTRIES
 from claim_check_ops import terminal
 from claim_check_ops.options import parse_seconds, parse_size, parse_whole_days
-from claim_check_ops.plan.assumptions import AWS, MONTH_SECONDS, RETENTION_DAYS, TOPIC_RETENTION_DAYS
+from claim_check_ops.plan.assumptions import AWS, MAX_CONCURRENCY, MONTH_SECONDS, RETENTION_DAYS, TOPIC_RETENTION_DAYS
 from claim_check_ops.plan.ceilings import warnings
 from claim_check_ops.plan.costs import costs
-from claim_check_ops.plan.limits import limits
+from claim_check_ops.plan.limits import concurrency_setting, limits, needed_concurrency
 from claim_check_ops.plan.savings import retention_advice, savings
 from claim_check_ops.plan.units import compressed_kept_bytes
 from claim_check_ops.plan.workload import Workload, fits_inline
 
 _MIN_SECONDS: Final = 0.001
 _MAX_SECONDS: Final = 900
+_ONE_MESSAGE_FLAG: Final = "claim-check:one-message"
 _ALL_INLINE: Final = "This assumes inline JSON payloads. For payloads in S3, pass --inline 0."
 
 
@@ -32,6 +35,7 @@ def _parse_handling_time(text: str | float) -> float:
 
 
 def plan(
+    context: typer.Context = cast("typer.Context", None),  # noqa: B008 - None for a caller other than the CLI
     *,
     rate: Annotated[float, typer.Option(min=0.001, max=1_000_000, help="Messages per second.")],
     payload: Annotated[float, typer.Option(parser=parse_size, metavar="SIZE", help="Average payload size.")] = cast(
@@ -125,7 +129,52 @@ def plan(
         compression_ratio=compression_ratio if compression_ratio * MAX_COMPRESSED_SHARE >= 1 else 1,
         keep_messages=keep_messages,
     )
-    _show(work, as_json=as_json)
+    if context is not None and not _was_passed(context, "batch_size") and _app_sets_one_message():
+        notes = _one_message_notes(work, context)
+    else:
+        notes = [_batch_note(work)]
+    _show(work, notes, as_json=as_json)
+
+
+def _was_passed(context: typer.Context, name: str) -> bool:
+    source = context.get_parameter_source(name)
+    return source is not None and source.name == "COMMANDLINE"
+
+
+def _app_sets_one_message() -> bool:
+    try:
+        flag = json.loads(Path("cdk.json").read_bytes())["context"][_ONE_MESSAGE_FLAG]
+    except (OSError, ValueError, LookupError, TypeError):
+        return False
+    return str(flag).lower() == "true"
+
+
+def _one_message_notes(work: Workload, context: typer.Context) -> list[str]:
+    """Return what the app in this folder needs, because the default estimate is for threads, and the app isn't."""
+    needed = needed_concurrency(replace(work, batch_size=1))
+    advice = f"the default max_concurrency of {MAX_CONCURRENCY} is enough"
+    if needed > MAX_CONCURRENCY:
+        advice = concurrency_setting(needed)
+    return [
+        f"For this app, {advice}.",
+        f"Each invocation handles one message, because cdk.json sets {_ONE_MESSAGE_FLAG}. For that mode's prices, run:",
+        *terminal.wrapped_command(f"claim-check plan {_passed_options(context)} --batch-size 1", indent=4),
+        "",
+        f"The rest of this estimate is for threads, which take batch_size={work.batch_size} and a thread-safe handler.",
+    ]
+
+
+def _passed_options(context: typer.Context) -> str:
+    options = []
+    for name, value in context.params.items():
+        if not _was_passed(context, name):
+            continue
+        option = name.replace("_", "-")
+        if isinstance(value, bool):
+            options.append(f"--{option}" if value else f"--no-{option}")
+        else:
+            options.append(f"--{option} {value:.15g}")
+    return " ".join(options)
 
 
 def _batch_note(work: Workload) -> str:
@@ -133,7 +182,7 @@ def _batch_note(work: Workload) -> str:
         return (
             "This assumes a batch size of 1, so throughput is max_concurrency divided by the handler's time. To go "
             "higher, raise max_concurrency, or set batch_size=10 to use threads if your handler is thread-safe. A "
-            "window (max_batching_window) fills those batches at low rates."
+            "window (max_batching_window) also turns on threads, and fills their batches at low rates."
         )
     return (
         f"This assumes a batch size of {work.batch_size}, on threads. If your pipeline handles one message per "
@@ -155,7 +204,7 @@ def _compression_note(work: Workload, messages: float) -> list[str]:
     return [note]
 
 
-def _show(work: Workload, *, as_json: bool) -> None:
+def _show(work: Workload, notes: list[str], *, as_json: bool) -> None:
     messages = work.rate * MONTH_SECONDS
     cheaper = savings(work)
     parts = costs(work)
@@ -184,7 +233,7 @@ def _show(work: Workload, *, as_json: bool) -> None:
     ]
     terminal.show(
         document,
-        _batch_note(work),
+        *notes,
         "",
         terminal.table(
             f"Estimated cost in USD ({AWS['region']}, {AWS['date']})",

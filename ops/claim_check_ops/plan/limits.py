@@ -36,11 +36,24 @@ def limits(work: Workload) -> list[Limit]:
     return [replace(limit, rate=float(f"{limit.rate:.2g}")) for limit in found]
 
 
+def needed_concurrency(work: Workload) -> int:
+    """Return how many concurrent invocations it takes to keep up with the workload."""
+    return math.ceil(work.rate / _rate_of_function(work))
+
+
+def concurrency_setting(invocations: int) -> str:
+    """Return the advice that allows this many concurrent invocations."""
+    return f"set max_concurrency={invocations}" if invocations <= MOST_CONCURRENCY else "set provisioned_pollers"
+
+
+def _rate_of_function(work: Workload) -> float:
+    return work.batch_size / work.invocation_seconds(work.batch_size)
+
+
 def _candidates(work: Workload) -> Iterator[Limit]:
     quotas = AWS["quotas"]
-    function = work.batch_size / work.invocation_seconds(work.batch_size)
-    needed = max(math.ceil(work.rate / function), 2 * MAX_CONCURRENCY)
-    setting = f"set max_concurrency={needed}" if needed <= MOST_CONCURRENCY else "set provisioned_pollers"
+    function = _rate_of_function(work)
+    setting = concurrency_setting(max(needed_concurrency(work), 2 * MAX_CONCURRENCY))
     yield Limit(
         name="concurrent invocations of the pipeline",
         label="pipeline concurrency",

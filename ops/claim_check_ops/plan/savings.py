@@ -105,7 +105,7 @@ def _batch_changes(work: Workload) -> Iterator[tuple[str, str, str, Workload]]:
         return
     wait = f"{max(1, waiting):.0f} s"
     if work.batch_size > 1:
-        yield "set max_batching_window", f"messages may wait {wait}", f"messages can wait {wait}", filled
+        yield "set max_batching_window", f"messages may wait {wait}", f"thread-safe, {wait} wait", filled
     elif filled.batch > largest.batch:
         yield (
             "set batch_size=10 and a window",

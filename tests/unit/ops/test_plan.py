@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 from typing import Any
 
 import pytest
@@ -181,7 +182,18 @@ def test_a_ceiling_gets_a_warning_only_when_it_is_exceeded(options: str, below: 
         assert (result.exit_code, warning in " ".join(result.output.split())) == (0, value == above)
 
 
-def test_output_states_the_batch_size_which_defaults_to_ten():
+@pytest.fixture
+def cdk_json(monkeypatch, tmp_path):
+    monkeypatch.chdir(tmp_path)
+    return tmp_path / "cdk.json"
+
+
+@pytest.mark.parametrize(
+    "content", [None, "{", "[]", "{}", '{"context": null}', '{"context": {"claim-check:one-message": false}}']
+)
+def test_output_states_the_batch_size_which_defaults_to_ten(cdk_json, content):
+    if content is not None:
+        cdk_json.write_text(content)
     assert planned("--rate 100") == planned("--rate 100 --batch-size 10")
     assert planned("--rate 100")["batchSize"] == 10
     assert printed("--rate 100").startswith("This assumes a batch size of 10")
@@ -202,3 +214,28 @@ def test_with_one_message_batches_are_suggested_only_for_thread_safe_handlers(ra
     assert conditions
     assert all("thread-safe" in condition for condition in conditions)
     assert "raise max_concurrency, or set batch_size=10" in printed(options)
+
+
+@pytest.mark.parametrize(
+    "options, advice",
+    [
+        ("--rate 1000", "set max_concurrency=100"),
+        ("--rate 100", "the default max_concurrency of 10 is enough"),
+        ("--rate 1000 --seconds 2m", "set provisioned_pollers"),
+        ("--no-keep-messages --payload 1.5kB --retention-days 7d --rate 5.5 --seconds 2", "set max_concurrency=11"),
+    ],
+)
+@pytest.mark.parametrize("flag", [True, "true"])
+def test_in_a_flagged_app_the_text_begins_with_what_one_message_needs(cdk_json, flag, options, advice):
+    without_flag = planned(options)
+    cdk_json.write_text(json.dumps({"context": {"claim-check:one-message": flag}}))
+    text = printed(options)
+    assert text.startswith(f"For this app, {advice}.")
+    suggested = text.partition("claim-check plan ")[2].partition(" The rest")[0].replace("\\", "")
+    assert planned(suggested) == planned(f"{options} --batch-size 1")
+    assert planned(options) == without_flag
+    assert printed(f"{options} --batch-size 10").startswith("This assumes a batch size of 10")
+
+
+def test_the_table_suggests_a_batching_window_only_for_a_thread_safe_handler():
+    assert re.search(r"set max_batching_window [\d,.]+ \d+% thread-safe", printed("--rate 10 --payload 1kB"))
