@@ -218,12 +218,14 @@ def _permit(dlq: DeadLetterQueue, settings: ConsumerSettings | IngestSettings) -
 
 @contextmanager
 def _new_folder(folder: Path) -> Iterator[None]:
-    """Create a folder that only its owner can access, and remove it if the block fails."""
+    """Create a folder that only its owner can access and that Git ignores, and remove it if the block fails."""
     try:
         folder.parent.mkdir(parents=True, exist_ok=True)
         check_new(folder)
         folder.mkdir(mode=0o700)
         try:
+            with _private_file(folder / ".gitignore") as file:
+                file.write(b"*\n")
             yield
         except BaseException:
             shutil.rmtree(folder, ignore_errors=True)

@@ -2,7 +2,10 @@
 
 import hashlib
 import json
+import os
+import shutil
 import stat
+import subprocess
 import traceback
 import tracemalloc
 from dataclasses import replace
@@ -16,6 +19,7 @@ from claim_check.limits import MIB
 from claim_check.messages.envelope import encode
 from claim_check.testing import run_exported
 from claim_check.wire_format import ATTRIBUTE_PAYLOAD_SIZE
+from claim_check_ops.init import PROJECT
 from tests.support.dlq_command import Command
 from tests.support.dlq_world import DlqWorld, broken
 from tests.support.examples import load
@@ -23,7 +27,7 @@ from tests.support.foreign_world import FOREIGN, FOREIGN_BUCKET, pointer, size
 from tests.support.harness import BUCKET, documents
 
 CONTENT = '{"item": "café"}\r\n'.encode()
-WITHOUT_PAYLOAD = ["envelope.json", "message.json"]
+WITHOUT_PAYLOAD = [".gitignore", "envelope.json", "message.json"]
 
 
 @pytest.fixture
@@ -251,3 +255,15 @@ def test_an_exported_message_can_be_replayed_twice_with_dynamodb_or_postgresql(c
     for _ in range(2):
         run_exported(handle, "case", database=store_url)
     assert is_sql == [store_url is not None] * 2
+
+
+def test_git_ignores_an_export_and_a_backup_in_a_new_project(command):
+    shutil.copy(PROJECT / ".gitignore", command.folder)
+    identity = dead(command.world).sqs_message_id
+    command.run("export", identity, "exports/case")
+    assert Path(command.run("delete", "--id", identity, "--go", "--json")["copies"]).is_file()
+    git = ["git", "-c", f"core.excludesFile={os.devnull}"]
+    environment = {"PATH": os.environ["PATH"]}
+    subprocess.run([*git, "init", "--quiet"], env=environment, check=True)  # noqa: S603 - fixed arguments
+    added = subprocess.check_output([*git, "add", "--all", "--dry-run"], env=environment, text=True)  # noqa: S603 - likewise
+    assert added.splitlines() == ["add '.gitignore'"]
