@@ -5,17 +5,20 @@ import os
 import sys
 from functools import partial
 from pathlib import Path
-from typing import Annotated
+from typing import Annotated, Final
 
 import typer
 
 from claim_check.limits import WORKER_GRACE_SECONDS, WORKER_VISIBILITY_SECONDS
 from claim_check.settings import ConsumerSettings
 from claim_check_ops.deployments import consumer_function
-from claim_check_ops.inventory import current_inventory
+from claim_check_ops.inventory import Deployment, current_inventory
 from claim_check_ops.options import parse_seconds, parse_whole_seconds
 from claim_check_ops.process import health, in_processes, run_until_stopped
 from claim_check_ops.terminal import exit_codes
+
+_MACHINE_PREFIXES: Final = ("AWS_", "PYTHON", "LD_")
+_LAMBDA_FOLDERS: Final = ("/var/task/", "/opt/")
 
 
 def worker(
@@ -28,8 +31,8 @@ def worker(
     concurrency: Annotated[
         int | None,
         typer.Option(
-            help="Messages to handle at once, on threads (message groups on a FIFO queue). Default: 10, or 1 with the "
-            "claim-check:one-message flag."
+            help="Messages to handle at once (message groups on a FIFO queue). More than 1 runs them on threads, so "
+            "your handler must be thread-safe. Default: 10, or 1 with the claim-check:one-message flag."
         ),
     ] = None,
     processes: Annotated[int, typer.Option(min=1, help="Worker processes, each using one core. Not on Windows.")] = 1,
@@ -76,6 +79,10 @@ def worker(
     All other settings come from the same environment variables that configure the Lambda function. Logs and metrics are
     printed as JSON lines.
 
+    If --consumer names a pipeline that has a Lambda function, your handler also gets that function's environment
+    variables, unless your shell sets them. `AWS_*`, `PYTHON*`, `LD_*`, and `TMPDIR` are never copied, and neither is a
+    path under `/var/task` or `/opt` that doesn't exist on this machine.
+
     Exits with 0 after a signal, 1 if SQS rejects its requests or the process can't continue, and 2 if a setting is
     invalid.
     """
@@ -91,9 +98,13 @@ def worker(
     with exit_codes(), health(health_file) as alive:
         from claim_check.aws import wiring  # slow to import, and other commands may not need it
 
+        deployed = None if consumer is None else consumer_function(current_inventory(), os.environ, None, consumer)
+        settings = ConsumerSettings.from_environment(_variables_of(deployed) | options)
+        if deployed is not None and deployed.name is not None:
+            _inherit_variables(deployed)
         make_worker = partial(
             wiring.worker,
-            ConsumerSettings.from_environment(_variables_of(consumer) | options),
+            settings,
             visibility_seconds=visibility,
             time_limit_seconds=time_limit,
             grace_seconds=grace,
@@ -103,7 +114,7 @@ def worker(
         run_until_stopped(make_worker(alive=alive))
 
 
-def _variables_of(consumer: str | None) -> dict[str, str]:
+def _variables_of(consumer: Deployment | None) -> dict[str, str]:
     """Return this process's environment, overlaid with a deployed consumer's variables if one is named.
 
     Memory and disk budgets that are set locally take priority, because they depend on this machine.
@@ -112,4 +123,14 @@ def _variables_of(consumer: str | None) -> dict[str, str]:
         return dict(os.environ)
     budgets = map(ConsumerSettings.variable, ("memory_budget_bytes", "temp_budget_bytes"))
     own = {name: os.environ[name] for name in budgets if name in os.environ}
-    return {**os.environ, **consumer_function(current_inventory(), os.environ, None, consumer).variables, **own}
+    return {**os.environ, **consumer.variables, **own}
+
+
+def _inherit_variables(function: Deployment) -> None:
+    """Add the variables that the handler has in Lambda to this process, except those that describe Lambda's machine."""
+    for name, value in function.variables.items():
+        configures_machine = name.startswith(_MACHINE_PREFIXES) or name == "TMPDIR"
+        # A certificate bundle that's missing here, for example, would break connections that work without it.
+        is_only_in_lambda = value.startswith(_LAMBDA_FOLDERS) and not os.path.lexists(value)
+        if not (configures_machine or is_only_in_lambda):
+            os.environ.setdefault(name, value)

@@ -49,7 +49,7 @@ def test_the_container_entrypoint_is_a_valid_worker_command() -> None:
 def test_the_worker_command_on_the_page_parses() -> None:
     (line,) = re.findall(r"^claim-check worker (.*)$", PAGE, re.MULTILINE)
     found = parsed(line.split())
-    assert (found["handler"], found["concurrency"]) == ("scans:handle", 8)
+    assert (found["handler"], found["concurrency"]) == ("scans:handle", None), "the pipeline chooses the mode"
 
 
 def test_the_container_installs_only_extras_that_exist() -> None:

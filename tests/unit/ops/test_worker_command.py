@@ -18,6 +18,7 @@ from typer.testing import CliRunner
 from claim_check.errors import ReceiveRefused
 from claim_check_ops import process
 from claim_check_ops.cli import app
+from claim_check_ops.inventory import Deployment
 
 ENVIRONMENT = {
     "CLAIM_CHECK_CONSUMER": "c",
@@ -137,6 +138,23 @@ def test_options_and_variables_reach_the_worker(monkeypatch: pytest.MonkeyPatch)
     assert (settings.concurrency, settings.queue_url, settings.consumer) == (7, "https://sqs/0/other", "c")
     assert settings.handler == HANDLER[1]
     assert fake.made == {"visibility_seconds": 30, "time_limit_seconds": 100, "grace_seconds": 5, "alive": None}
+
+
+@pytest.mark.parametrize("function", ["scans-function", None])
+def test_the_handler_gets_the_variables_of_the_consumers_function_that_the_shell_lacks(monkeypatch, function):
+    for_handler = {"INVOICES_TABLE": "invoices", "CLAIM_CHECK_OUTBOX_TABLE": "outbox"}
+    for_lambda = dict.fromkeys(["AWS_LAMBDA_EXEC_WRAPPER", "PYTHONHOME", "LD_PRELOAD", "TMPDIR"], "lambda")
+    for_lambda["PGSSLROOTCERT"] = "/var/task/uploads/bundle.pem"
+    variables = ENVIRONMENT | for_handler | for_lambda | {"COLOR": "deployed", "CLAIM_CHECK_CONSUMER": "deployed"}
+    monkeypatch.setattr("claim_check_ops.worker.consumer_function", lambda *_: Deployment(function, variables))
+    seen = {}
+    with patch.dict(os.environ, {"COLOR": "shell"}):
+        for name in for_lambda:
+            os.environ.pop(name, None)
+        fake, code, printed = with_fake(monkeypatch, lambda _: seen.update(os.environ), "--consumer", "Shop/scans")
+    assert code == 0, printed
+    assert {name: seen[name] for name in for_handler | for_lambda if name in seen} == (for_handler if function else {})
+    assert (seen["COLOR"], fake.made["settings"].consumer) == ("shell", "deployed")
 
 
 def test_duration_options_accept_a_unit(monkeypatch: pytest.MonkeyPatch) -> None:
