@@ -115,7 +115,7 @@ def send(
     interrupted.
 
     With --wait, the command waits for each file in turn. If that file's handler fails and will be retried, the command
-    prints the first error and its line to standard error, and keeps waiting.
+    prints the first error since this send, and its line, to standard error, and keeps waiting.
 
     With --wait, the exit code is 0 only if every file was completed. It is 1 if any file was dead-lettered, skipped, or
     erased. It is 3 if no file failed, but an outcome was still unknown when the wait ended.
@@ -158,7 +158,9 @@ def send(
             failed=terminal.WRONG_USE, about="Nothing was sent, because --wait cannot read event states: "
         ):
             awaited = awaited_behind(settings.queue_url, os.environ, function=function, consumer=consumer)
-            awaited.states.get(str(checked[0].event.message_id), tenant_id=tenant)
+            first = checked[0].event
+            before = awaited.states.get(str(first.idempotency_key or first.message_id), tenant_id=tenant)
+            awaited = replace(awaited, before=before)
     sent: list[Sent] = []
     interrupted = _send(producer, checked, sent, as_json=as_json)
     if awaited is not None and not interrupted:

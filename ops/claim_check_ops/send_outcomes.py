@@ -34,6 +34,7 @@ if TYPE_CHECKING:
 _QUEUE_URL = ProducerSettings.variable("queue_url")
 _POLL_SECONDS = 0.25
 _OUTCOME_POLLING = Backoff(base=0.1, cap=2)
+_NOT_SEEN = EventState(status="not-seen")
 
 
 @dataclass(frozen=True, slots=True)
@@ -45,12 +46,14 @@ class Awaited:
         start: Checks that the consumer's Lambda function can start.
         name: The consumer's name in the inbox.
         inbox: The consumer's inbox, for the error details that ``states`` leaves out.
+        before: The first event's state before it was sent. Only a file that's sent alone can repeat an earlier event.
     """
 
     states: EventStates
     start: StartCheck
     name: str
     inbox: InboxStore
+    before: EventState = _NOT_SEEN
 
 
 def awaited_behind(
@@ -165,9 +168,9 @@ def _wait_until_done(awaited: Awaited, event: Published, deadline: Deadline) -> 
 
 
 def _failed_attempt(awaited: Awaited, event: Published, state: EventState) -> str | None:
-    """Return the error of an unfinished event's last failed attempt, or None if no attempt has failed."""
-    awaits_retry = state.status == "retrying" and state.code not in {PAUSED, RERUN}
-    is_in_retry = state.status == "processing" and state.attempts > 1
+    """Return the error of an unfinished event's last failed attempt, or None if none has failed since the send."""
+    awaits_retry = state.status == "retrying" and state.code not in {PAUSED, RERUN} and state != awaited.before
+    is_in_retry = state.status == "processing" and state.attempts > _first_attempt_to_end(awaited.before)
     if not (awaits_retry or is_in_retry):
         return None
     tenant_id = query_for(event, tenant_id=None, sqs_message_id=None).tenant_id
@@ -179,6 +182,13 @@ def _failed_attempt(awaited: Awaited, event: Published, state: EventState) -> st
     if row is None or row.state == "COMPLETED" or row.last_code in {PAUSED, RERUN}:
         return state.code
     return recorded_error(row) if row.last_code else ErrorCode.HANDLER_CRASHED
+
+
+def _first_attempt_to_end(before: EventState) -> int:
+    """Return the number of the first attempt that can end after the send."""
+    if before.status == "retrying":
+        return before.attempts + 1
+    return before.attempts if before.status == "processing" else 1
 
 
 def state_text(state: EventState) -> str:

@@ -167,6 +167,35 @@ def test_wait_continues_if_the_details_of_a_failed_attempt_cannot_be_read(comman
     assert re.search(says, send_failing_file(command).stderr)
 
 
+@pytest.mark.parametrize("options", [["--id", "doc-1"], ["--id", "doc-1", "--idempotency-key", "order-1"]])
+@pytest.mark.parametrize(
+    "before, after, failures",
+    [
+        ({}, [{}, RUNNING], 0),
+        (RUNNING, [RUNNING], 0),
+        ({}, [{}, RUNNING, {"attempts": 2}], 1),
+        ({}, [RUNNING | {"attempts": 3}], 1),
+        (RUNNING, [RUNNING | {"attempts": 3}], 1),
+        ({}, [{"updated_at": 4e9}], 1),
+    ],
+    ids=["fixed", "fixed while running", "fails again", "between polls", "running attempt fails", "refunded attempt"],
+)
+def test_wait_prints_only_failures_since_this_send(command, options, before, after, failures):
+    assert command.run("later.csv", *options, "--wait", "--timeout", "0s").exit_code == 3
+    rows = command.world.table.rows
+    ((key, failed),) = rows.items()
+    polls = (changes for changes in after for _ in range(3))
+
+    def state_row(wanted):
+        is_sent_again = len(command.world.queued()) > 1
+        rows[key] = replace(failed, **(next(polls, {"state": "COMPLETED"}) if is_sent_again else before))
+        return rows.get(wanted)
+
+    command._state_row = state_row
+    result = command.run("later.csv", *options, "--wait")
+    assert (result.exit_code, result.stderr.count("attempt failed")) == (0, failures)
+
+
 @pytest.mark.parametrize("code", ["Paused", "Rerun"])
 def test_wait_does_not_report_a_pause_or_a_rerun_as_a_failure(command, code):
     assert send_failing_file(command, last_code=code).stderr == ""
