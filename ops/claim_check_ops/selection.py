@@ -24,7 +24,9 @@ if TYPE_CHECKING:
 
 __all__ = ["Selection", "idempotency_keys"]
 
-IF_EXPIRED: Final = "If the message has expired, `claim-check find --id ID` shows what to do."
+IF_EXPIRED: Final = (
+    "If the message is still being retried, or has expired, `claim-check find --id ID` shows what to do."
+)
 
 
 @dataclass(frozen=True, kw_only=True)

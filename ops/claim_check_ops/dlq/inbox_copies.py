@@ -33,9 +33,15 @@ if TYPE_CHECKING:
     from claim_check_ops.dlq.queue import DeadLetterQueue
     from claim_check_ops.events.dead_letters import DeadLetteredMessage
 
-NOT_YET: Final = (
+NOT_YET: Final = "the consumer saves one only when an attempt fails"
+_NOT_BY_0_3: Final = (
     "the consumer has not saved one. Consumers up to version 0.3 never do; later ones do when an attempt fails"
 )
+
+
+def may_predate_copies(settings: ConsumerSettings) -> bool:
+    """Return whether a consumer could be version 0.3 or older, because it has none of the settings added since."""
+    return not (settings.max_receive_count or settings.retry_for_seconds or settings.load_from or settings.one_message)
 
 
 def kept_delivery(row: InboxRow, settings: ConsumerSettings) -> Delivery:
@@ -104,7 +110,9 @@ def why_no_copy(row: InboxRow, settings: ConsumerSettings) -> str:
     if not settings.keep_messages:
         return "the pipeline has keep_messages=False"
     is_retried = row.state != "COMPLETED" and not is_dead_letter(row)
-    return NOT_YET if row.message is None and is_retried else why_not_kept(row)
+    if row.message is None and is_retried:
+        return _NOT_BY_0_3 if may_predate_copies(settings) else NOT_YET
+    return why_not_kept(row)
 
 
 def export_command(row: InboxRow, settings: ConsumerSettings) -> str:

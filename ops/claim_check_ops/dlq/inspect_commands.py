@@ -22,7 +22,7 @@ from claim_check_ops.deployments import for_consumer
 from claim_check_ops.dlq import views
 from claim_check_ops.dlq.export import check_new, export_message
 from claim_check_ops.dlq.file_names import files_of
-from claim_check_ops.dlq.inbox_copies import messages_to_export
+from claim_check_ops.dlq.inbox_copies import may_predate_copies, messages_to_export
 from claim_check_ops.dlq.invocation import (
     Identity,
     command_for_same_queue,
@@ -213,7 +213,7 @@ def show(
             keep=lambda message: identity in message.ids,
             visit=lambda _, messages: any(identity in message.ids for message in messages),
         )
-        named = messages_with_id(context, sample, identity)
+        named = messages_with_id(context, dlq, sample, identity)
         check_other_tenants(dlq, [identity], named)
         now = dlq.runtime.now()
         retention = dlq.settings.inbox_ttl_seconds
@@ -262,7 +262,7 @@ def export(
     The message stays where it is. The payload is read with your credentials, from locations that the consumer trusts,
     and is saved only if it matches its claim. Pass the folder to `claim_check.testing.run_exported`.
 
-    The folder contains these files:
+    The folder has a `.gitignore` that keeps it out of Git, and these files:
 
     - `message.json`: the body and attributes, as they were in SQS.
     - `envelope.json`: the fields that the handler saw, or a `problem` that explains why it can't run.
@@ -341,14 +341,15 @@ def _to_export(context: typer.Context, dlq: DeadLetterQueue, identity: str) -> t
     if not sample.messages and dlq.ingest is None and (kept := messages_to_export(dlq, identity)):
         return sample, kept
     if dlq.is_missing:
-        terminal.echo(
-            f"No blocking or skipped event has the ID {identity}. "
-            f"Fix: take an ID from `{for_consumer('inbox list', dlq.settings)}`. Consumers up to version 0.3 "
-            "do not record a message that they reject, such as an invalid one; their log has the reason",
-            err=True,
-        )
+        fix = f"take an ID from `{for_consumer('inbox list', dlq.settings)}`"
+        if may_predate_copies(dlq.settings):
+            fix += (
+                ". Consumers up to version 0.3 do not record a message that they reject, such as an invalid one; "
+                "their log has the reason"
+            )
+        terminal.echo(f"No blocking or skipped event has the ID {identity}. Fix: {fix}", err=True)
         raise typer.Exit(terminal.FAILED)
-    return sample, messages_with_id(context, sample, identity)
+    return sample, messages_with_id(context, dlq, sample, identity)
 
 
 def _only_one(named: Sequence[DeadLetteredMessage], identity: str) -> DeadLetteredMessage:

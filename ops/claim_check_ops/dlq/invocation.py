@@ -9,13 +9,19 @@ from dataclasses import replace
 from typing import Annotated, Any
 
 import typer
+from botocore.exceptions import ClientError
 from rich.console import Console
 
+from claim_check.consume.inbox.rows import UNFINISHED, is_stuck
+from claim_check.errors import ClaimCheckError
+from claim_check.limits import DEFAULT_STUCK_SECONDS
 from claim_check_ops import terminal
 from claim_check_ops.dlq import views
 from claim_check_ops.dlq.queue import DeadLetterQueue, Sample, find_dlq, selected_messages
 from claim_check_ops.dlq.tenants import check_other_tenants
 from claim_check_ops.events.dead_letters import DeadLetteredMessage
+from claim_check_ops.events.lookup import find
+from claim_check_ops.events.row_views import next_step
 from claim_check_ops.selection import IF_EXPIRED, Selection
 from claim_check_ops.signals import exit_on_sigterm
 
@@ -78,7 +84,9 @@ def warn_of_unseen(sample: Sample, *, as_json: bool) -> None:
         terminal.echo(views.summary(sample), err=True)
 
 
-def messages_with_id(context: typer.Context, sample: Sample, identity: str) -> list[DeadLetteredMessage]:
+def messages_with_id(
+    context: typer.Context, dlq: DeadLetterQueue, sample: Sample, identity: str
+) -> list[DeadLetteredMessage]:
     """Return the messages that have this ID, or print an error and exit if there are none."""
     named = [message for message in sample.messages if identity in message.ids]
     if named:
@@ -87,11 +95,27 @@ def messages_with_id(context: typer.Context, sample: Sample, identity: str) -> l
     unseen = f" About {sample.unseen:,} more could not be received: {why}." if sample.unseen else ""
     listing = command_for_same_queue(context, "list", "--messages")
     fix = f" Fix: take an ID from `{listing}`" if sample.seen and not sample.at_limit else ""
+    advice = _advice_if_unfinished(dlq, identity) or f"{IF_EXPIRED}{fix}"
     terminal.echo(
-        f"{identity} is not among the dead-lettered messages ({sample.seen:,} searched).{unseen} {IF_EXPIRED}{fix}",
-        err=True,
+        f"{identity} is not among the dead-lettered messages ({sample.seen:,} searched).{unseen} {advice}", err=True
     )
     raise typer.Exit(terminal.FAILED)
+
+
+def _advice_if_unfinished(dlq: DeadLetterQueue, identity: str) -> str | None:
+    """Return the state of an event that the consumer is still working on, and the next step."""
+    if dlq.ingest is not None:
+        return None
+    now = dlq.runtime.now()
+    try:
+        rows = find(dlq.inbox, identity, consumer=dlq.settings.consumer, tenant=None)
+    except (ClaimCheckError, ClientError):  # permission to search the inbox is optional
+        return None
+    for row in rows:
+        # The message of a stuck row may really have expired.
+        if row.state in UNFINISHED and not is_stuck(row, now, after_seconds=DEFAULT_STUCK_SECONDS):
+            return next_step(row, dlq.settings, now=now, then="run this command again once it's dead-lettered")
+    return None
 
 
 def report_unmatched(selection: Selection, seen_ids: Collection[str], *, is_partial: bool) -> list[str]:

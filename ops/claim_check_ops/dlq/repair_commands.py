@@ -148,7 +148,7 @@ def replace_(
         if not sample.messages:
             outcome = for_consumer(f"find --id {shlex.quote(identity)}", dlq.settings)
             terminal.echo(f"If you have already replaced its file, `{outcome}` shows the outcome.", err=True)
-        named = messages_with_id(context, sample, identity)
+        named = messages_with_id(context, dlq, sample, identity)
         if tenant is None:
             require_certain_tenant(dlq, identity, named, unseen=sample.unseen)
         with Replacement.of(dlq, named, file, content_type=content_type) as replacement:

@@ -2,15 +2,17 @@
 
 from __future__ import annotations
 
+import shlex
 from dataclasses import asdict
 from typing import TYPE_CHECKING, Any, Final
 
 from rich.filesize import decimal
 
-from claim_check.consume.inbox.rows import NEVER, is_overdue, is_paused, unknown_state_of
+from claim_check.consume.inbox.rows import NEVER, is_overdue, is_paused, last_reason, unknown_state_of
 from claim_check.object_keys import key_hash
 from claim_check.retry import DEFAULT_BACKOFF
 from claim_check_ops import terminal
+from claim_check_ops.deployments import for_consumer
 from claim_check_ops.events.dead_letters import redacted
 from claim_check_ops.events.loads import committed_items, shown_state
 from claim_check_ops.terminal import iso
@@ -19,6 +21,7 @@ if TYPE_CHECKING:
     from rich.table import Table
 
     from claim_check.consume.inbox import InboxRow
+    from claim_check.settings import ConsumerSettings
 
 _TIMES: Final = ("first_seen_at", "updated_at", "lease_until")
 _NEVER_SHOWN: Final = frozenset({"payload_key", "message", "fingerprint", "owner", "last_message", "ttl", *_TIMES})
@@ -104,3 +107,18 @@ def after_skip(row: InboxRow) -> str:
     if row.state == "FAILED":
         when += f" of the last one (by {iso(row.updated_at + DEFAULT_BACKOFF.cap)})"
     return f"The message is deleted and its group continues at the next attempt, {when}."
+
+
+def next_step(row: InboxRow, settings: ConsumerSettings, *, now: float, then: str) -> str:
+    """Describe an unfinished event's state, and say how to follow it. ``then`` ends the advice."""
+    code, _ = last_reason(row)
+    if row.state == "DEAD_LETTERING":
+        state = "is being dead-lettered"
+    elif is_paused(row):
+        state = "is waiting to resume its load"
+    elif row.state == "IN_PROGRESS" and not is_overdue(row, now):
+        state = f"is being processed by an attempt whose lease ends at {iso(row.lease_until)}"
+    else:
+        state = f"is waiting for a retry ({code})"
+    show = for_consumer(f"inbox show {shlex.quote(row.key)}", settings)
+    return f"The event {state}. Fix: follow it with `{show}`, and {then}"

@@ -11,7 +11,7 @@ from claim_check.consume.inbox.message_copies import TOO_LARGE
 from claim_check.consume.inbox.rows import is_rejection
 from claim_check.errors import ClaimCheckError, ErrorCode
 from claim_check.limits import KIB
-from claim_check_ops.dlq.inbox_copies import NOT_YET, has_message, kept_delivery, why_no_copy
+from claim_check_ops.dlq.inbox_copies import has_message, kept_delivery, may_predate_copies, why_no_copy
 from claim_check_ops.events.republishing import how_to_republish
 from claim_check_ops.inbox.rerun import KeptMessages, RerunPlanner
 from claim_check_ops.terminal import iso
@@ -81,7 +81,10 @@ def copy_notice(row: InboxRow, settings: ConsumerSettings, deadlines: Deadlines 
     if settings.dlq_url is not None:
         text = "The consumer saves a copy in the inbox row before it deletes the message."
     else:
-        text = f"Warning: There is no copy yet, because {NOT_YET}. To be safe, deploy this version and wait for one."
+        wait = "deploy this version and wait" if may_predate_copies(settings) else "wait"
+        text = f"Warning: There is no copy yet, because {why_no_copy(row, settings)}. To be safe, {wait} for one."
+    if not may_predate_copies(settings):
+        return text
     return (
         f"{text} A 0.3 consumer keeps a skipped message only if it is verified and at most "
         f"{KEPT_MESSAGE_BYTES // KIB} KiB; anything else is deleted for good."

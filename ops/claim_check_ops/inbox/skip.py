@@ -13,6 +13,7 @@ from claim_check_ops import terminal
 from claim_check_ops.deployments import for_consumer
 from claim_check_ops.events.completed_rows import find_completed
 from claim_check_ops.events.lookup import find
+from claim_check_ops.events.row_views import next_step
 
 if TYPE_CHECKING:
     from claim_check.consume.inbox import InboxRow
@@ -38,6 +39,9 @@ def skip_event(
         if known and all(row.state == "COMPLETED" and row.last_code == SKIPPED for row in known):
             when = terminal.iso(known[0].updated_at)
             raise InvalidSetting(f"{identity} was already skipped at {when} ({known[0].last_message})")
+        if running := [row for row in named if row.state == "IN_PROGRESS"]:
+            advice = next_step(running[0], settings, now=now, then="run this command again if that attempt fails")
+            raise InvalidSetting(f"{identity} can't be skipped right now. {advice}")
         raise InvalidSetting(
             f"{identity}: no event with this ID is waiting for a retry. "
             f"Fix: see `{for_consumer('inbox list', settings)}`"

@@ -2,6 +2,7 @@
 
 import hashlib
 import json
+import shlex
 from dataclasses import replace
 from pathlib import Path
 
@@ -151,3 +152,63 @@ def test_skip_rejects_an_id_shared_by_two_tenants_even_when_one_event_is_in_prog
     key = row.key.replace(f"#{row.tenant_id}#", "#other#")
     pipeline.world.table.rows[key] = replace(row, key=key, tenant_id="other", state="IN_PROGRESS", lease_until=2.0**32)
     assert "2 failed events" in pipeline.run("inbox", "skip", row.message_id, "--go", code=2)
+
+
+def fail_with_a_dead_letter_queue(pipeline, **changes):
+    """Let the event ``e-1`` fail once, and then change its row."""
+    world = pipeline.world
+    pipeline.settings = world.dlq().settings
+    world.send(world.envelope(CONTENT, identity="e-1"))
+    world.deliver(world.consumer(broken))
+    world.table.rows[pipeline.row().key] = replace(pipeline.row(), **changes)
+
+
+RUNNING = {"state": "IN_PROGRESS", "lease_until": 4e9}
+
+
+@pytest.mark.parametrize("command", [["export", "e-1", "case"], ["show", "e-1"]], ids=["export", "show"])
+@pytest.mark.parametrize(
+    "changes, state",
+    [
+        ({}, "waiting for a retry (HandlerFailed)"),
+        ({"last_code": "Paused"}, "waiting to resume its load"),
+        (RUNNING, "being processed"),
+        (RUNNING | {"state": "DEAD_LETTERING"}, "being dead-lettered"),
+    ],
+)
+def test_dlq_commands_name_the_state_of_an_unfinished_event_and_a_way_to_follow_it(pipeline, command, changes, state):
+    fail_with_a_dead_letter_queue(pipeline, **changes)
+    printed = pipeline.run("dlq", *command, code=1)
+    assert f"The event is {state}" in printed
+    assert "expired" not in printed
+    _, *suggested = shlex.split(printed.split("`")[1])
+    assert "e-1" in pipeline.run(*suggested)
+
+
+def test_export_says_that_a_crashed_attempt_will_be_retried(pipeline):
+    fail_with_a_dead_letter_queue(pipeline, state="IN_PROGRESS", lease_until=pipeline.world.clock.now())
+    assert "waiting for a retry (HandlerCrashed)" in pipeline.run("dlq", "export", "e-1", "case", code=1)
+
+
+def test_export_allows_that_the_message_of_a_long_idle_row_has_expired(pipeline):
+    fail_with_a_dead_letter_queue(pipeline, updated_at=0.0)
+    assert "expired" in pipeline.run("dlq", "export", "e-1", "case", code=1)
+
+
+def test_skip_says_that_an_attempt_is_running(pipeline):
+    fail_with_a_dead_letter_queue(pipeline, **RUNNING)
+    printed = pipeline.run("inbox", "skip", "e-1", "--go", code=2)
+    assert f"being processed by an attempt whose lease ends at {iso(RUNNING['lease_until'])}" in printed
+    assert pipeline.row().state == "IN_PROGRESS"
+
+
+@pytest.mark.parametrize("blocks", [False, True])
+@pytest.mark.parametrize("newer", [{}, {"max_receive_count": 20}, {"retry_for_seconds": 900}, {"one_message": True}])
+def test_version_0_3_is_mentioned_only_if_the_consumer_has_no_newer_setting(pipeline, blocks, newer):
+    fail_with_a_dead_letter_queue(pipeline)
+    pipeline.settings = replace(pipeline.settings, **newer)
+    if blocks:
+        pipeline.settings = replace(pipeline.settings, dlq_url=None)
+        for identity in ("e-1", "unknown"):
+            assert ("0.3" in pipeline.run("dlq", "export", identity, "case", code=1)) == (not newer)
+    assert ("0.3 consumer" in pipeline.run("inbox", "skip", "e-1")) == (not newer)
