@@ -166,7 +166,7 @@ class FargateWorker:
             "event_source_options": options.event_source_options or None,
         }
         for argument, value in of_event_source.items():
-            fix = "leave it out; concurrent_records and max_tasks limit a worker"
+            fix = "leave it out; max_tasks limits a worker, and concurrent_records over 1 runs messages on threads"
             mistakes.require(value is None, argument, value, "has no effect on a worker", fix)
 
     def create(self, image: ecs.ContainerImage, variables: Mapping[str, str]) -> ecs.ContainerDefinition:

@@ -229,7 +229,7 @@ class ClaimCheckPipeline(PipelineMetrics):
                 For parsed JSON, it's about 10. Used to size the function when ``payload_access`` is ``memory`` or
                 ``file``.
             concurrent_records: How many messages one invocation processes at the same time. Defaults to the batch size,
-                up to 10.
+                up to 10. More than 1 turns on threads, even with ``claim-check:one-message``.
             memory_size_mib: The function's memory, in MiB. If it's too small, synthesis fails and shows the
                 calculation. Defaults to what ``payload_access`` needs, and at least 512.
             ephemeral_storage: The size of the function's ``/tmp``. If it's too small, synthesis fails and shows the
@@ -241,7 +241,7 @@ class ClaimCheckPipeline(PipelineMetrics):
                 defaults to 1, unless you pass a batching window or ``concurrent_records`` over 1. The messages in a
                 batch run on threads, so your code must be thread-safe.
             max_batching_window: How long Lambda waits to fill a batch, up to 5 minutes. For standard queues only. By
-                default, Lambda doesn't wait.
+                default, Lambda doesn't wait. A window turns on threads, even with ``claim-check:one-message``.
             max_concurrency: The maximum number of concurrent invocations, from 2 to 1,000. Defaults to 10, or 4 with
                 ``store``, unless the ``claim-check:one-message`` feature flag applies.
             provisioned_pollers: Provisioned pollers for the event source mapping, for high message rates. Can't be

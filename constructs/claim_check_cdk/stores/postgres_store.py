@@ -184,7 +184,7 @@ class PostgresStore:
         if has_no_limit or total + for_turns <= limit:
             return
         summed = f"{total} connections ({' + '.join(f'{count:.15g} {path}' for path, count in reserved)})"
-        fix = "lower max_concurrency or concurrent_records (a function opens their product)"
+        fix = "lower max_concurrency or a worker's max_tasks (on threads, each is multiplied by concurrent_records)"
         is_proxy = rds_servers.is_proxy(self._database)
         if total <= limit:
             if not (is_proxy or rds_servers.is_dsql(self._database)):  # a proxy shares them, and DSQL has no deadlocks

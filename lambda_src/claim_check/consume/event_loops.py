@@ -28,7 +28,8 @@ _OF_ANOTHER_LOOP: Final = (
 
 _FIX: Final = (
     "each call of an async handler has its own event loop. Fix: create locks, semaphores, queues, and clients inside "
-    "the handler, not at module level; to limit how many messages run at once, set concurrent_records"
+    "the handler, not at module level; to run fewer messages at once, lower max_concurrency or a worker's max_tasks "
+    "(on threads, each is multiplied by concurrent_records)"
 )
 _SHARED_OBJECT: Final = f"the handler used an asyncio object that belongs to another event loop: {_FIX}"
 _STILL_WAITING: Final = (

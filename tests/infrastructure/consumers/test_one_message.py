@@ -159,7 +159,7 @@ def test_postgresql_lowers_the_default_concurrency_only_for_threads(flag, proces
 
 def test_each_invocation_counts_as_one_connection():
     stack = stack_with(flag=True)
-    with pytest.raises(InvalidSettingsError, match="101 connections"):
+    with pytest.raises(InvalidSettingsError, match=r"(?s)101 connections.*lower max_concurrency.*\(on threads, "):
         pipeline(stack, store=store_in(stack), max_concurrency=101)
 
 
@@ -178,3 +178,23 @@ def test_the_flag_does_not_change_the_queues():
     arguments = {"fifo": FifoOptions(on_poison="dead-letter"), "retry_for": Duration.hours(1)}
     before, after = (template_of(pipeline, flag=flag, **arguments) for flag in (None, True))
     assert resources(after, "AWS::SQS::Queue") == resources(before, "AWS::SQS::Queue")
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    "create, arguments",
+    [
+        (pipeline, {"max_batching_window": Duration.seconds(1)}),
+        (pipeline, {"concurrent_records": 2}),
+        (ingest, {"max_batching_window": Duration.seconds(1), "concurrent_records": 2}),
+        (worker, {"concurrent_records": 20}),
+    ],
+)
+def test_an_argument_that_overrides_the_flag_gets_a_note_that_batch_size_removes(create, arguments):
+    noted, silent = stack_with(flag=True), stack_with(flag=True)
+    create(noted, **arguments)
+    create(silent, batch_size=10, **arguments)
+    (note,) = notes_in(noted)
+    assert f"remove {' and '.join(arguments)}." in note.entry.data
+    assert notes_in(silent) == []
+    assert Template.from_stack(noted).to_json() == Template.from_stack(silent).to_json()
