@@ -1,16 +1,22 @@
-"""Handlers are tested with moto in a new project. Importing moto here would switch the direct client off."""
+"""The guides' lines work in a new project. Importing moto here would switch the direct client off."""
 
 import os
+import re
+import runpy
 import shutil
 import socket
 import subprocess
 import sys
+import textwrap
+from types import SimpleNamespace
 
 import pytest
+from aws_cdk.assertions import Annotations, Match
 from typer.testing import CliRunner
 
 from claim_check_ops.cli import app
-from tests.support.pages import EXAMPLES
+from claim_check_ops.init import PROJECT
+from tests.support.pages import DOCS, EXAMPLES, pages
 
 
 @pytest.mark.slow
@@ -38,3 +44,65 @@ def test_a_new_project_can_test_a_handler_that_reads_its_table_name_on_import(tm
     command = [sys.executable, "-m", "pytest", "test_invoices.py"]
     tested = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, check=False)  # noqa: S603 - ours
     assert "2 passed" in tested.stdout, tested.stdout
+
+
+def paste_into_the_stack(source, guide, example):
+    """Add a guide's excerpts of an example app to the project's stack, as the project's README says."""
+    page = (DOCS / "guides" / f"{guide}.md").read_text(encoding="utf-8")
+    excerpts = re.findall(rf"<!-- excerpt: docs/examples/{example}/app.py -->\n```python\n(.*?)```", page, re.DOTALL)
+    assert excerpts
+    whole = (EXAMPLES / example / "app.py").read_text(encoding="utf-8")
+    imports = "".join(re.findall(r"^(?:from|import) .*\n", whole, re.MULTILINE))
+    lines = "".join(excerpts)
+    if guide == "postgresql":  # the guide links to the VPC and the cluster
+        lines = whole[whole.index("vpc = ") : whole.index("store = ")] + lines
+    if guide == "outbox":
+        lines = f'invoices = pipeline\norders = DomainTable(stack, "Orders")\n{lines}'
+    if guide in {"outbox", "fan-out"}:
+        lines = f'HANDLERS = Path(__file__).parent / "{"invoices" if guide == "outbox" else "orders"}"\n{lines}'
+    return imports + source + textwrap.indent(re.sub(r"\bstack\b", "self", lines), " " * 8)
+
+
+def make_fifo(source, guide, _example):
+    page = (DOCS / "guides" / f"{guide}.md").read_text(encoding="utf-8")
+    (argument,) = re.findall(r"Pass `(fifo=.*?)` to the pipeline", page)
+    return "from claim_check_cdk import FifoOptions\n" + source.replace("retry_for=", f"{argument}, retry_for=")
+
+
+@pytest.mark.parametrize(
+    "edit, guide, example",
+    [
+        (paste_into_the_stack, "documents", "documents"),
+        (paste_into_the_stack, "partner-files", "dropped_files"),
+        (paste_into_the_stack, "postgresql", "postgres"),
+        (make_fifo, "ordering", "ordered"),
+        (paste_into_the_stack, "outbox", "outbox"),
+        (paste_into_the_stack, "fan-out", "fan_out"),
+    ],
+)
+def test_a_guides_lines_pass_the_tests_of_a_new_projects_stack(tmp_path, monkeypatch, edit, guide, example):
+    for folder in (EXAMPLES / example, PROJECT):
+        shutil.copytree(folder, tmp_path, dirs_exist_ok=True)
+    file = tmp_path / "invoices_stack.py"
+    file.write_text(edit(file.read_text(encoding="utf-8"), guide, example), encoding="utf-8")
+    monkeypatch.setitem(sys.modules, "invoices_stack", SimpleNamespace(**runpy.run_path(str(file))))
+    tests = runpy.run_path(str(tmp_path / "test_invoices_stack.py"))
+    stack = tests["stack"].__wrapped__()
+    tests["test_cdk_nag_finds_nothing"](stack)
+    tests["test_the_handler_gets_the_table_name"](stack)
+    Annotations.from_stack(stack).has_no_error("*", Match.any_value())
+    Annotations.from_stack(stack).has_no_warning("*", Match.any_value())
+
+
+def test_each_example_app_with_a_consumer_chooses_its_mode():
+    apps = {path: path.read_text(encoding="utf-8") for path in EXAMPLES.glob("*/*.py")}
+    consumers = {path: text for path, text in apps.items() if re.search(r"(?ms)^app = .*(Pipeline|S3Ingest)\(", text)}
+    assert consumers
+    assert [path for path, text in consumers.items() if not re.search("one-message|batch_size=", text)] == []
+
+
+def test_each_plan_command_on_a_page_passes_the_batch_size():
+    text = "\n".join(page.read_text(encoding="utf-8") for page in [*pages(), PROJECT / "README.md"])
+    commands = re.findall(r"claim-check plan --rate [^`\n]*", text)
+    assert commands
+    assert [command for command in commands if "--batch-size" not in command] == []

@@ -3,9 +3,10 @@
 from pathlib import Path
 
 import aws_cdk as cdk
+from aws_cdk import aws_iam as iam
 from aws_cdk import aws_s3 as s3
 
-from claim_check_cdk import ClaimCheckPipeline, DomainTable
+from claim_check_cdk import AccessLogBucket, ClaimCheckPipeline, DomainTable
 
 HERE = Path(__file__).parent
 
@@ -19,9 +20,14 @@ pipeline = ClaimCheckPipeline(
     requirements_lock=HERE / "requirements.lock",
 )
 
-results = s3.Bucket(stack, "Results", enforce_ssl=True)
-results.grant_put(pipeline.function)
+logs = AccessLogBucket(stack, "ResultLogs").bucket
+results = s3.Bucket(stack, "Results", enforce_ssl=True, server_access_logs_bucket=logs)
+put = iam.PolicyStatement(actions=["s3:PutObject"], resources=[results.arn_for_objects("*")])
+pipeline.function.add_to_role_policy(put)
 pipeline.function.add_environment("RESULTS_BUCKET", results.bucket_name)
+
+any_key = "AwsSolutions-IAM5[Resource::<Results25575328.Arn>/*]"  # as cdk-nag reports it for this bucket
+cdk.Validations.of(pipeline).acknowledge(cdk.Acknowledgment(id=any_key, reason="Each result has its own key."))
 
 orders = DomainTable(stack, "Orders").table
 pipeline.grant_handler_table(orders, ["put"])

@@ -5,11 +5,10 @@ from pathlib import Path
 import aws_cdk as cdk
 from aws_cdk import aws_s3 as s3
 
-from claim_check_cdk import ClaimCheckPipeline, DomainTable
+from claim_check_cdk import AccessLogBucket, ClaimCheckPipeline, DomainTable
 
-app = cdk.App()
+app = cdk.App(context={"claim-check:one-message": True})
 stack = cdk.Stack(app, "Partners")
-bucket = s3.Bucket(stack, "Drops", versioned=True, enforce_ssl=True)
 table = DomainTable(stack, "Files", partition_key="key").table
 pipeline = ClaimCheckPipeline(
     stack,
@@ -19,6 +18,9 @@ pipeline = ClaimCheckPipeline(
     handler_environment={"FILES_TABLE": table.table_name},
 )
 pipeline.grant_handler_table(table, ["put"])
+
+logs = AccessLogBucket(stack, "DropLogs").bucket
+bucket = s3.Bucket(stack, "Drops", versioned=True, enforce_ssl=True, server_access_logs_bucket=logs)
 pipeline.load_from(bucket, prefix="acme/", suffix=".csv", tenant_id="acme", once_per="name")
 pipeline.load_from(bucket, prefix="globex/", suffix=".csv", tenant_id="globex", once_per="name")
 cdk.CfnOutput(stack, "DropBucket", value=bucket.bucket_name)

@@ -9,7 +9,7 @@ from claim_check_cdk import ClaimCheckPipeline, ExtendedClientBucket, ForeignMes
 
 HANDLERS = Path(__file__).parents[1] / "first_pipeline" / "invoices"
 
-app = cdk.App()
+app = cdk.App(context={"claim-check:one-message": True})
 stack = cdk.Stack(app, "Orders")
 old_payloads = ExtendedClientBucket(stack, "OldPayloads")
 pipeline = ClaimCheckPipeline(

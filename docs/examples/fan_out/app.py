@@ -5,14 +5,14 @@ from pathlib import Path
 import aws_cdk as cdk
 from aws_cdk import aws_sns as sns
 
-from claim_check_cdk import ClaimCheckPipeline, DomainTable, PayloadBucket
+from claim_check_cdk import AccessLogBucket, ClaimCheckPipeline, DomainTable, PayloadBucket
 
 HANDLERS = Path(__file__).parent / "orders"
 
-app = cdk.App()
+app = cdk.App(context={"claim-check:one-message": True})
 stack = cdk.Stack(app, "OrderPlaced")
 topic = sns.Topic(stack, "Orders", enforce_ssl=True)
-payloads = PayloadBucket(stack, "Payloads")
+payloads = PayloadBucket(stack, "Payloads", access_logs_bucket=AccessLogBucket(stack, "PayloadLogs").bucket)
 results = DomainTable(stack, "Results")
 for name in ("Invoicing", "Shipping", "Statistics"):
     pipeline = ClaimCheckPipeline(

@@ -8,7 +8,7 @@ from claim_check_cdk import ClaimCheckPipeline, FifoOptions
 
 HANDLERS = Path(__file__).parents[1] / "first_pipeline" / "invoices"
 
-app = cdk.App()
+app = cdk.App(context={"claim-check:one-message": True})
 stack = cdk.Stack(app, "Ordered")
 ClaimCheckPipeline(
     stack,

@@ -8,7 +8,7 @@ from claim_check_cdk import ClaimCheckPipeline
 
 PACKAGE = Path(__file__).parents[1] / "first_pipeline" / "invoices"
 
-app = cdk.App()
+app = cdk.App(context={"claim-check:one-message": True})
 stack = cdk.Stack(app, "Invoices")
 pipeline = ClaimCheckPipeline(
     stack, "Pipeline", handler="invoices.handler:handle", handler_package=PACKAGE, alarms=False

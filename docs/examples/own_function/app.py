@@ -7,7 +7,7 @@ from aws_cdk import aws_lambda as lambda_
 
 from claim_check_cdk import ClaimCheckPipeline
 
-app = cdk.App()
+app = cdk.App(context={"claim-check:one-message": True})
 stack = cdk.Stack(app, "Scans")
 pipeline = ClaimCheckPipeline(stack, "Scans")
 function = lambda_.DockerImageFunction(

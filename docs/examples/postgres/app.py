@@ -6,9 +6,9 @@ import aws_cdk as cdk
 from aws_cdk import aws_ec2 as ec2
 from aws_cdk import aws_rds as rds
 
-from claim_check_cdk import ClaimCheckPipeline, PostgresMigration, PostgresStore
+from claim_check_cdk import AccessLogBucket, ClaimCheckPipeline, PostgresMigration, PostgresStore
 
-app = cdk.App()
+app = cdk.App(context={"claim-check:one-message": True})
 stack = cdk.Stack(app, "Archive")
 vpc = ec2.Vpc(
     stack,
@@ -37,5 +37,15 @@ ClaimCheckPipeline(
     handler="uploads:handle",
     handler_package=Path(__file__).parent / "uploads",
     store=store,
+    access_logs_bucket=AccessLogBucket(stack, "UploadLogs").bucket,
 )
+
+for construct, rule, reason in [
+    (vpc, "VPC7", "Isolated subnets need no flow logs."),
+    (vpc, "EC23", "The endpoints accept only this VPC's addresses, which cdk-nag can't resolve."),
+    (cluster, "RDS6", "Functions log in with a password from Secrets Manager."),
+    (cluster, "SMG4", "We rotate the password ourselves."),
+    (cluster, "RDS10", "This is a development database, which `cdk destroy` may delete."),
+]:
+    cdk.Validations.of(construct).acknowledge(cdk.Acknowledgment(id=f"AwsSolutions-{rule}", reason=reason))
 app.synth()

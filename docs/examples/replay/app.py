@@ -6,7 +6,7 @@ import aws_cdk as cdk
 
 from claim_check_cdk import AccessLogBucket, ArchiveOptions, ClaimCheckPipeline, DlqMonitor, DomainTable
 
-app = cdk.App()
+app = cdk.App(context={"claim-check:one-message": True})
 stack = cdk.Stack(app, "Bookings")
 accounts = DomainTable(stack, "Accounts")
 logs = AccessLogBucket(stack, "AccessLogs").bucket

@@ -5,7 +5,7 @@ from aws_cdk import aws_iam as iam
 
 from claim_check_cdk import ClaimCheckPipeline, UploadApi
 
-app = cdk.App()
+app = cdk.App(context={"claim-check:one-message": True})
 stack = cdk.Stack(app, "Uploads")
 pipeline = ClaimCheckPipeline(stack, "Pipeline")  # add your handler
 api = UploadApi(stack, "UploadApi", pipeline=pipeline)

@@ -8,7 +8,7 @@ from aws_cdk import aws_ecs as ecs
 
 from claim_check_cdk import ClaimCheckPipeline
 
-app = cdk.App()
+app = cdk.App(context={"claim-check:one-message": True})
 stack = cdk.Stack(app, "Worker")
 pipeline = ClaimCheckPipeline(stack, "Scans", max_payload=cdk.Size.gibibytes(20), timeout=cdk.Duration.hours(6))
 service = ecs.FargateService(
