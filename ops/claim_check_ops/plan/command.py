@@ -129,11 +129,13 @@ def plan(
         compression_ratio=compression_ratio if compression_ratio * MAX_COMPRESSED_SHARE >= 1 else 1,
         keep_messages=keep_messages,
     )
+    _show(work, _opening_notes(work, context), as_json=as_json)
+
+
+def _opening_notes(work: Workload, context: typer.Context | None) -> list[str]:
     if context is not None and not _was_passed(context, "batch_size") and _app_sets_one_message():
-        notes = _one_message_notes(work, context)
-    else:
-        notes = [_batch_note(work)]
-    _show(work, notes, as_json=as_json)
+        return _one_message_notes(work, context)
+    return [_batch_note(work)]
 
 
 def _was_passed(context: typer.Context, name: str) -> bool:
