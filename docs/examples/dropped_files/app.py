@@ -7,7 +7,8 @@ from aws_cdk import aws_s3 as s3
 
 from claim_check_cdk import AccessLogBucket, ClaimCheckPipeline, DomainTable
 
-app = cdk.App(context={"claim-check:one-message": True})
+# Logging to an AccessLogBucket needs the second flag, which a new project's cdk.json already sets.
+app = cdk.App(context={"claim-check:one-message": True, "@aws-cdk/aws-s3:serverAccessLogsUseBucketPolicy": True})
 stack = cdk.Stack(app, "Partners")
 table = DomainTable(stack, "Files", partition_key="key").table
 pipeline = ClaimCheckPipeline(
