@@ -38,7 +38,7 @@ jobs:
           node-version: "22"
           package-manager-cache: false
       - run: make setup
-      - uses: aws-actions/configure-aws-credentials@v5
+      - uses: aws-actions/configure-aws-credentials@v6
         with:
           role-to-assume: ${{ secrets.AWS_ROLE_ARN }}
           aws-region: ${{ inputs.region }}
@@ -80,7 +80,7 @@ jobs:
           node-version: "22"
           package-manager-cache: false
       - run: make setup
-      - uses: aws-actions/configure-aws-credentials@v5
+      - uses: aws-actions/configure-aws-credentials@v6
         with:
           role-to-assume: ${{ secrets.AWS_ROLE_ARN }}
           aws-region: ${{ inputs.region }}
