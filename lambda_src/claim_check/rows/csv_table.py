@@ -29,6 +29,7 @@ from claim_check.rows.header import (
     likeliest_header,
     long_title_advice,
     second_header_error,
+    single_column_advice,
 )
 from claim_check.rows.instances import Planner
 from claim_check.rows.models import Model
@@ -257,7 +258,7 @@ class CsvTable:
         if model is not None:
             header = header_for_model(records[:1] if is_stated else records, model, columns)
         else:
-            header = records[0] if is_stated else header_by_shape(records)
+            header = records[0] if is_stated else header_by_shape(records, self._separator)
         columns.require_renamed(header[1], header[0])
         columns.require_no_similar(header[1], f"line {header[0]}: the header")
         if header is not records[0]:
@@ -312,11 +313,13 @@ class CsvTable:
         return "" if self._looks_like_data(line, cells) else self._footer_advice(line)
 
     def _wide_row_advice(self) -> str:
-        if not self._has_header and self._width == 1 and not self._format.separator:
-            other = "|" if self._separator == "\t" else "\t"
-            return f"add a separator that no line contains to the format, such as separator={other!r}"
         is_guessed = self._has_header and self._format.title_rows is None
-        return long_title_advice(self._first_records()) if is_guessed else ""
+        if is_guessed and (advice := long_title_advice(self._first_records())):
+            return advice
+        if self._width > 1 or self._format.separator:
+            return ""
+        advice = single_column_advice(self._first_records(), self._separator)
+        return f"{advice}, but only if the file has one column" if self._has_header else advice
 
     def _footer_advice(self, line: int) -> str:
         footer = footer_from(line, self._all_records(), self._may_be_data)

@@ -20,6 +20,7 @@ _LABEL_AND_VALUE: Final = 2
 
 _YEAR: Final = re.compile(r"(?:19|20)\d\d")
 _NAMES_SHOWN: Final = 8
+_SPARE_SEPARATORS: Final = "\t|^~\x01"
 
 NO_HEADER_FIX: Final = "or if it has none, pass format=FileFormat(columns=[...]) with the names in the file's order"
 
@@ -126,7 +127,7 @@ def long_title_advice(records: Sequence[Record]) -> str:
     return f"pass {_header_on(line)} to use line {line} as the header, but only if no line above it holds data"
 
 
-def header_by_shape(records: Sequence[Record]) -> Record:
+def header_by_shape(records: Sequence[Record], separator: str) -> Record:
     """Guess the header row from the file's layout alone. Raise `InvalidPayload` if the guess is uncertain."""
     index = likeliest_header(records)
     for above_index in range(index):
@@ -145,7 +146,7 @@ def header_by_shape(records: Sequence[Record]) -> Record:
     if _filled(cells) == 1 and 2 * len(wider) > len(below):
         raise InvalidPayload(
             f"payload: line {wider[0][0]} has several cells, but line {line} names only one column. "
-            f"Fix: {_one_name_advice(records[index], wider)}"
+            f"Fix: {_one_name_advice(records[index], wider, single_column_advice(records, separator))}"
         )
     if below and _has_names(records, index + 1) and _may_be_title(records, index):
         raise InvalidPayload(
@@ -155,14 +156,20 @@ def header_by_shape(records: Sequence[Record]) -> Record:
     return records[index]
 
 
-def _one_name_advice(header: Record, wider: Sequence[Record]) -> str:
-    """Suggest how to read rows of several cells below a single name, which may be a title or follow an index."""
+def single_column_advice(records: Sequence[Record], separator: str) -> str:
+    """Suggest how to read each line as one cell. ``records`` are the first rows, as ``separator`` split them."""
+    text = separator + "".join(cell for _, cells in records for cell in cells)
+    unused = next((one for one in _SPARE_SEPARATORS if one not in text), _SPARE_SEPARATORS[-1])
+    return f"add a separator that no line contains to the format, such as separator={unused!r}"
+
+
+def _one_name_advice(header: Record, wider: Sequence[Record], as_one_column: str) -> str:
+    """Suggest how to read rows of several cells below a single name: the only one, a title, or one after an index."""
     line, cells = header
     wider_line, wider_cells = wider[0]
-    as_title = (
-        "name each column, or quote cells that contain the separator. "
-        f"If the header is on line {wider_line}, pass {_header_on(wider_line)}"
-    )
+    as_title = f"name each column. If the header is on line {wider_line}, pass {_header_on(wider_line)}"
+    if len(cells) == 1:
+        return f"if the file has only one column, {as_one_column}. Otherwise, {as_title}"
     if list(map(bool, cells)) != [False, True] or len(wider_cells) != len(cells):
         return as_title
     as_index = f"line {line} is the header and the first column is an unnamed index, pass {_header_on(line)}"

@@ -95,3 +95,23 @@ def test_the_error_for_a_single_column_with_commas_names_a_separator_that_keeps_
     stated = FileFormat(columns=["kwh"], decimal=",")
     [separator] = separators_in(error_of("12,5\n7\n", max_rejects=0, format=stated))
     assert read("12,5\n7\n", format=replace(stated, separator=separator)) == [{"kwh": "12,5"}, {"kwh": "7"}]
+
+
+@dataclass
+class Note:
+    """The row of a file with one column."""
+
+    note: str
+
+
+@pytest.mark.parametrize("model", [Note, None])
+@pytest.mark.parametrize("stated", [FileFormat(), FileFormat(title_rows=0)], ids=["guessed header", "stated header"])
+@pytest.mark.parametrize("notes", [["a;b", "c;d"], ["a,b", "c,d", "e"], ["a|b", "c|d"], ["a\tb", "c\td", "e|f"]])
+def test_the_error_for_one_named_column_names_a_separator_that_keeps_every_row(notes, stated, model):
+    content = "\n".join(["note", *notes])
+    [separator] = separators_in(error_of(content, model, max_rejects=0, format=stated))
+    assert read(content, Note, format=replace(stated, separator=separator)) == list(map(Note, notes))
+
+
+def test_a_row_that_is_only_an_empty_quoted_cell_is_skipped():
+    assert read('note\na\n""\nb\n') == [{"note": "a"}, {"note": "b"}]
