@@ -18,6 +18,7 @@ _PUT_EVENTS: Final = "events:PutEvents"
 
 def grant_put_events(bus: events.IEventBus, grantee: iam.IGrantable) -> iam.Grant:
     """Grant ``events:PutEvents``. Unlike the CDK's grant, this also adds a cross-account role to the bus policy."""
+    warn_unless_classic(bus)
     if needs_resource_policy(grantee, bus, _PUT_EVENTS):
         principal = grantee.grant_principal
         if _may_share_account(principal, bus):
@@ -25,6 +26,21 @@ def grant_put_events(bus: events.IEventBus, grantee: iam.IGrantable) -> iam.Gran
         else:
             _add_to_policy(cast("events.EventBus", bus), _as_seen_by_bus(principal))
     return iam.Grant.add_to_principal(grantee=grantee, actions=[_PUT_EVENTS], resource_arns=[bus.event_bus_arn])
+
+
+def warn_unless_classic(bus: events.IEventBus) -> None:
+    """Warn about a bus of the ``eventsv2`` API, which has subscribers instead of rules, and its own endpoint.
+
+    See https://docs.aws.amazon.com/eventbridge/latest/userguide/eb-custom-bus-migrate.html.
+    """
+    if ":event-busv2/" in bus.event_bus_arn:
+        Annotations.of(bus).add_warning_v2(
+            "claim-check:event-bus-type",
+            f"'{bus.node.path}' is a Custom Event Bus (event-busv2), which has subscribers instead of rules, and its "
+            "own API. Pipelines subscribe and publish only to Classic buses, so no events would arrive. Fix: pass an "
+            "events.EventBus instead. To receive this bus's events, add a subscriber that targets the new bus. To "
+            "publish to this bus, add a rule on the new bus that targets it.",
+        )
 
 
 def _may_share_account(principal: iam.IPrincipal, bus: events.IEventBus) -> bool:

@@ -21,7 +21,7 @@ from claim_check_cdk.base.tokens import known
 from claim_check_cdk.base.validation import Mistakes, describe
 from claim_check_cdk.buckets.payload_bucket import payload_prefixes
 from claim_check_cdk.parts import PipelineQueue
-from claim_check_cdk.policies.bus_access import grant_put_events
+from claim_check_cdk.policies.bus_access import grant_put_events, warn_unless_classic
 from claim_check_cdk.policies.service_access import (
     key_of,
     let_service_encrypt,
@@ -103,6 +103,8 @@ class Subscription(Construct):
         if sns_topic is not None:
             self._subscribe(sns_topic, target, policy)
             return
+        assert bus is not None  # noqa: S101 - a topic that isn't an SNS topic is a bus
+        warn_unless_classic(bus)
         warn_of_unwritten_fields(self, policy)
         EventRule(
             self,

@@ -23,7 +23,7 @@ from claim_check_cdk import (
     PayloadBucket,
 )
 from claim_check_ops.plan import RETENTION_DAYS, TOPIC_RETENTION_DAYS
-from tests.support.templates import findings, make_stack, only, resources, statements
+from tests.support.templates import STRICT, findings, make_stack, new_stack, only, resources, statements, warnings_of
 
 HANDLER = "claim_check.handlers:none"
 
@@ -306,3 +306,15 @@ def test_a_filter_policy_that_exceeds_sns_limits_is_rejected(filters, refusal):
     with pytest.raises(InvalidSettingsError, match=refusal) if refusal else nullcontext():
         scans.subscribe(sns.Topic(stack, "Documents"), filters=filters)
     scans.subscribe(events.EventBus(stack, "Bus"), filters=filters)  # the limits are those of SNS only
+
+
+@pytest.mark.parametrize("resource, count", [("event-busv2/orders/abc123", 1), ("event-bus/event-busv2", 0)])
+@pytest.mark.parametrize("use", ["subscribe", "publish"])
+def test_a_bus_that_has_subscribers_instead_of_rules_gets_a_warning(use: str, resource: str, count: int) -> None:
+    stack = new_stack(**STRICT)
+    bus = events.EventBus.from_event_bus_arn(stack, "Bus", stack.format_arn(service="events", resource=resource))
+    if use == "subscribe":
+        pipeline(stack).subscribe(bus)
+    else:
+        pipeline(stack).grant_publish(iam.Role(stack, "Role", assumed_by=iam.AccountRootPrincipal()), topic=bus)
+    assert len(warnings_of(stack, "event-bus-type")) == count
