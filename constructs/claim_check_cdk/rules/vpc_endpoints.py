@@ -12,7 +12,7 @@ from aws_cdk import aws_iam as iam
 from aws_cdk import aws_lambda as lambda_
 from constructs import IConstruct
 
-from claim_check_cdk.base.validation import validate_at_synth
+from claim_check_cdk.base.validation import is_imported, validate_at_synth
 from claim_check_cdk.rules.resource_policies import listed
 
 _SERVICES: Final = frozenset({"dynamodb", "events", "s3", "secretsmanager", "sns", "sqs", "sts"})
@@ -71,7 +71,7 @@ def _is_in(endpoint: ec2.CfnVPCEndpoint, vpc: ec2.IVpc) -> bool:
 
 
 def _vpc_without_route(function: lambda_.Function, known_vpc: ec2.IVpc | None) -> ec2.IVpc | None:
-    """Return the function's VPC if any of its subnets is isolated or public, and otherwise None.
+    """Return the function's VPC if any of its subnets is isolated, public, or without routes, and otherwise None.
 
     A public subnet gives a function no internet access, because the function has no public IP address.
     """
@@ -83,9 +83,27 @@ def _vpc_without_route(function: lambda_.Function, known_vpc: ec2.IVpc | None) -
         if all(hasattr(construct, member) for member in _MEMBERS_OF_VPCS):
             vpc = cast("ec2.IVpc", construct)
             without_route = {subnet.subnet_id for subnet in (*vpc.isolated_subnets, *vpc.public_subnets)}
+            without_route |= _private_subnets_without_routes(vpc)
             if not without_route.isdisjoint(network.subnet_ids or ()):
                 return vpc
     return None
+
+
+def _private_subnets_without_routes(vpc: ec2.IVpc) -> set[str]:
+    """Return the IDs of the private subnets that this app creates but gives no route, as with ``nat_gateways=0``.
+
+    Any route counts, because a transit gateway, a peer, or a VPN can lead to the services too.
+    """
+    subnets = {subnet.subnet_id for subnet in vpc.private_subnets if not is_imported(subnet)}
+    constructs = vpc.node.root.node.find_all() if subnets else []
+    routed_tables: set[object] = set()
+    for construct in constructs:
+        if isinstance(construct, ec2.CfnRoute):
+            routed_tables.add(construct.route_table_id)
+        elif isinstance(construct, ec2.CfnVPNGatewayRoutePropagation):
+            routed_tables.update(construct.route_table_ids)
+    associations = [one for one in constructs if isinstance(one, ec2.CfnSubnetRouteTableAssociation)]
+    return subnets - {one.subnet_id for one in associations if one.route_table_id in routed_tables}
 
 
 def _called_services(function: lambda_.Function) -> set[str]:

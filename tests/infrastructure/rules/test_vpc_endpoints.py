@@ -1,0 +1,59 @@
+"""A function in private subnets needs VPC endpoints only if the app creates those subnets and gives them no route."""
+
+import pytest
+from aws_cdk import aws_ec2 as ec2
+
+from tests.support.templates import STRICT, add_endpoints, imported_vpc, missing_endpoints, new_stack, pipeline
+
+pytestmark = pytest.mark.slow
+
+
+def private_vpc(stack, name="Vpc", *, nat_gateways=0, **options):
+    kinds = {"Web": ec2.SubnetType.PUBLIC, "App": ec2.SubnetType.PRIVATE_WITH_EGRESS}
+    subnets = [ec2.SubnetConfiguration(name=group, subnet_type=kind) for group, kind in kinds.items()]
+    return ec2.Vpc(stack, name, nat_gateways=nat_gateways, subnet_configuration=subnets, **options)
+
+
+def missing_in(vpc):
+    pipeline(vpc.stack, function_options={"vpc": vpc})
+    return missing_endpoints(vpc.stack)
+
+
+def test_private_subnets_without_a_nat_gateway_need_endpoints():
+    stack = new_stack(**STRICT)
+    private_vpc(stack, "Other", nat_gateways=1)
+    assert missing_in(private_vpc(stack)) == ["dynamodb, s3, sqs"]
+
+
+def test_adding_those_endpoints_ends_the_warning():
+    vpc = private_vpc(new_stack(**STRICT))
+    add_endpoints(vpc, "DYNAMODB", "S3", "SQS")
+    assert missing_in(vpc) == []
+
+
+@pytest.mark.parametrize(
+    "make_vpc",
+    [
+        imported_vpc,
+        lambda stack: private_vpc(stack, nat_gateways=1),
+        lambda stack: private_vpc(stack, vpn_gateway=True),
+    ],
+    ids=["imported", "NAT gateway", "VPN"],
+)
+def test_private_subnets_that_may_have_a_way_out_get_no_warning(make_vpc):
+    assert missing_in(make_vpc(new_stack(**STRICT))) == []
+
+
+@pytest.mark.parametrize("routed_subnets, missing", [(2, []), (1, ["dynamodb, s3, sqs"])])
+def test_the_apps_own_routes_count_if_each_subnet_has_one(routed_subnets, missing):
+    stack = new_stack(**STRICT)
+    vpc = private_vpc(stack)
+    for number, subnet in enumerate(vpc.private_subnets[:routed_subnets]):
+        ec2.CfnRoute(
+            stack,
+            f"Route{number}",
+            route_table_id=subnet.route_table.route_table_id,
+            destination_cidr_block="0.0.0.0/0",
+            transit_gateway_id="tgw-1",
+        )
+    assert missing_in(vpc) == missing
