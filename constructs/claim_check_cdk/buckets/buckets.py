@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from functools import partial
 from typing import Any
 
 from aws_cdk import Annotations, Duration, RemovalPolicy, Stack
@@ -16,6 +17,8 @@ from claim_check_cdk.base.arguments import checks_arguments
 from claim_check_cdk.buckets.bucket_removal import empty_if_destroyed
 from claim_check_cdk.policies.policy_size import check_policies_at_synth
 from claim_check_cdk.policies.service_access import can_name, needs_resource_policy, warn_of_unnamed_role, with_key
+from claim_check_cdk.rules.buckets import check_log_encryption
+from claim_check_cdk.rules.findings import check_final_template
 
 
 @checks_arguments(tokens_in_days=("expiration",))
@@ -113,6 +116,7 @@ def log_access(scope: Construct, bucket: s3.Bucket, target: s3.IBucket, prefix: 
     cfn.logging_configuration = s3.CfnBucket.LoggingConfigurationProperty(
         destination_bucket_name=target.bucket_name, log_file_prefix=prefix
     )
+    check_final_template(scope, partial(check_log_encryption, bucket, target))
     conditions: dict[str, dict[str, str]] = {"StringEquals": {"aws:SourceAccount": Stack.of(scope).account}}
     if Stack.of(target) is Stack.of(scope):
         # Across stacks, this condition would be a circular dependency, because the bucket already references the

@@ -83,9 +83,10 @@ class PayloadBucket(RetainedForQueues):
             scope: The parent construct, usually your stack.
             construct_id: An ID that is unique within ``scope``.
             bucket: An existing bucket to use. If your app creates it, it gets a lifecycle rule for ``payloads/`` and
-                its other rules are checked. If it's imported, a warning tells you how long it must keep payloads.
-                Import a bucket that has a customer managed key with
-                ``Bucket.from_bucket_attributes(encryption_key=…)``. By default, a new bucket is created.
+                its other rules are checked. With ``Bucket.from_cfn_bucket``, add that rule to the ``CfnBucket``
+                yourself. If the bucket is imported, a warning tells you how long it must keep payloads. Import a bucket
+                that has a customer managed key with ``Bucket.from_bucket_attributes(encryption_key=…)``. By default, a
+                new bucket is created.
             expiration: How long to keep payloads, in whole days. Each queue has a retention plan, which calculates how
                 long its messages can still need their payloads. Defaults to the longest of those times. If you pass a
                 shorter time, synthesis fails and prints the calculation.
@@ -217,7 +218,10 @@ class PayloadBucket(RetainedForQueues):
         return [*own, *more, abort]
 
     def _prepare(self, bucket: s3.IBucket, expiration: Duration | None) -> None:
-        """Add the payload lifecycle rule to an existing bucket, unless the bucket is imported."""
+        """Add the payload lifecycle rule to an existing bucket, unless the bucket is imported.
+
+        A wrapped ``CfnBucket`` gets no rule either, because that would shorten what a deployed app keeps.
+        """
         if isinstance(bucket, s3.Bucket):
             kept = self._kept_days(expiration)
             self._expiration_rule = f"expire-payloads-{self.node.addr[-8:]}"
@@ -326,7 +330,8 @@ class PayloadBucket(RetainedForQueues):
             expirations = self._fixed_expirations(self.bucket)
             findings = rules.check_lifecycle(bucket, plan, prefix=PAYLOAD_PREFIX, expirations=expirations)
             yield from errors_if_declared(findings, declared)
-            yield from rules.check_expiry(bucket, prefix=PAYLOAD_PREFIX)
+            own_rule_days = None if isinstance(self.bucket, s3.Bucket) else plan.days
+            yield from rules.check_expiry(bucket, prefix=PAYLOAD_PREFIX, own_rule_days=own_rule_days)
 
     def _check_protection(self, templates: Templates) -> Iterator[Finding]:
         bucket = templates.resource_of(self.bucket)

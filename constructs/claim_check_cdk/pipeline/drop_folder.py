@@ -16,6 +16,7 @@ from constructs import Construct
 from claim_check.settings import OncePer
 from claim_check_cdk.buckets.sender_bucket import SenderBucket
 from claim_check_cdk.retention_plan import RetentionPlan
+from claim_check_cdk.rules.buckets import is_encrypted_with_kms
 from claim_check_cdk.rules.findings import Finding
 from claim_check_cdk.rules.template import Resource, Templates
 
@@ -72,11 +73,7 @@ class DropFolder(SenderBucket):
 
     def _check_against(self, plan: RetentionPlan, templates: Templates) -> Iterator[Finding]:
         bucket = templates.resource_of(self.bucket)
-        if (
-            bucket is not None
-            and self.bucket.encryption_key is None
-            and "aws:kms" in str(bucket.raw("BucketEncryption"))
-        ):
+        if self.bucket.encryption_key is None and is_encrypted_with_kms(templates, self.bucket):
             self._warn_of_etags()
         if bucket is not None and self.once_per == "upload" and not _may_have_versions(bucket):
             Annotations.of(self).add_warning_v2(

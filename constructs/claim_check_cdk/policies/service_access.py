@@ -10,7 +10,7 @@ from aws_cdk import Annotations, IResource, Stack
 from aws_cdk import aws_iam as iam
 from aws_cdk import aws_kms as kms
 from aws_cdk import aws_sqs as sqs
-from constructs import Construct, IConstruct
+from constructs import Construct, Dependable, IConstruct
 
 from claim_check_cdk.base.acknowledgements import acknowledge_arn, owner_of_policies
 from claim_check_cdk.base.tokens import known, with_placeholders
@@ -110,7 +110,21 @@ def with_key(grant: iam.Grant, grantee: iam.IGrantable, key: kms.IKey | None, *a
     """Extend a grant with actions on the resource's KMS key, if it has one."""
     if key is None or not actions:
         return grant
-    return grant.combine(grant_key(grantee, key, *actions))
+    key_grant = grant_key(grantee, key, *actions)
+    return grant.combine(key_grant) if _is_dependable(key_grant) else grant
+
+
+def _is_dependable(grant: iam.Grant) -> bool:
+    """Return whether ``apply_before`` works on a grant.
+
+    It fails at synthesis if the CDK also added the grant to a key's policy, as it does for ``Key.from_cfn_key``. No
+    dependency is lost without that grant, because the grantee's statements on a resource and its key share a policy.
+    """
+    try:
+        _ = Dependable.of(grant).dependency_roots
+    except RuntimeError:
+        return False
+    return True
 
 
 def grant_key(grantee: iam.IGrantable, key: kms.IKey, *actions: str) -> iam.Grant:
@@ -123,6 +137,7 @@ def grant_key(grantee: iam.IGrantable, key: kms.IKey, *actions: str) -> iam.Gran
     grant = key.grant(grantee, *actions)
     is_alias = is_imported(key) and key.key_arn.endswith(f":{key.key_id}")
     if not is_alias:
+        _warn_of_alias_arn(key)
         return grant
     any_key = Stack.of(key).format_arn(service="kms", resource="key", resource_name="*")
     if not grant.success and not key.key_id.startswith(AWS_MANAGED_KEYS):  # These already allow the account.
@@ -134,6 +149,18 @@ def grant_key(grantee: iam.IGrantable, key: kms.IKey, *actions: str) -> iam.Gran
     if owner is not None:
         acknowledge_arn(owner, any_key, reason="A condition limits the statement to the key with one alias.")
     return grant
+
+
+def _warn_of_alias_arn(key: kms.IKey) -> None:
+    name = key.key_arn.rpartition(":")[2]
+    if name.startswith("alias/") and not name.startswith(AWS_MANAGED_KEYS):
+        Annotations.of(key).add_warning_v2(
+            "claim-check:key-alias",
+            f"The key '{key.node.path}' is imported by the ARN of an alias, and an IAM statement on an alias doesn't "
+            "let a role use its key. Fix: import it by the key's own ARN, which ends in key/ and its ID. If the alias "
+            f"is in the stack's account and Region, you can use Alias.from_alias_name() with "
+            f"{with_placeholders(name)!r} instead.",
+        )
 
 
 def _can_add_to_key_policy(grantee: iam.IGrantable, key: kms.IKey) -> bool:

@@ -5,8 +5,10 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from typing import Any, Final
 
+from aws_cdk import aws_s3 as s3
+
 from claim_check_cdk.retention_plan import RetentionPlan
-from claim_check_cdk.rules.findings import Finding, rule
+from claim_check_cdk.rules.findings import Finding, Severity, rule
 from claim_check_cdk.rules.resource_policies import check_single_policy, check_tls, denies
 from claim_check_cdk.rules.retention import RETENTION_FIX
 from claim_check_cdk.rules.template import Resource, Templates
@@ -134,12 +136,20 @@ def _archive_days(bucket: Resource, lifecycle_rule: dict[str, Any], name: str) -
 
 
 @rule
-def check_expiry(bucket: Resource, *, prefix: str) -> Iterator[Finding]:
-    """Check that a lifecycle rule eventually deletes the payloads under a prefix."""
+def check_expiry(bucket: Resource, *, prefix: str, own_rule_days: int | None = None) -> Iterator[Finding]:
+    """Check that a lifecycle rule eventually deletes the payloads under a prefix.
+
+    If the construct can't add that rule, ``own_rule_days`` is the shortest expiration that the app's own rule can have.
+    """
     expiring = (lifecycle_rule for lifecycle_rule in _untagged_rules(bucket) if "ExpirationInDays" in lifecycle_rule)
     if not any(prefix.startswith(_prefix_of(bucket, lifecycle_rule)) for lifecycle_rule in expiring):
         limit = "must have one, or payloads are kept forever"
         fix = "add rules with add_lifecycle_rule() instead of replacing them; to keep payloads longer, pass expiration"
+        if own_rule_days is not None:
+            fix = (
+                f"add a rule to the CfnBucket's LifecycleConfiguration, with the Prefix {prefix} and an "
+                f"ExpirationInDays of at least {own_rule_days}"
+            )
         yield Finding("payload-expiry", bucket, f"no lifecycle rule expires {prefix}", limit, fix)
 
 
@@ -202,6 +212,25 @@ def _check_unversioned(bucket: Resource) -> Iterator[Finding]:
         limit = "must be off, because consumers are not allowed to read versions, and old versions would never expire"
         fix = "pass versioned=True to a PayloadBucket"
         yield Finding("versioning", bucket, "VersioningConfiguration = Enabled", limit, fix)
+
+
+def is_encrypted_with_kms(templates: Templates, bucket: s3.IBucket) -> bool:
+    """Return whether a bucket is known to encrypt new objects with KMS, even if the key is an AWS managed one."""
+    resource = templates.resource_of(bucket)
+    if resource is None:
+        return bucket.encryption_key is not None
+    return "aws:kms" in str(resource.raw("BucketEncryption"))
+
+
+@rule
+def check_log_encryption(source: s3.IBucket, target: s3.IBucket, templates: Templates) -> Iterator[Finding]:
+    """Check that the bucket that receives another bucket's server access logs doesn't encrypt them with KMS."""
+    resource = templates.resource_of(source)
+    if resource is not None and is_encrypted_with_kms(templates, target):
+        value = f"access_logs_bucket = '{target.node.path}', encrypted with KMS"
+        limit = "must use S3 managed keys, or S3 may deliver no logs, or logs that you can't decrypt"
+        fix = "pass AccessLogBucket(...).bucket, or another bucket with BucketEncryption.S3_MANAGED"
+        yield Finding("access-logs-encryption", resource, value, limit, fix, severity=Severity.WARNING)
 
 
 def check_not_emptied(templates: Templates, bucket: Resource) -> Iterator[Finding]:

@@ -16,7 +16,17 @@ from aws_cdk.assertions import Annotations, Template
 from claim_check.retry import Backoff, receive_count_for
 from claim_check_cdk import ClaimCheckPipeline, FifoOptions, InvalidSettingsError, MessageQueue, S3Ingest
 from claim_check_cdk.base.durations import DAY
-from tests.support.templates import imported_queue, make_stack, only, resources, statements
+from tests.support.templates import (
+    STRICT,
+    imported_queue,
+    make_stack,
+    new_stack,
+    only,
+    resources,
+    rules_of,
+    statements,
+    warnings_of,
+)
 
 pytestmark = pytest.mark.slow
 
@@ -192,3 +202,32 @@ def test_a_lifecycle_rule_that_expires_payloads_too_early_fails_synthesis() -> N
     pipeline(stack, bucket=s3.Bucket(stack, "Files", lifecycle_rules=[rule]))
     with pytest.raises(RuntimeError, match="lifecycle rule 'all' = 30 d: must be at least 39 d"):
         Template.from_stack(stack)
+
+
+def test_a_wrapped_cfn_bucket_gets_no_rule_and_the_finding_says_which_one_to_add() -> None:
+    stack = new_stack()
+    pipeline(stack, bucket=s3.Bucket.from_cfn_bucket(s3.CfnBucket(stack, "Files")), alarms=False)
+    assert "LifecycleConfiguration" not in only(Template.from_stack(stack), "AWS::S3::Bucket")
+    (warning,) = warnings_of(stack, "payload-expiry")
+    assert "LifecycleConfiguration, with the Prefix payloads/ and an ExpirationInDays of at least 39" in warning
+
+
+def test_a_wrapped_cfn_bucket_with_that_rule_and_a_wrapped_key_has_no_findings() -> None:
+    stack = new_stack(**STRICT)
+    key = kms.CfnKey(stack, "Key", key_policy={"Statement": []})
+    default = s3.CfnBucket.ServerSideEncryptionByDefaultProperty(
+        sse_algorithm="aws:kms", kms_master_key_id=key.attr_arn
+    )
+    rule = s3.CfnBucket.RuleProperty(status="Enabled", prefix="payloads/", expiration_in_days=39)
+    files = s3.CfnBucket(
+        stack,
+        "Files",
+        lifecycle_configuration=s3.CfnBucket.LifecycleConfigurationProperty(rules=[rule]),
+        bucket_encryption=s3.CfnBucket.BucketEncryptionProperty(
+            server_side_encryption_configuration=[
+                s3.CfnBucket.ServerSideEncryptionRuleProperty(server_side_encryption_by_default=default)
+            ]
+        ),
+    )
+    pipeline(stack, bucket=s3.Bucket.from_cfn_bucket(files), alarms=False)
+    assert rules_of(stack) == set()

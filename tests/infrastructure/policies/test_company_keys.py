@@ -8,13 +8,27 @@ from aws_cdk import aws_events as events
 from aws_cdk import aws_iam as iam
 from aws_cdk import aws_kms as kms
 from aws_cdk import aws_logs as logs
+from aws_cdk import aws_s3 as s3
 from aws_cdk import aws_sns as sns
 from aws_cdk import aws_sqs as sqs
 from aws_cdk.assertions import Annotations, Match, Template
 
-from claim_check_cdk import AlarmTopic, ClaimCheckPipeline, DlqMonitor, InvalidSettingsError, Outbox
+from claim_check_cdk import (
+    AccessLogBucket,
+    AlarmTopic,
+    ArchiveOptions,
+    ClaimCheckPipeline,
+    DlqMonitor,
+    ExtendedClientBucket,
+    InvalidSettingsError,
+    Outbox,
+    S3Ingest,
+)
 from claim_check_cdk.policies.service_access import let_service_send
 from tests.support.templates import (
+    HANDLER,
+    PACKAGE,
+    STRICT,
     all_warnings_of,
     cfn_at,
     findings,
@@ -24,6 +38,7 @@ from tests.support.templates import (
     resources,
     rules_of,
     statements,
+    warnings_of,
 )
 
 pytestmark = pytest.mark.slow
@@ -135,6 +150,99 @@ def test_a_key_imported_by_alias_is_granted_without_the_cdk_feature_flag():
     granted = key_actions_by_role()
     assert all(granted.values())
     assert granted == key_actions_by_role(**{"@aws-cdk/aws-kms:applyImportedAliasPermissionsToPrincipal": True})
+
+
+ALIAS_ARN = "arn:aws:kms:eu-west-1:111122223333:alias/billing"
+
+
+@pytest.mark.parametrize(
+    "import_key, is_reported",
+    [
+        (lambda stack: kms.Key.from_key_arn(stack, "Key", ALIAS_ARN), True),
+        (lambda stack: kms.Key.from_key_arn(stack, "Key", ALIAS_ARN.replace("eu-west-1", stack.region)), True),
+        (lambda stack: kms.Key.from_key_arn(stack, "Key", ALIAS_ARN.replace("billing", "aws/s3")), False),
+        (lambda stack: kms.Key.from_key_arn(stack, "Key", KEY_ARN), False),
+        (lambda stack: kms.Alias.from_alias_name(stack, "Key", "alias/billing"), False),
+        (lambda stack: kms.Key(stack, "Key").add_alias("alias/billing"), False),
+    ],
+    ids=["alias ARN", "alias ARN with a token", "AWS managed", "key ARN", "alias name", "own alias"],
+)
+def test_a_key_imported_by_the_arn_of_an_alias_gets_one_warning(import_key, is_reported):
+    stack = new_stack(**STRICT)
+    pipeline(stack, encryption_key=import_key(stack))
+    assert ["'alias/billing'" in text for text in warnings_of(stack, "key-alias")] == [True] * is_reported
+
+
+def test_an_imported_queue_whose_key_arn_names_an_alias_gets_the_warning_too():
+    stack = new_stack(**STRICT)
+    arn = "arn:aws:sqs:eu-west-1:111122223333:orders"
+    pipeline(stack, queue=sqs.Queue.from_queue_attributes(stack, "Queue", queue_arn=arn, key_arn=ALIAS_ARN))
+    assert "key-alias" in rules_of(stack)
+
+
+def key_from_a_template(stack):
+    administer = {"Effect": "Allow", "Principal": {"AWS": "111122223333"}, "Action": "kms:*", "Resource": "*"}
+    return kms.Key.from_cfn_key(kms.CfnKey(stack, "Key", key_policy={"Statement": [administer]}))
+
+
+@pytest.mark.parametrize(
+    "build",
+    [
+        lambda stack, key: pipeline(stack, encryption_key=key),
+        lambda stack, key: pipeline(stack, encryption_key=key, isolate_tenants=True),
+        lambda stack, key: Outbox(
+            stack, "Outbox", destinations={"orders": pipeline(stack, encryption_key=key)}, encryption_key=key
+        ),
+        lambda stack, key: S3Ingest(
+            stack, "Ingest", apply_put=HANDLER, apply_delete=HANDLER, handler_package=PACKAGE, encryption_key=key
+        ),
+    ],
+    ids=["pipeline", "isolated tenants", "outbox", "ingest"],
+)
+def test_a_wrapped_cfn_key_is_granted_before_polling_starts(build):
+    stack = new_stack(**STRICT)
+    build(stack, key_from_a_template(stack))
+    assert rules_of(stack) == set()
+    template = Template.from_stack(stack)
+    decrypting = {
+        name
+        for name, policy in resources(template, "AWS::IAM::Policy").items()
+        for statement in statements(policy)
+        if "kms:Decrypt" in statement["Action"] and statement["Resource"] == {"Fn::GetAtt": ["Key", "Arn"]}
+    }
+    mappings = template.find_resources("AWS::Lambda::EventSourceMapping").values()
+    assert {bool(decrypting.intersection(mapping["DependsOn"])) for mapping in mappings} == {True}
+
+
+LOG_BUCKETS = {
+    "own key": lambda stack: s3.Bucket(stack, "Logs", encryption_key=kms.Key(stack, "Key")),
+    "AWS managed key": lambda stack: s3.Bucket(stack, "Logs", encryption=s3.BucketEncryption.KMS_MANAGED),
+    "dual layer": lambda stack: s3.Bucket(stack, "Logs", encryption=s3.BucketEncryption.DSSE_MANAGED),
+    "imported": lambda stack: s3.Bucket.from_bucket_attributes(
+        stack, "Logs", bucket_name="logs", encryption_key=kms.Key.from_key_arn(stack, "Key", KEY_ARN)
+    ),
+}
+
+
+@pytest.mark.parametrize("kind", LOG_BUCKETS)
+def test_a_log_bucket_that_is_encrypted_with_kms_gets_a_warning(kind):
+    stack = new_stack(**STRICT)
+    ClaimCheckPipeline(stack, "Orders", alarms=False, access_logs_bucket=LOG_BUCKETS[kind](stack))
+    (warning,) = warnings_of(stack, "access-logs-encryption")
+    assert "access_logs_bucket = 'Stack/Logs'" in warning
+
+
+@pytest.mark.parametrize(
+    "make_logs, count", [(LOG_BUCKETS["own key"], 4), (lambda stack: AccessLogBucket(stack, "Logs").bucket, 0)]
+)
+def test_every_construct_checks_the_encryption_of_its_log_bucket(make_logs, count):
+    stack = new_stack(**STRICT)
+    logs = {"access_logs_bucket": make_logs(stack)}
+    queue = ClaimCheckPipeline(stack, "Orders", alarms=False, encryption_key=kms.Key(stack, "Data"), **logs).queue
+    DlqMonitor(stack, "Monitor", queue=queue, consumer_name="Orders", archive=ArchiveOptions(**logs))
+    ExtendedClientBucket(stack, "Senders", expiration=cdk.Duration.days(40), **logs)
+    S3Ingest(stack, "Ingest", apply_put=HANDLER, apply_delete=HANDLER, handler_package=PACKAGE, **logs)
+    assert len(warnings_of(stack, "access-logs-encryption")) == count
 
 
 @pytest.mark.parametrize("source", [sns.Topic, events.EventBus])
