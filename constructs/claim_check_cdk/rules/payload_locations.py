@@ -4,13 +4,16 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
-from claim_check.settings import TENANT_PLACEHOLDER, ConsumerSettings, DropLocation
+from claim_check.settings import TENANT_PLACEHOLDER, ConsumerSettings, DropLocation, IngestSettings
 from claim_check_cdk.rules.deployed_names import arn_of, matches
 from claim_check_cdk.rules.deployments import Deployment
 from claim_check_cdk.rules.resource_policies import BUCKET, listed
 from claim_check_cdk.rules.template import Templates, parse_json
+
+_ANY_NAME: Final = "\0"
+"""A name that only a wildcard matches."""
 
 
 class Location(NamedTuple):
@@ -29,8 +32,17 @@ class Location(NamedTuple):
         *before_wildcard, ending = re.split(r"[*?]", objects)
         if not (ending.endswith(self.suffix) or (before_wildcard and self.suffix.endswith(ending))):
             return False
-        folders = [f"{name}/{self.prefix}" for name in self._bucket_spellings(templates)]
-        return any(objects.startswith(folder) or matches(folder + self.suffix, objects) for folder in folders)
+        beginning = "".join(objects.partition("*")[:2])  # What follows can match any part of a key below the prefix.
+        folders = self._folders(templates)
+        return any(objects.startswith(folder) or matches(folder + self.suffix, beginning) for folder in folders)
+
+    def is_within(self, templates: Templates, resource_pattern: object) -> bool:
+        """Return whether an IAM resource pattern matches every object in this location."""
+        objects = str(resource_pattern).rpartition(":::")[2]
+        return any(matches(f"{folder}{_ANY_NAME}{self.suffix}", objects) for folder in self._folders(templates))
+
+    def _folders(self, templates: Templates) -> list[str]:
+        return [f"{name}/{self.prefix}" for name in self._bucket_spellings(templates)]
 
     def _bucket_spellings(self, templates: Templates) -> Iterator[str]:
         yield self.bucket
@@ -40,8 +52,8 @@ class Location(NamedTuple):
         yield from (arn_of(bucket) for bucket in templates.of_type(BUCKET) if bucket.raw("BucketName") == self.bucket)
 
 
-def sender_locations(deployment: Deployment) -> Iterator[Location]:
-    """Yield the S3 locations in a consumer's ``load_from`` and ``foreign`` settings.
+def _drop_locations(deployment: Deployment) -> Iterator[Location]:
+    """Yield the S3 locations in a consumer's ``load_from`` setting.
 
     Malformed settings aren't reported here, because `functions.check_settings` reports them.
     """
@@ -49,6 +61,21 @@ def sender_locations(deployment: Deployment) -> Iterator[Location]:
     for entry in DropLocation._ungrouped(entries):  # noqa: SLF001 - shared with the runtime, but not public
         if isinstance(entry, dict):
             yield Location(*(str(entry.get(field, "")) for field in Location._fields))
+
+
+def watched_locations(deployment: Deployment) -> Iterator[Location]:
+    """Yield the S3 locations in which each new object becomes an event for a consumer or an ingester."""
+    yield from _drop_locations(deployment)
+    if deployment.consumes is IngestSettings:
+        bucket = str(deployment.setting(IngestSettings, "bucket"))
+        for keys in listed(parse_json(deployment.setting(IngestSettings, "filters"))) or [{}]:
+            if isinstance(keys, dict):
+                yield Location(bucket, str(keys.get("prefix", "")), str(keys.get("suffix", "")))
+
+
+def sender_locations(deployment: Deployment) -> Iterator[Location]:
+    """Yield the S3 locations in a consumer's ``load_from`` and ``foreign`` settings."""
+    yield from _drop_locations(deployment)
     foreign = parse_json(deployment.setting(ConsumerSettings, "foreign"))
     for folder in listed(foreign.get("buckets")) if isinstance(foreign, dict) else ():
         bucket, *prefix = re.split(r"/(?![^{]*\})", str(folder), maxsplit=1)  # A placeholder can contain a slash.

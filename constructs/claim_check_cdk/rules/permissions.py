@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from contextlib import suppress
 from typing import Any, Final
 
 from claim_check.object_keys import PAYLOAD_PREFIX
@@ -10,7 +11,7 @@ from claim_check.settings import ConsumerSettings, IngestSettings, RelaySettings
 from claim_check_cdk.rules.deployed_names import arn_of, matches
 from claim_check_cdk.rules.deployments import Deployment
 from claim_check_cdk.rules.findings import Finding, Severity, rule
-from claim_check_cdk.rules.payload_locations import Location, sender_locations
+from claim_check_cdk.rules.payload_locations import Location, sender_locations, watched_locations
 from claim_check_cdk.rules.queues import QUEUE
 from claim_check_cdk.rules.resource_policies import BUCKET, applies_to_all, covers, listed, principals_of, statements_on
 from claim_check_cdk.rules.services import KEY, SENDING_KEY_ACTIONS
@@ -84,6 +85,45 @@ def check_isolation(deployment: Deployment) -> Iterator[Finding]:
             "read its own message"
         )
         yield Finding("tenant-isolation", role, value, limit, fix, severity=Severity.WARNING)
+
+
+def check_no_loop(deployment: Deployment) -> Iterator[Finding]:
+    """Check that a consumer or an ingester can't write objects that would become its own events."""
+    locations = list(watched_locations(deployment))
+    watcher = "the S3Ingest" if deployment.consumes is IngestSettings else "load_from()"
+    with suppress(UnknownValueError):  # A policy that can't be read is no sign of a loop.
+        role = _role_of(deployment) if locations else None
+        if role is None:
+            return
+        statements = list(_statements_of(deployment.templates, role))
+        writable = next((location for location in locations if _may_write(role, statements, location)), None)
+        if writable is not None:
+            value = f"s3:PutObject on {writable.prefix}*{writable.suffix} = allowed"
+            limit = (
+                f"{watcher} turns each such file into a new event, so a handler that moves or writes one there "
+                "triggers itself"
+            )
+            fix = (
+                "write to another prefix or bucket, and grant only that, as in bucket.grant_put(function, 'done/*'). "
+                "To remove a file, grant_delete() is enough. If the handler never writes such a file, or skips the "
+                "ones that it wrote, acknowledge this finding"
+            )
+            yield Finding("file-loop", role, value, limit, fix, severity=Severity.WARNING)
+
+
+def _may_write(role: Resource, own_statements: list[dict[str, Any]], location: Location) -> bool:
+    templates = role.template.templates
+    bucket = templates.referenced(location.bucket, BUCKET)
+    on_bucket = () if bucket is None else statements_on(templates, bucket)
+    for_role = [statement for statement in on_bucket if arn_of(role) in principals_of(statement, "AWS")]
+    is_allowed = False
+    for statement in (*own_statements, *for_role):
+        patterns = listed(statement.get("Resource")) if covers(statement, "s3:PutObject") else []
+        if statement.get("Effect") == "Allow":
+            is_allowed |= any(location.overlaps(templates, pattern) for pattern in patterns)
+        elif "Condition" not in statement and any(location.is_within(templates, pattern) for pattern in patterns):
+            return False
+    return is_allowed
 
 
 def _role_of(deployment: Deployment) -> Resource | None:

@@ -14,7 +14,7 @@ from claim_check_cdk.rules.deployments import FUNCTION, Deployment, deployments
 from claim_check_cdk.rules.findings import Finding, rule
 from claim_check_cdk.rules.functions import check_host
 from claim_check_cdk.rules.mappings import check_mappings, check_mappings_of_imported_functions, check_no_pipe
-from claim_check_cdk.rules.permissions import check_isolation, check_permissions
+from claim_check_cdk.rules.permissions import check_isolation, check_no_loop, check_permissions
 from claim_check_cdk.rules.session_policies import check_session_policies
 from claim_check_cdk.rules.silenced_metrics import check_metrics_arrive
 from claim_check_cdk.rules.tables import check_tables
@@ -34,6 +34,7 @@ def check_deployments(templates: Templates) -> Iterator[Finding]:
         yield from check_tables(deployment)
         yield from check_permissions(deployment)
         yield from check_isolation(deployment)
+        yield from check_no_loop(deployment)
         yield from check_session_policies(deployment)
         yield from _check_destination(deployment)
         yield from _check_archived_in_time(deployment)

@@ -19,6 +19,7 @@ from aws_cdk.assertions import Template
 from constructs import Construct
 
 from claim_check_cdk import (
+    AccessLogBucket,
     ArchiveOptions,
     DlqMonitor,
     FifoOptions,
@@ -65,6 +66,11 @@ def blocking_queue(scope: Construct) -> None:
 
 def bucket_alone(scope: Construct) -> None:
     PayloadBucket(scope, "Tested").retain_for(MessageQueue(scope, "Queue"))
+
+
+def log_bucket(scope: Construct) -> None:
+    logs = AccessLogBucket(scope, "Tested").bucket
+    PayloadBucket(scope, "Payloads", access_logs_bucket=logs).retain_for(MessageQueue(scope, "Queue"))
 
 
 def archive(scope: Construct) -> None:
@@ -171,6 +177,7 @@ WAYS: dict[str, Callable[[Mutation, cdk.CfnResource], object]] = {
 QUEUE, DLQ, BUCKET, INBOX = "Queue/Queue", "Queue/DeadLetterQueue", "Bucket/Bucket", "Inbox/Table"
 FUNCTION, MAPPING, POLICY = "Consumer/Function", "EventSource", "Consumer/Role/DefaultPolicy"
 RULES = "LifecycleConfiguration.Rules"
+ALGORITHM = "BucketEncryption.ServerSideEncryptionConfiguration.0.ServerSideEncryptionByDefault.SSEAlgorithm"
 SETTING = "Environment.Variables.CLAIM_CHECK_"
 STATEMENTS = "PolicyDocument.Statement"
 RETENTION = "payload-retention row-retention"
@@ -336,6 +343,8 @@ MUTATIONS = [
     Mutation(pipeline, POLICY, STATEMENTS, ALLOW_ALL + policy("Deny", "sqs:*", OWN_QUEUES), "permissions"),
     Mutation(pipeline, POLICY, STATEMENTS, ALLOW_ALL + policy("Deny", "sqs:*", OTHER_QUEUE)),
     Mutation(outbox, "Relay/Role/DefaultPolicy", STATEMENTS, ALLOW_ALL + policy("Deny", "sqs:Send*"), "permissions"),
+    Mutation(ingest, "Ingester/Role/DefaultPolicy", STATEMENTS, ALLOW_ALL, "file-loop"),
+    Mutation(log_bucket, "Bucket", ALGORITHM, "aws:kms", "access-logs-encryption"),
 ]  # fmt: skip
 
 
