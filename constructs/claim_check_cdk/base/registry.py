@@ -150,7 +150,7 @@ class Registry(Construct):
             reservation, for example to one key prefix of a bucket. It's None if the whole resource is reserved.
         staged: For each topic, the longest time that events can wait in an outbox, in seconds.
         connections: For each database, the path of each construct that uses it, and its number of connections.
-        consumer_processes: For each database, how many consumer processes can use it at once.
+        spare_connections: For each database, how many connections its consumers can add to deal with deadlocks.
         services: For each stack path and kind of construct, the service names that are taken.
         queue_services: For each queue path, the service name of its pipeline.
         template_checks: For each stage path, the checks to run on its final templates.
@@ -169,7 +169,7 @@ class Registry(Construct):
         self.used = defaultdict[str, list[tuple[str, Any, Any]]](list)
         self.staged = defaultdict[str, int](int)
         self.connections = defaultdict[str, list[tuple[str, int]]](list)
-        self.consumer_processes = defaultdict[str, int](int)
+        self.spare_connections = defaultdict[str, int](int)
         self.services = defaultdict[tuple[str, str], set[str]](set)
         self.queue_services: dict[str, str] = {}
         self.template_checks = defaultdict[str, list[Any]](list)

@@ -234,7 +234,7 @@ class S3Ingest(Construct):
             expansion_factor: The space that an object takes up in your handler, as a multiple of the object's size.
                 Used to size the function when ``payload_access`` is ``memory`` or ``file``.
             concurrent_records: How many notifications one invocation processes at the same time. Defaults to the batch
-                size, up to 10.
+                size, up to 10. More than 1 turns on threads, even with ``claim-check:one-message``.
             memory_size_mib: The function's memory, in MiB. If it's too small, synthesis fails and shows the
                 calculation. Defaults to what ``payload_access`` needs, and at least 512.
             ephemeral_storage: The size of the function's ``/tmp``. If it's too small, synthesis fails and shows the
@@ -245,7 +245,7 @@ class S3Ingest(Construct):
                 defaults to 1, unless you pass a batching window or ``concurrent_records`` over 1. The messages in a
                 batch run on threads, so your code must be thread-safe.
             max_batching_window: How long Lambda waits to fill a batch, up to 5 minutes. For standard queues only. By
-                default, Lambda doesn't wait.
+                default, Lambda doesn't wait. A window turns on threads, even with ``claim-check:one-message``.
             max_concurrency: The maximum number of concurrent invocations, from 2 to 1,000. Defaults to 10.
             provisioned_pollers: Provisioned pollers for the event source mapping, for high message rates. Can't be
                 combined with ``max_concurrency``. By default, there are none.

@@ -165,8 +165,11 @@ class PostgresStore:
         self._order(migrations=[migration])
 
     def _reserve_for_consumer(self, user: Construct, *, processes: int, records: int) -> None:
-        """Count a connection for each concurrent record, and one for each process to take turns after a deadlock."""
-        Registry.of(user).consumer_processes[self._address] += processes
+        """Count a connection for each concurrent record, and the spare ones that each process uses for deadlocks.
+
+        A process needs one to hold its turn, and one to ask about lock waits. Only threads do both at once.
+        """
+        Registry.of(user).spare_connections[self._address] += processes * (1 if records == 1 else 2)
         self.reserve(user, processes * records)
 
     def reserve(self, user: Construct, connections: int) -> None:
@@ -180,7 +183,7 @@ class PostgresStore:
         total = sum(int(count) for _, count in reserved)
         limit = self._max_connections or _MAX_CONNECTIONS
         has_no_limit = self._max_connections is None and (self._is_replaced or rds_servers.is_dsql(self._database))
-        for_turns = Registry.of(user).consumer_processes[self._address]
+        for_turns = Registry.of(user).spare_connections[self._address]
         if has_no_limit or total + for_turns <= limit:
             return
         summed = f"{total} connections ({' + '.join(f'{count:.15g} {path}' for path, count in reserved)})"
@@ -190,9 +193,9 @@ class PostgresStore:
             if not (is_proxy or rds_servers.is_dsql(self._database)):  # a proxy shares them, and DSQL has no deadlocks
                 Annotations.of(user).add_warning_v2(
                     "claim-check:turn-connections",
-                    f"Functions can open {summed}. After a deadlock, each consumer process opens one more, so the "
-                    f"total can reach {total + for_turns}, but max_connections is {limit}. Fix: {fix}, or pass the "
-                    "database's actual max_connections to PostgresStore.",
+                    f"Functions can open {summed}. To deal with deadlocks, each consumer process opens one more, or "
+                    f"two on threads, so the total can reach {total + for_turns}, but max_connections is {limit}. "
+                    f"Fix: {fix}, or pass the database's actual max_connections to PostgresStore.",
                 )
             return
         if self._max_connections is None and is_proxy:

@@ -369,7 +369,8 @@ class Message:
     def download(self, path: Path | str) -> Path:
         """Save the payload to a file, for a library or program that needs a path.
 
-        The file has been verified by the time this returns. Delete it when you're done.
+        The file has been verified by the time this returns. Delete it when you're done. If Lambda kills the process
+        first, the next process deletes it from ``/tmp``.
 
         The path belongs to this message until its attempt ends. Other messages in the process that download to it wait,
         and their handlers may be called again. To avoid that, download into a ``tempfile.TemporaryDirectory``.

@@ -274,12 +274,13 @@ def test_exceeding_max_connections_is_rejected() -> None:
         ClaimCheckPipeline(stack, "Both", inbox=InboxTable(stack, "Inbox"), **options)
 
 
-@pytest.mark.parametrize("limit, warnings", [(40, 1), (43, 1), (44, 0)])
-def test_leaving_no_connections_for_turns_is_a_warning(limit: int, warnings: int) -> None:
+@pytest.mark.parametrize("records, most", [(10, 48), (1, 8)])
+@pytest.mark.parametrize("missing, warnings", [(4, 1), (1, 1), (0, 0)])
+def test_leaving_no_connections_for_turns_is_a_warning(records: int, most: int, missing: int, warnings: int) -> None:
     stack = make_stack()
-    store = PostgresStore(secretsmanager.Secret(stack, "Secret"), max_connections=limit)
-    ClaimCheckPipeline(stack, "Orders", handler=HANDLER, store=store)
-    assert len(warnings_of(stack, "can reach 44")) == warnings
+    store = PostgresStore(secretsmanager.Secret(stack, "Secret"), max_connections=most - missing)
+    ClaimCheckPipeline(stack, "Orders", handler=HANDLER, store=store, batch_size=records, max_concurrency=4)
+    assert len(warnings_of(stack, f"can reach {most}")) == warnings
 
 
 def test_exceeding_the_default_connection_limit_through_a_proxy_is_a_warning() -> None:
