@@ -14,7 +14,11 @@ The other packages are optional, and are imported only when they're used: `sql`,
 The modules in this folder, such as `settings`, `limits`, and `errors`, are shared with the CDK constructs. `_compat`
 keeps programs for earlier releases working, and is reached only through the hooks in `_former`.
 
-To follow a message through a consumer, read these modules in order:
+A consumer runs in one of two modes. With the ``one_message`` setting, as in a new project, each message has a process
+to itself. Otherwise, the messages of a batch share one, on threads. The docstring of `consume` maps that package, and
+marks the parts that only threads need.
+
+To follow a message through a consumer in either mode, read these modules in order:
 
 1. `handlers` creates Lambda's entry point, ``consumer``, on first use. `aws.wiring.consumer` builds the object that it
    calls, and `aws.wiring.inbox_table` chooses the store.
@@ -38,6 +42,7 @@ For specific questions, start here::
     What is done for Django, SQLAlchemy, and Powertools loggers?   consume.frameworks
     How is a load committed in batches?                            consume.loads.loads
     What decides whether and when to retry?                        consume.failures
+    What removes the downloads of a killed process?                payloads.leftovers
     How does a publisher learn the outcome?                        states.reader
 
 Each exported name is imported on first use. Errors that aren't exported here are in `claim_check.errors`.

@@ -1,1 +1,66 @@
-"""The consumer: validates a message, takes its lease in the inbox, calls the handler, and commits its writes."""
+"""The consumer: validates a message, takes its lease in the inbox, calls the handler, and commits its writes.
+
+A message that succeeds takes these steps:
+
+1. `batch` receives it from Lambda, and gives it a deadline. In a worker, `claim_check.worker` does that.
+2. `acceptance` decodes it, and rejects what no retry could fix.
+3. `processor` takes its lease at the inbox's gate, which stops a duplicate. `inbox` explains that protocol.
+4. `attempt` opens the payload, calls the handler, and commits the handler's writes together with the inbox row.
+5. `processor` returns an `Outcome`, and `batch` tells Lambda to delete the message.
+
+If step 4 raises an error, there are three ways to try again. `commit` repeats only the request to the database.
+`repeats` calls the handler again within the same attempt. Otherwise, the attempt fails, and `failures` decides whether
+SQS redelivers the message or it's dead-lettered.
+
+**There are two modes.** With the ``one_message`` setting, a message has its process to itself, and its handler runs on
+Lambda's own thread. Without it, a batch's messages share the process, each on a thread. Both modes run the same code,
+so a lone message also passes the parts that are marked "threads" below, but never has to wait there.
+
+The protocol::
+
+    batch, outcomes            A batch, and the interface to whatever processes each message
+    acceptance                 The checks before the inbox is read
+    processor, attempt         One message, and one attempt under its lease
+    inbox/                     The row's states, and the conditional writes between them
+    commit, commit_checks      Retries of the commit, and the caught errors that must prevent it
+    progress, loads/           Loads, which commit in batches. row_rules says how a resumed one parses its rows
+    duplicate_events           An outbox event that the handler stages again
+    replacement, rerun         The messages that the CLI sends for a repair
+
+Calling the handler::
+
+    message, attributes        The handler's first argument
+    handler_transaction        The base class of its second
+    payload_reader             Opens the payload
+    permits, allocator         The limits on memory and disk. Threads: waiting for another message's share
+    paths                      Threads: keeps two messages from downloading to the same path
+    calling, router            Calls a sync or async handler, or chooses one by event type
+    event_loops, futures       An async call's event loop, and the work that a handler returns unfinished
+    contexts, frameworks/      Keeps one message's context variables, ORM state, and log keys from the next
+
+Failures::
+
+    failures                   Whether to retry, after what delay, and with what reason
+    retry_time, own_failures   How long a message has been failing, and how often
+    exception_groups           Which member of an exception group decides
+    dead_lettering             Sends the copy to the DLQ
+    message_log                The library's log lines. handler_logger has the handler's
+    frames, own_code           Where an error was raised, without payload data. tracebacks has the full text
+
+Timeouts::
+
+    timeouts                   Records where a handler is, just before Lambda kills its process
+    excuses                    Spares the attempt if the library's own waiting used up the time
+    leased_deadline            A worker's deadline
+    batch                      Threads: leaves an overdue handler behind, and waits for it later
+
+Competition for the same rows::
+
+    races                      Tells a lost race from the handler's own error, and when losing is free
+    repeats                    Calls the handler again, after a delay or in its turn
+    turns                      The lock between processes after a deadlock. Threads: the line within a process
+    congestion                 Remembers recent conflicts, to decide when to take turns or look for a deadlock
+
+Read `processor`, `attempt`, and `inbox` first. For what a crash leaves behind at each step, see
+docs/internals/protocol.md#failure-windows.
+"""

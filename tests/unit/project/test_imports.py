@@ -12,6 +12,7 @@ from pathlib import Path
 
 import pytest
 
+from claim_check import consume
 from claim_check.errors import InvalidSetting
 from claim_check_ops._compat.modules import MOVED_MODULES
 from tests.support.pages import EXAMPLES, FORMER_NAMES, pages
@@ -360,3 +361,9 @@ def test_the_project_uses_no_old_path_of_a_moved_module() -> None:
     current = [path for path in files if not path.is_relative_to(ROOT / "tests" / "releases")]
     assert offences(current, lambda name: within(name, *old_paths)) == []
     assert [path for path in documented_paths() if within(path.replace(":", "."), *old_paths)] == []
+
+
+def test_the_map_of_the_consumer_names_each_of_its_modules():
+    table = " ".join(line for line in consume.__doc__.splitlines() if line.startswith("    "))
+    modules = {module.name for module in pkgutil.iter_modules(consume.__path__)}
+    assert modules - set(re.findall(r"\w+", table)) == set()
