@@ -1,4 +1,4 @@
-"""The module paths of the last release's CLI can still be imported."""
+"""The module paths of recent releases' CLI can still be imported."""
 
 from importlib import import_module
 from importlib.util import find_spec
@@ -14,8 +14,9 @@ def test_an_old_path_gives_the_moved_module(old, new):
     assert import_module(f"claim_check_ops.{old}") is import_module(f"claim_check_ops.{new}")
 
 
-def test_every_released_module_is_found():
-    root = files_of(NEWEST, "lambda_src", "ops") / "ops"
+@pytest.mark.parametrize("release", ["0.9", NEWEST])
+def test_every_released_module_is_found(release):
+    root = files_of(release, "lambda_src", "ops") / "ops"
     modules = [".".join(path.relative_to(root).with_suffix("").parts) for path in root.rglob("[!_]*.py")]
-    assert "claim_check_ops.inbox.scan" in modules
+    assert "claim_check_ops.cli" in modules
     assert [module for module in modules if find_spec(module) is None] == []

@@ -27,6 +27,8 @@ MOVED_MODULES: Final = {
     "inbox.scans": "inbox.restore.scans",
     "inbox.unstaged": "inbox.restore.unstaged",
     "inbox.views": "events.row_views",
+    "local.bucket_events": "local.inside.event_versions",
+    "local.stack_resources": "local.inside",
 }
 
 

@@ -20,10 +20,8 @@ import urllib.request
 from pathlib import Path
 from typing import ClassVar, Final, cast
 
-from claim_check_ops.local.bucket_events import VERSIONS_IN_EVENTS
 from claim_check_ops.local.function_starts import CALLER, PREPARE, TEMPLATE
 from claim_check_ops.local.installation import EmbeddedAwsError, installed_python
-from claim_check_ops.local.stack_resources import ALIASES, BUCKETS, MAPPINGS, NETWORKS
 
 HOST: Final = "127.0.0.1"
 _POLL_SECONDS: Final = 0.02
@@ -46,22 +44,22 @@ threading.Thread(target=end_with_parent, daemon=True).start()
 from ministack.app import main
 from ministack.core.lambda_runtime import Worker
 Worker._drain_stderr_bounded.__defaults__ = (0.25, 0.05, 2.0)
-{NETWORKS}
-{BUCKETS}
-{MAPPINGS}
-{ALIASES}
-{VERSIONS_IN_EVENTS}
 import importlib.util, pathlib
 from ministack.core import lambda_runtime, responses
-from ministack.services import lambda_svc, sqs
+from ministack.services import ec2, eventbridge, lambda_svc, s3, sqs
 from ministack.services.cloudformation import provisioners
 def inside(name):
     spec = importlib.util.spec_from_file_location(name, os.path.join({_INSIDE!r}, name + ".py"))
     sys.modules[name] = importlib.util.module_from_spec(spec)
     spec.loader.exec_module(sys.modules[name])
     return sys.modules[name]
+inside("aliases").install(provisioners)
+inside("buckets").install(provisioners, s3)
+inside("event_versions").install(s3, eventbridge)
 inside("function_errors").install(lambda_runtime, lambda_svc)
+inside("mappings").install(provisioners, lambda_svc)
 inside("math_alarms").install(provisioners)
+inside("networks").install(provisioners, ec2)
 inside("one_message").install(lambda_svc)
 inside("origins").install(sys.modules["ministack.app"])
 inside("protocols").install(responses)
