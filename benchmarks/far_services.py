@@ -28,6 +28,7 @@ DYNAMODB_SECONDS: Final = 0.005
 CONNECTION_BYTES_PER_SECOND: Final = 90e6
 
 _BURST: Final = 2**20
+_BINARY: Final = "binary/octet-stream"
 _QUEUE: Final = FarQueue()
 _TABLE: Final[dict[str, Any]] = {"BatchGetItem": {"Responses": {}}}
 _HOST: Final = "127.0.0.1"
@@ -55,8 +56,10 @@ class _Answers(socketserver.StreamRequestHandler):
             body = self.rfile.read(int(headers.get("content-length", "0")))
             service, _, action = headers.get("x-amz-target", "").partition(".")
             if request[0] == b"GET":
-                first, last = map(int, headers.get("range", f"=0-{len(self.content) - 1}").partition("=")[2].split("-"))
-                self._answer(self.s3_seconds, "binary/octet-stream", memoryview(self.content)[first : last + 1])
+                self._answer_get(headers.get("range"))
+            elif request[0] == b"HEAD":
+                _wait(self.s3_seconds)
+                self.request.sendall(_head(_BINARY, len(self.content)))
             elif request[0] == b"PUT":
                 self._answer(self.s3_seconds, "application/xml", b"")
             elif service == "AmazonSQS":
@@ -70,17 +73,29 @@ class _Answers(socketserver.StreamRequestHandler):
             name, _, value = line.partition(":")
             yield name.lower(), value.strip()
 
+    def _answer_get(self, byte_range: str | None) -> None:
+        first, last = (byte_range or "bytes=0-").removeprefix("bytes=").split("-")
+        part = memoryview(self.content)[int(first) : int(last) + 1 if last else None]
+        content_range = byte_range and f"bytes {first}-{int(first) + len(part) - 1}/{len(self.content)}"
+        self._answer(self.s3_seconds, _BINARY, part, content_range)
+
     def _answer_json(self, seconds: float, answer: object) -> None:
         self._answer(seconds, "application/x-amz-json-1.0", json.dumps(answer).encode())
 
-    def _answer(self, seconds: float, content_type: str, body: bytes | memoryview) -> None:
+    def _answer(
+        self, seconds: float, content_type: str, body: bytes | memoryview, content_range: str | None = None
+    ) -> None:
         _wait(seconds)
-        head = f"HTTP/1.1 200 OK\r\nContent-Type: {content_type}\r\nContent-Length: {len(body)}\r\n{_ETAG}\r\n\r\n"
-        self.request.sendall(head.encode() + body[:_BURST])
+        self.request.sendall(_head(content_type, len(body), content_range) + body[:_BURST])
         began = time.monotonic()
         for start in range(_BURST, len(body), _BURST):
             time.sleep(max(0.0, began + (start + _BURST) / CONNECTION_BYTES_PER_SECOND - time.monotonic()))
             self.request.sendall(body[start : start + _BURST])
+
+
+def _head(content_type: str, length: int, content_range: str | None = None) -> bytes:
+    status = f"206 Partial Content\r\nContent-Range: {content_range}" if content_range else "200 OK"
+    return f"HTTP/1.1 {status}\r\nContent-Type: {content_type}\r\nContent-Length: {length}\r\n{_ETAG}\r\n\r\n".encode()
 
 
 def _wait(seconds: float) -> None:

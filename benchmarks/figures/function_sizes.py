@@ -8,9 +8,11 @@ import statistics
 import time
 from collections.abc import Iterator
 from dataclasses import asdict, dataclass
+from functools import cache
 from typing import TYPE_CHECKING, Any, Final
 
 from benchmarks import child, cpu_share
+from benchmarks.certificates import make_certificate
 from benchmarks.cpu_share import FULL_CORE_MIB, PERIOD_SECONDS
 from benchmarks.far_services import CONNECTION_BYTES_PER_SECOND, S3_SECONDS, SQS_SECONDS, far_services
 from benchmarks.figure import Figure
@@ -22,14 +24,15 @@ from claim_check.limits import DEFAULT_MEMORY_MIB, KIB, SQS_MAX_BATCH_ENTRIES
 from claim_check.settings import ConsumerSettings, memory_for_payloads
 
 if TYPE_CHECKING:
+    from pathlib import Path
+
     from benchmarks.stand import Stand
 
-CLAIM_BYTES: Final = 2_000_000
 ROUNDS: Final = 11
-CLAIM_ROUNDS: Final = 3
 INVOCATIONS: Final = 4
-"""The invocations per round in one-message mode. A single one could fit into the quota that the other side left."""
+"""The invocations per round for one small message, which alone could fit into the quota that the other side left."""
 
+_MB: Final = 1_000_000
 _DEFAULT_SHARE: Final = DEFAULT_MEMORY_MIB / FULL_CORE_MIB
 _ONE_MESSAGE: Final = Topic(Section.CONSUMING, "One message per invocation vs. Powertools", "Powertools")
 _THREADS: Final = Topic(Section.CONSUMING, "Ten messages on threads vs. Powertools", "Powertools")
@@ -48,14 +51,17 @@ class Case:
     messages: str
     memory_mib: int = DEFAULT_MEMORY_MIB
     one_message: bool = False
-    has_claims: bool = False
+    megabytes: int = 0
+    """The size of each payload in S3, or 0 for inline payloads."""
+    has_files: bool = False
+    rounds: int = ROUNDS
     fifo: bool = False
     goal: float | None = None
 
     def variables(self) -> dict[str, str]:
         """Return the environment variables of such a function."""
         suffix = ".fifo" if self.fifo else ""
-        return ConsumerSettings.to_environment(
+        return {"AWS_LAMBDA_FUNCTION_MEMORY_SIZE": str(self.memory_mib)} | ConsumerSettings.to_environment(
             queue_url=peers.SETTINGS["CLAIM_CHECK_QUEUE_URL"] + suffix,
             dlq_url=peers.SETTINGS["CLAIM_CHECK_DLQ_URL"] + suffix,
             memory_budget_bytes=memory_for_payloads(self.memory_mib),
@@ -63,16 +69,33 @@ class Case:
         )
 
 
+def _json(megabytes: int, memory_mib: int, *, rounds: int) -> Case:
+    return Case(f"{megabytes} MB of JSON", memory_mib, one_message=True, megabytes=megabytes, rounds=rounds, goal=1.0)
+
+
+def _file(megabytes: int, memory_mib: int, *, goal: float, rounds: int = 3) -> Case:
+    messages = f"a file of {megabytes} MB"
+    return Case(messages, memory_mib, one_message=True, megabytes=megabytes, has_files=True, rounds=rounds, goal=goal)
+
+
 _FIFO: Final = Case("one small message of a FIFO group", one_message=True, fifo=True)
 CASES: Final = (
+    _json(2, DEFAULT_MEMORY_MIB, rounds=ROUNDS),
+    _json(2, FULL_CORE_MIB, rounds=ROUNDS),
+    _json(20, DEFAULT_MEMORY_MIB, rounds=3),
+    _file(5, DEFAULT_MEMORY_MIB, goal=0.75, rounds=5),
+    _file(5, FULL_CORE_MIB, goal=0.75, rounds=5),
+    _file(30, DEFAULT_MEMORY_MIB, goal=0.8),
+    _file(30, FULL_CORE_MIB, goal=1.0, rounds=5),
+    _file(60, DEFAULT_MEMORY_MIB, goal=0.7),
+    _file(60, FULL_CORE_MIB, goal=1.0),
+    _file(100, DEFAULT_MEMORY_MIB, goal=0.75),
+    _file(100, FULL_CORE_MIB, goal=0.85),
     Case("one small message", one_message=True, goal=1.1),
-    Case("one small message", FULL_CORE_MIB, one_message=True),
-    Case("one claim of 2 MB", one_message=True, has_claims=True),
     _FIFO,
     Case("ten small messages"),
     Case("ten small messages", FULL_CORE_MIB),
-    Case("ten claims of 2 MB", has_claims=True, goal=1.0),
-    Case("ten claims of 2 MB", FULL_CORE_MIB, has_claims=True),
+    Case("ten claims of 2 MB", megabytes=2, rounds=3, goal=1.0),
 )
 
 
@@ -97,17 +120,26 @@ def measure(stand: Stand) -> Iterator[Figure]:
 
 
 def _rows(stand: Stand, environment: dict[str, str]) -> Iterator[tuple[Case, Row]]:
-    document = order_json(CLAIM_BYTES, 0)
-    sha256 = hashlib.sha256(document).hexdigest()
-    payload = stand.folder / "large-order.json"
-    payload.write_bytes(document)
-    with far_services(payload, sqs_seconds=SQS_SECONDS) as endpoint:
-        for case in CASES:
-            label = f"Time for {case.messages}, at {case.memory_mib:,} MiB"
-            stand.say(label)
-            variables = environment | case.variables() | {"AWS_ENDPOINT_URL": endpoint}
+    tls = (stand.folder / "sizes-certificate.pem", stand.folder / "sizes-key.pem")
+    make_certificate(*tls)
+    for case in CASES:
+        label = f"Time for {case.messages}, at {case.memory_mib:,} MiB"
+        stand.say(label)
+        size = case.megabytes * _MB
+        content, sha256 = _order(stand.folder, size) if size and not case.has_files else (size, None)
+        with far_services(content, sqs_seconds=SQS_SECONDS, tls=tls) as endpoint:
+            variables = environment | case.variables() | {"AWS_ENDPOINT_URL": endpoint, "AWS_CA_BUNDLE": str(tls[0])}
             ours, theirs = child.run(f"{__name__}:seconds", environment=variables, sha256=sha256, **asdict(case))
-            yield case, Row(label, Unit.MILLISECONDS, ours * 1000, theirs * 1000)
+        yield case, Row(label, Unit.MILLISECONDS, ours * 1000, theirs * 1000)
+
+
+@cache
+def _order(folder: Path, size: int) -> tuple[Path, str]:
+    """Write an order of ``size`` bytes, and return its path and its SHA-256."""
+    document = order_json(size, 0)
+    path = folder / f"order-{size}.json"
+    path.write_bytes(document)
+    return path, hashlib.sha256(document).hexdigest()
 
 
 def _one_message_method(busy_share: float, fifo: Row) -> str:
@@ -115,10 +147,13 @@ def _one_message_method(busy_share: float, fifo: Row) -> str:
     return (
         "This is the mode of the [`claim-check:one-message` flag](guides/handlers.md#one-message-or-threads), which "
         "new projects have. The other side uses the batch and idempotency utilities of Powertools for AWS Lambda, also "
-        "with a batch size of 1. A small message holds 1 KiB of JSON. A claim refers to JSON in S3, which responds in "
-        f"{S3_SECONDS * 1000:g} ms and transfers {CONNECTION_BYTES_PER_SECOND / 1e6:g} MB/s on each connection. Both "
-        f"sides verify each claim and parse each payload. Each result is the median of {ROUNDS} alternating rounds, or "
-        f"{CLAIM_ROUNDS} for claims, and a round is the mean of {INVOCATIONS} invocations.\n\n"
+        "with a batch size of 1. A small message holds 1 KiB of JSON. The other payloads are in S3, which responds in "
+        f"{S3_SECONDS * 1000:g} ms and transfers {CONNECTION_BYTES_PER_SECOND / 1e6:g} MB/s on each connection. For "
+        "JSON, the handler parses an order and adds up its items. A file is saved to disk, with `message.download()` "
+        "or with boto3's `download_fileobj`. Both sides connect over TLS, and check the SHA-256 of each payload in S3. "
+        f"Each result is the median of {ROUNDS} alternating rounds, or of as few as "
+        f"{min(case.rounds for case in CASES if case.one_message)} for larger payloads. A round is one invocation, or "
+        f"the mean of {INVOCATIONS} for a small message.\n\n"
         f"Lambda gives a function one core at {FULL_CORE_MIB:,} MiB, and {_DEFAULT_SHARE:.2f} of one at the "
         f"constructs' default of {DEFAULT_MEMORY_MIB} MiB. To imitate that, each side is stopped whenever it has used "
         f"its share of a {PERIOD_SECONDS * 1000:g} ms period. The period is an assumption. Under the default's limit, "
@@ -129,27 +164,31 @@ def _one_message_method(busy_share: float, fifo: Row) -> str:
     )
 
 
-def seconds(sha256: str, **fields: Any) -> list[float]:
+def seconds(sha256: str | None, **fields: Any) -> list[float]:
     """Return the median time of an invocation for this library, and for Powertools. ``fields`` describe a `Case`."""
     case = Case(**fields)
     records = (_record(case, number, sha256) for number in itertools.count())
-    batch_sizes = [1] * INVOCATIONS if case.one_message else [SQS_MAX_BATCH_ENTRIES]
+    invocations = 1 if case.megabytes else INVOCATIONS
+    batch_sizes = [1] * invocations if case.one_message else [SQS_MAX_BATCH_ENTRIES]
 
     def batches() -> list[peers.Records]:
         return [list(itertools.islice(records, size)) for size in batch_sizes]
 
-    entries = (peers.ours(), peers.powertools(has_claims=case.has_claims))
+    entries = (
+        peers.ours(has_files=case.has_files),
+        peers.powertools(has_claims=case.megabytes > 0, has_files=case.has_files),
+    )
     for entry in entries:  # creates the clients and their connections
         _mean_seconds(entry, batches())
-    rounds = [[(entry, batches()) for entry in entries] for _ in range(CLAIM_ROUNDS if case.has_claims else ROUNDS)]
+    rounds = [[(entry, batches()) for entry in entries] for _ in range(case.rounds)]
     with cpu_share.limited_to(case.memory_mib / FULL_CORE_MIB):
         times = [[_mean_seconds(*side) for side in sides] for sides in rounds]
     return [statistics.median(side) for side in zip(*times, strict=True)]
 
 
-def _record(case: Case, number: int, sha256: str) -> dict[str, Any]:
-    if case.has_claims:
-        record = claim_record("bench", str(number), CLAIM_BYTES, sha256)
+def _record(case: Case, number: int, sha256: str | None) -> dict[str, Any]:
+    if case.megabytes:
+        record = claim_record("bench", str(number), case.megabytes * _MB, sha256)
     else:
         record = json_record(str(number), order_json(KIB, number))
     if case.fifo:

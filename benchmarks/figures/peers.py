@@ -22,12 +22,13 @@ from typing import TYPE_CHECKING, Any, Final
 
 from benchmarks import child
 from benchmarks.certificates import make_certificate
-from benchmarks.far_services import DYNAMODB_SECONDS, SQS_SECONDS, far_services
+from benchmarks.far_services import SQS_SECONDS, far_services
 from benchmarks.figure import BenchmarkError, Figure
 from benchmarks.page_rows import Row, Section, Topic, Unit
 
 if TYPE_CHECKING:
     from benchmarks.stand import Stand
+    from claim_check import Message
 
 ROUNDS: Final = 30
 STARTS: Final = 7
@@ -54,11 +55,8 @@ Records = list[dict[str, Any]]
 
 
 def measure(stand: Stand) -> Iterator[Figure]:
-    """Compare wall time, CPU time, and cold starts."""
+    """Compare CPU time and cold starts."""
     environment = lambda_environment(stand)
-    with far_services(sqs_seconds=SQS_SECONDS) as endpoint:
-        stand.say("times")
-        yield _time_of_one_message(environment | {"AWS_ENDPOINT_URL": endpoint})
     with far_services(other_seconds=0) as endpoint:
         stand.say("CPU times")
         yield from _cpu_times(environment | {"AWS_ENDPOINT_URL": endpoint})
@@ -69,18 +67,6 @@ def measure(stand: Stand) -> Iterator[Figure]:
 def lambda_environment(stand: Stand) -> dict[str, str]:
     """Return the environment variables of a consumer function, without an endpoint."""
     return stand.bare_environment() | SETTINGS | _IN_LAMBDA
-
-
-def _time_of_one_message(environment: dict[str, str]) -> Figure:
-    how = (
-        "In these rows, this library uses threads, and neither side has a CPU limit. Each message holds 1 KiB of JSON, "
-        f"which the handler parses. SQS responds in {SQS_SECONDS * 1000:g} ms and DynamoDB in "
-        f"{DYNAMODB_SECONDS * 1000:g} ms. Each result is the median of {ROUNDS} invocations, alternating between the "
-        "two sides."
-    )
-    wall, _ = child.run(f"{__name__}:batches", environment=environment, size=1, receive_count=1)
-    figure = Figure.at_most("time of one message : Powertools", _ratio(wall), 1.1, unit="x", how=how)
-    return figure.on_page(_TOPIC, _row("Time for a batch of one", wall))
 
 
 def _cpu_times(environment: dict[str, str]) -> Iterator[Figure]:
@@ -95,7 +81,9 @@ def _cpu_times(environment: dict[str, str]) -> Iterator[Figure]:
     if pinned is None:
         one_core = "The result for one core is left out, because this platform can't pin a process to a core."
     how = (
-        f"CPU time is measured with SQS and DynamoDB responding immediately. {one_core} "
+        "In these rows, this library uses threads, and neither side has a CPU limit. Each message holds 1 KiB of JSON, "
+        f"which the handler parses. Each result is the median of {ROUNDS} invocations, alternating between the two "
+        f"sides, with SQS and DynamoDB responding immediately. {one_core} "
         "With a tracer or proxy, every call goes through boto3; the tracer's or proxy's own work isn't included. "
         "Powertools runs the same code with the same settings in the rows with and without a tracer. Each row is "
         "measured in a new process at a different time, so the difference between its two results "
@@ -243,14 +231,36 @@ def invoke(entry: Entry, records: Records) -> None:
         raise RuntimeError("a record failed")
 
 
-def ours() -> Entry:
-    """Create this library's Lambda entry point, with a handler that parses the payload."""
+def _total(order: Any) -> float:
+    return float(sum(item["quantity"] * item["unitPrice"] for item in order["items"]))
+
+
+def _save(message: Message) -> int:
+    with tempfile.TemporaryDirectory() as folder:
+        return message.download(Path(folder) / "payload").stat().st_size
+
+
+def _save_with_boto3(s3: Any, claim: dict[str, Any]) -> int:
+    with tempfile.TemporaryDirectory() as folder, (Path(folder) / "payload").open("w+b") as file:
+        s3.download_fileobj(claim["bucket"], claim["key"], file)
+        file.seek(0)
+        _verify(hashlib.file_digest(file, "sha256").hexdigest(), claim)
+        return file.tell()
+
+
+def _verify(sha256: str, claim: dict[str, Any]) -> None:
+    if sha256 != claim["sha256"]:
+        raise RuntimeError("a payload is damaged")
+
+
+def ours(*, has_files: bool = False) -> Entry:
+    """Create this library's Lambda entry point, with a handler that adds up an order or saves a file."""
     import claim_check
 
-    return claim_check.lambda_handler(lambda message, _: len(message.json()))
+    return claim_check.lambda_handler(lambda message, _: _save(message) if has_files else _total(message.json()))
 
 
-def powertools(*, has_claims: bool = False) -> Entry:
+def powertools(*, has_claims: bool = False, has_files: bool = False) -> Entry:
     """Create an equivalent Powertools entry point, with logs, metrics, partial batch responses, and idempotency."""
     import boto3
     from aws_lambda_powertools import Logger, Metrics
@@ -264,17 +274,18 @@ def powertools(*, has_claims: bool = False) -> Entry:
     config = idempotency.IdempotencyConfig(event_key_jmespath="messageId", lambda_context=_CONTEXT)
     processor = batch.BatchProcessor(event_type=batch.EventType.SQS)
 
-    def parse(record: Any) -> int:
+    def process(record: Any) -> float:
         if not has_claims:
-            return len(record.json_body)
+            return _total(record.json_body)
         claim = record.json_body["payloadRef"]
+        if has_files:
+            return _save_with_boto3(s3, claim)
         document = s3.get_object(Bucket=claim["bucket"], Key=claim["key"])["Body"].read()
-        if hashlib.sha256(document).hexdigest() != claim["sha256"]:
-            raise RuntimeError("a payload is damaged")
-        return len(json.loads(document))
+        _verify(hashlib.sha256(document).hexdigest(), claim)
+        return _total(json.loads(document))
 
     handle = idempotency.idempotent_function(
-        parse, data_keyword_argument="record", persistence_store=store, config=config
+        process, data_keyword_argument="record", persistence_store=store, config=config
     )
 
     def entry(event: Any, context: Any) -> Any:

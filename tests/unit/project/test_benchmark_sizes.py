@@ -28,6 +28,6 @@ def test_waiting_neither_uses_the_quota_nor_saves_it_up():
 @pytest.mark.parametrize("case", function_sizes.CASES, ids=lambda case: f"{case.messages}, {case.memory_mib}")
 def test_each_row_has_the_settings_that_its_label_names(case):
     settings = ConsumerSettings.from_environment(peers.SETTINGS | case.variables())
-    assert settings.concurrency == (1 if case.messages.startswith("one ") else 10)
+    assert settings.concurrency == (10 if case.messages.startswith("ten ") else 1)
     assert settings.queue_url.endswith(".fifo") == ("FIFO" in case.messages)
     assert settings.memory_budget_bytes == (case.memory_mib - 192) * MIB
