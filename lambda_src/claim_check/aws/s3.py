@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import base64
 import logging
+import os
 import re
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from datetime import UTC, datetime
@@ -54,7 +55,11 @@ if TYPE_CHECKING:
     from claim_check.payloads.ranges import ReadAhead
 
 RANGES_FROM_BYTES: Final = 64 * MIB
-"""Objects of at least this size can be downloaded in parallel ranges. Smaller ones are read with one request."""
+"""Objects of at least this size can be downloaded in parallel ranges, however little CPU the process has."""
+
+_EARLY_RANGES_FROM_BYTES: Final = 12 * MIB
+_EARLY_RANGES_MEMORY_MIB: Final = 1024
+"""The size of a Lambda function that has enough CPU, over half a core, to gain from ranges for smaller objects."""
 
 _LOG: Final = logging.getLogger(__name__)
 _EXPIRY_DATE: Final = re.compile(r'expiry-date="([^"]+)"')
@@ -83,6 +88,14 @@ _READ_RIGHTS: Final = "s3:GetObject, s3:GetObjectVersion, s3:ListBucket"
 _TAG_RIGHTS: Final = "s3:GetObjectTagging, s3:PutObjectTagging, s3:DeleteObjectTagging"
 _OPTIONAL_SIGNED: Final = {"x-amz-sdk-checksum-algorithm": "SHA256"}
 """Extra headers that some versions of botocore sign."""
+
+
+def ranges_from_bytes(memory_mib: int) -> int:
+    """Return the size from which a Lambda function downloads an object in ranges. Outside Lambda, pass 0.
+
+    Ranges save waiting, but take up to twice the CPU time of one request, mostly to map the memory that they fill.
+    """
+    return _EARLY_RANGES_FROM_BYTES if memory_mib >= _EARLY_RANGES_MEMORY_MIB else RANGES_FROM_BYTES
 
 
 class S3Body:
@@ -170,7 +183,8 @@ class S3ObjectStore:
             return OpenedObject(info, body)
         open_range = partial(self._open_range, _object_request(bucket, key, version_id, info.etag))
         whole = ResumingStream(body, 0, info.content_length - 1, open_range)
-        if self._read_ahead is None or info.content_length < RANGES_FROM_BYTES:
+        memory_mib = int(os.environ.get("AWS_LAMBDA_FUNCTION_MEMORY_SIZE") or 0)
+        if self._read_ahead is None or info.content_length < ranges_from_bytes(memory_mib):
             return OpenedObject(info, whole)
 
         def open_resuming(first: int, last: int) -> ResumingStream:

@@ -8,6 +8,7 @@ from collections import deque
 from collections.abc import Callable
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import closing
+from queue import SimpleQueue
 from typing import TYPE_CHECKING, Final
 
 from claim_check.errors import Unavailable
@@ -46,7 +47,8 @@ class ReadAhead:
 class _Ranges:
     """A `ByteStream` that prefetches byte ranges.
 
-    The first range comes from the request for the whole object, which is already open.
+    The first range comes from the request for the whole object, which is already open. The reader gets each piece as it
+    arrives, so that hashing and writing overlap with the download.
     """
 
     def __init__(
@@ -64,8 +66,9 @@ class _Ranges:
         self._release = release
         self._starts = iter(range(0, length, RANGE_BYTES))
         self._pool = ThreadPoolExecutor(ranges, thread_name_prefix="range")
-        self._coming: deque[Future[deque[bytes | memoryview]]] = deque()
-        self._pieces: deque[bytes | memoryview] = deque()
+        self._coming: deque[tuple[Future[None], SimpleQueue[bytes]]] = deque()
+        """Each range's download and the pieces that have arrived. An empty piece follows the last one."""
+        self._unread = memoryview(b"")
         self._closed = threading.Lock()
         self._process = os.getpid()
         self._position = 0
@@ -88,16 +91,23 @@ class _Ranges:
         return self._after_fork.read(size)
 
     def _read_fetched(self, size: int) -> bytes:
-        if not self._pieces:
+        piece = self._unread or self._next_piece()
+        self._unread = memoryview(piece)[size:]
+        return bytes(piece[:size])
+
+    def _next_piece(self) -> bytes:
+        while True:
             while len(self._coming) < self._ranges and (start := next(self._starts, None)) is not None:
-                self._coming.append(self._pool.submit(self._fetch, start))
+                pieces: SimpleQueue[bytes] = SimpleQueue()
+                self._coming.append((self._pool.submit(self._fetch, start, pieces), pieces))
             if not self._coming:
                 return b""
-            self._pieces = self._coming.popleft().result()
-        piece = self._pieces.popleft()
-        if len(piece) > size:
-            self._pieces.appendleft(memoryview(piece)[size:])
-        return bytes(piece[:size])
+            download, pieces = self._coming[0]
+            if piece := pieces.get():
+                return piece
+            self._check_open()
+            self._coming.popleft()
+            download.result()
 
     def close(self) -> None:
         """Stop reading. Each prefetching thread ends after the chunk that it's currently reading."""
@@ -109,18 +119,18 @@ class _Ranges:
             self._whole.close()
             self._release()
 
-    def _fetch(self, start: int) -> deque[bytes | memoryview]:
+    def _fetch(self, start: int, pieces: SimpleQueue[bytes]) -> None:
         left = min(RANGE_BYTES, self._length - start)
-        pieces: deque[bytes | memoryview] = deque()
-        body = self._whole if start == 0 else self._open(start, start + left - 1)
-        with closing(body):
-            while left:
-                self._check_open()
-                if not (piece := body.read(min(left, PIECE_BYTES))):
-                    raise Unavailable("a range of the payload was cut short")
-                pieces.append(piece)
-                left -= len(piece)
-        return pieces
+        try:
+            with closing(self._whole if start == 0 else self._open(start, start + left - 1)) as body:
+                while left:
+                    self._check_open()
+                    if not (piece := body.read(min(left, PIECE_BYTES))):
+                        raise Unavailable("a range of the payload was cut short")
+                    pieces.put(piece)
+                    left -= len(piece)
+        finally:
+            pieces.put(b"")
 
     def _check_open(self) -> None:
         if self._closed.locked():

@@ -6,7 +6,7 @@ import math
 from typing import TYPE_CHECKING, Final
 
 from claim_check.aws.message_compression import WRITE_UNIT_BYTES
-from claim_check.aws.s3 import RANGES_FROM_BYTES
+from claim_check.aws.s3 import ranges_from_bytes
 from claim_check.consume.inbox import KEPT_MESSAGE_BYTES
 from claim_check.limits import DEFAULT_MULTIPART_THRESHOLD_BYTES, SQS_BILLING_CHUNK_BYTES, part_bytes
 from claim_check.payloads.ranges import RANGE_BYTES
@@ -42,7 +42,8 @@ def gets(work: Workload) -> float:
 
     When an invocation reads several payloads concurrently, only one of those reads is split into ranged requests.
     """
-    ranges = math.ceil(work.object_bytes / RANGE_BYTES) if work.object_bytes >= RANGES_FROM_BYTES else 1
+    is_split = work.object_bytes >= ranges_from_bytes(assumed.MEMORY_MIB)
+    ranges = math.ceil(work.object_bytes / RANGE_BYTES) if is_split else 1
     return work.in_s3 * (1 + (ranges - 1) / work.side_by_side(work.batch))
 
 

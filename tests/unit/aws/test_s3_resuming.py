@@ -103,6 +103,20 @@ def test_a_download_that_breaks_repeatedly_is_resumed_to_the_end(bucket, objects
         assert stream.verified
 
 
+@pytest.mark.parametrize(
+    "memory_mib, length, requests",
+    [("1024", 12 * MIB, 2), ("1024", 12 * MIB - 1, 1), ("1023", 12 * MIB, 1), ("", 12 * MIB, 1), ("512", 64 * MIB, 8)],
+)
+def test_a_function_with_more_cpu_reads_smaller_objects_in_ranges(  # noqa: PLR0917 - three are fixtures
+    bucket, objects, monkeypatch, memory_mib, length, requests
+):
+    monkeypatch.setenv("AWS_LAMBDA_FUNCTION_MEMORY_SIZE", memory_mib)
+    bucket.content = bytes(length)
+    with opened(objects, bucket.content) as stream:
+        assert stream.read() == bucket.content
+    assert len(bucket.requests) == requests
+
+
 def test_resuming_requests_only_the_remaining_bytes_of_the_same_version(bucket, objects):
     bucket.cuts = [MIB, None]
     body = objects.open(bucket="bucket", key="key", version_id="v7").body
