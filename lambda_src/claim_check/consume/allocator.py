@@ -3,7 +3,10 @@
 from __future__ import annotations
 
 import gc
+import math
+import mmap
 from functools import cache
+from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from claim_check.limits import MIB
@@ -16,6 +19,9 @@ _M_MMAP_THRESHOLD: Final = -3
 """Parameters of glibc's ``mallopt``."""
 
 _LARGE_BLOCK_BYTES: Final = 2 * MIB
+
+_TOLERATED_BYTES: Final = 8 * MIB
+"""How much memory earlier messages may leave behind. It's about a tenth of an idle consumer's memory."""
 
 
 @cache
@@ -33,6 +39,43 @@ def unmap_large_blocks() -> None:
 def return_unused_memory() -> None:
     """Collect reference cycles, such as tracebacks, and return the freed memory to the operating system."""
     gc.collect()
+    _trim()
+
+
+class Leftovers:
+    """The memory that messages leave behind in a process that handles one at a time.
+
+    No other message is using memory between two of them, so the process's size shows whether there's any to return.
+    """
+
+    def __init__(self) -> None:
+        self._smallest_size = math.inf
+
+    def note_size(self) -> None:
+        """Call this before a payload is read."""
+        self._smallest_size = min(self._smallest_size, _resident_bytes() or math.inf)
+
+    def return_if_large(self) -> None:
+        """Return unused memory if the process has grown. Collecting is slow, so do it only if trimming isn't enough."""
+        if self._has_grown():
+            _trim()
+        if self._has_grown():
+            return_unused_memory()
+            self._smallest_size = _resident_bytes() or math.inf  # the application may keep more than it did before
+
+    def _has_grown(self) -> bool:
+        size = _resident_bytes()
+        return size is None or size > self._smallest_size + _TOLERATED_BYTES
+
+
+def _resident_bytes() -> int | None:
+    try:
+        return int(Path("/proc/self/statm").read_bytes().split()[1]) * mmap.PAGESIZE
+    except OSError:  # only Linux has the file
+        return None
+
+
+def _trim() -> None:
     if (glibc := _glibc()) is not None:
         glibc.malloc_trim(0)
 

@@ -39,6 +39,9 @@ _POLL_SECONDS: Final = 0.25
 
 _COLLECT_FROM_BYTES: Final = 32 * MIB
 
+_REUSED_PAYLOAD_BYTES: Final = 4 * MIB
+"""With one message at a time, glibc may keep the memory of a payload up to this size, so that the next can reuse it."""
+
 
 def read_ahead_bytes(settings: ConsumerSettings) -> int:
     """Return how many bytes of memory to use for downloading ahead of the handler.
@@ -75,6 +78,7 @@ class Permits:
         self.settings = settings
         self.total = Amount(settings.memory_budget_bytes - read_ahead, settings.temp_budget_bytes)
         self.line = PerProcess(lambda: Line(try_lock))
+        self._leftovers = allocator.Leftovers() if settings.one_message else None
         self._usage = PerProcess(_Usage)
 
     @property
@@ -97,7 +101,7 @@ class Permits:
         deadline.
         """
         advance = self.need(content_length)
-        permit = Permit(self, deadline, advance)
+        permit = Permit(self, deadline, advance, is_small=0 < content_length <= _REUSED_PAYLOAD_BYTES)
         try:
             if advance == _NOTHING or self.wait(permit, advance, seconds=deadline.remaining()):
                 yield permit
@@ -124,6 +128,8 @@ class Permits:
         with self._changed:
             if not self._is_free(permit, need):
                 return False
+            if self._leftovers and need.memory >= _COLLECT_FROM_BYTES:
+                self._leftovers.note_size()
             self._held[permit] = need
             self._changed.notify_all()
             return True
@@ -159,7 +165,10 @@ class Permits:
         if permit not in self._held:
             return
         if self._held[permit].memory >= _COLLECT_FROM_BYTES:
-            allocator.return_unused_memory()
+            if self._leftovers:
+                self._leftovers.return_if_large()
+            else:
+                allocator.return_unused_memory()
         with self._changed:
             del self._held[permit]
             self._changed.notify_all()
@@ -207,13 +216,15 @@ class Permit(Room):
         paths: The paths that the message has downloaded its payload to.
     """
 
-    def __init__(self, permits: Permits, deadline: Deadline, advance: Amount) -> None:
+    def __init__(self, permits: Permits, deadline: Deadline, advance: Amount, *, is_small: bool = False) -> None:
         self.deadline = deadline
         self.concurrency = permits.settings.concurrency
+        self.unshared_memory = permits.settings.memory_budget_bytes if permits.settings.one_message else 0
         self.spool_first = False
         self.turn = Turn(permits.line.get(), deadline)
         self.paths: ReservedPaths = ReservedPaths(self.turn, longest_wait=partial(_longest_wait, deadline))
         self._permits = permits
+        self._reuses_memory = is_small and permits.settings.one_message
         self._least = advance
         self._wanted = advance
         self._in_use = False
@@ -252,7 +263,7 @@ class Permit(Room):
             NoTurn: The memory or storage didn't become available in time.
             StartOver: Waiting would deadlock.
         """
-        if need.memory:
+        if need.memory and not self._reuses_memory:
             allocator.unmap_large_blocks()
         need = need.at_least(self._least).at_most(self._permits.total)
         self._wanted = self._wanted.at_least(need)

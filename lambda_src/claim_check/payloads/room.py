@@ -68,6 +68,8 @@ class Room:
     """An unlimited budget of memory and disk space. Consumers use `claim_check.consume.permits.Permit` instead."""
 
     concurrency = 1
+    unshared_memory = 0
+    """The bytes that a payload can reserve without keeping any other message waiting."""
     paths = Paths()
 
     def check(self, need: Amount, *, is_minimum: bool = False) -> None:

@@ -1,4 +1,4 @@
-"""Threads that take turns with large payloads use about as much memory as one thread."""
+"""Large payloads that are read one after another, on threads or not, use about as much memory as one."""
 
 import platform
 import subprocess
@@ -54,3 +54,81 @@ def test_a_large_payloads_memory_is_returned_before_the_next_thread_reads_one(si
     command = [sys.executable, "-c", TEN_THREADS, str(size), str(in_cycle)]
     growth = int(subprocess.check_output(command, cwd=Path(__file__).parents[3] / "lambda_src"))  # noqa: S603 - our own code
     assert size / 2 < growth < 2 * size
+
+
+ONE_AT_A_TIME = """
+import gc, re, sys
+from pathlib import Path
+
+from claim_check.consume import allocator
+from claim_check.consume.permits import Permits
+from claim_check.payloads.room import Amount
+from claim_check.runtime import Deadline, Runtime
+from claim_check.settings import ConsumerSettings
+
+size, handler = int(sys.argv[1]), sys.argv[2]
+settings = ConsumerSettings(
+    consumer="c", bucket="b", queue_url="q", inbox_table="t", inbox_ttl_seconds=1, one_message=True
+)
+permits = Permits(settings)
+
+def peak_bytes():
+    return 1024 * int(re.search(r"VmHWM:\\s*(\\d+)", Path("/proc/self/status").read_text())[1])
+
+def frees(number):
+    return len(b"x" * size)
+
+def fails(number):
+    payload = b"x" * size
+    try:
+        raise ValueError
+    except ValueError as error:
+        in_cycle = error
+
+def caches_the_first(number):
+    if number == 0:
+        cache.append(b"x" * size)
+
+def returns_the_first_then_fails(number):
+    return fails(number) if number else b"x" * size
+
+cache, phases = [], []
+gc.disable()
+gc.callbacks.append(lambda phase, _: phases.append(phase))
+before = peak_bytes()
+for number in range(20):
+    with permits.hold(size, Deadline(Runtime(), 60)) as permit:
+        permit.hold(Amount(memory=32 * size), before_waiting=lambda: None)
+        result = globals()[handler](number)
+    del result
+print(peak_bytes() - before, phases.count("start"), allocator.unmap_large_blocks.cache_info().misses)
+"""
+
+
+def twenty_messages(size, handler):
+    """Return the growth of the peak, the number of garbage collections, and whether glibc was tuned."""
+    command = [sys.executable, "-c", ONE_AT_A_TIME, str(size), handler]
+    output = subprocess.check_output(command, cwd=Path(__file__).parents[3] / "lambda_src")  # noqa: S603 - our own code
+    return tuple(map(int, output.split()))
+
+
+@pytest.mark.parametrize("handler, collections", [("frees", 0), ("caches_the_first", 1)])
+def test_one_message_at_a_time_collects_garbage_only_after_the_process_has_grown(handler, collections):
+    assert twenty_messages(16 * MIB, handler)[1] == collections
+
+
+@pytest.mark.parametrize("handler", ["fails", "returns_the_first_then_fails"])
+def test_one_message_at_a_time_frees_a_payload_that_a_traceback_holds(handler):
+    growth, _, _ = twenty_messages(16 * MIB, handler)
+    assert 8 * MIB < growth < 24 * MIB
+
+
+def test_small_leftovers_do_not_add_up():
+    growth, collections, _ = twenty_messages(2 * MIB, "fails")
+    assert growth < 14 * MIB
+    assert collections < 10
+
+
+@pytest.mark.parametrize("size, is_tuned", [(4 * MIB, False), (4 * MIB + 1, True)])
+def test_one_message_at_a_time_lets_glibc_reuse_the_memory_of_smaller_payloads(size, is_tuned):
+    assert twenty_messages(size, "frees")[2] == is_tuned

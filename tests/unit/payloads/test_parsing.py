@@ -11,6 +11,7 @@ from typing import Any
 import pytest
 from pydantic import BaseModel, ConfigDict, Field, field_validator
 
+from claim_check.consume.permits import Permit
 from claim_check.errors import ErrorCode
 from claim_check.limits import MIB
 from claim_check.payloads.parsing import _json_memory
@@ -174,16 +175,17 @@ def test_a_payload_too_large_for_memory_is_rejected_before_it_is_downloaded(worl
     assert world.calls("read") == []
 
 
-def test_the_memory_size_suggested_for_large_json_is_exactly_enough():
+@pytest.mark.parametrize("one_message", [False, True])
+def test_the_memory_size_suggested_for_large_json_is_exactly_enough(one_message):
     def read(message):
         return len(message.json())
 
     assert results_of(read, json.dumps(["x" * 4 * MIB]).encode(), memory_size_mib=208) == [1]
     records = orders_json(4 * MIB)
-    error = run(lambda message, _: message.json(), records, memory_size_mib=208).error
+    error = run(lambda message, _: message.json(), records, memory_size_mib=208, one_message=one_message).error
     advice = int(str(error).partition("memory_size_mib to ")[2].split()[0])
-    assert results_of(read, records, memory_size_mib=advice - 1) == []
-    assert results_of(read, records, memory_size_mib=advice) == [records.count(b"{")]
+    assert results_of(read, records, memory_size_mib=advice - 1, one_message=one_message) == []
+    assert results_of(read, records, memory_size_mib=advice, one_message=one_message) == [records.count(b"{")]
 
 
 @pytest.mark.parametrize("read", [lambda message: message.json(), lambda message: list(message.rows())])
@@ -223,6 +225,40 @@ def test_the_estimated_memory_for_parsing_json_is_close_to_the_measured_peak(sha
     finally:
         tracemalloc.stop()
     assert 0.7 < _json_memory(content) / peak < 1.7
+
+
+@pytest.mark.parametrize("read", [lambda message: message.json(), lambda message: message.parse(list[dict])])
+def test_json_of_tiny_objects_is_rejected_with_the_same_error_in_both_modes(read):
+    content = b"[" + b"{}," * 1_700_000 + b"{}]"
+    on_threads, alone = (run(lambda message, _: read(message), content, one_message=mode) for mode in (False, True))
+    assert on_threads.dead_lettered == alone.dead_lettered == ErrorCode.PAYLOAD_TOO_LARGE
+    assert str(on_threads.error) == str(alone.error)
+
+
+@pytest.mark.parametrize("piece_bytes", [1, 2, 3, 1000])
+def test_the_estimate_does_not_depend_on_where_the_content_is_split(monkeypatch, piece_bytes):
+    monkeypatch.setattr("claim_check.payloads.parsing._COUNTED_AT_ONCE", piece_bytes)
+    content = b'{"a":["b",1.5],"c":{}}'
+    text, dicts, lists, values, strings, decimals = 2 * len(content), 2 * 190, 90, 2 * 40, 30, 80
+    assert _json_memory(content, decimal_bytes=80) == text + dicts + lists + values + strings + decimals
+
+
+@pytest.mark.parametrize("content", [b'{"a":["b",1.5],"c":{}}', b"{{{{{", b'"""""', b"[[,,..{", '"🙂":"é"'.encode()])
+@pytest.mark.parametrize("costs", [{}, {"decimal_bytes": 80}, {"dict_bytes": 790}])
+def test_counting_stops_early_only_if_the_full_estimate_would_fit(monkeypatch, content, costs):
+    monkeypatch.setattr("claim_check.payloads.parsing._COUNTED_AT_ONCE", 2)
+    full = _json_memory(content, **costs)
+    for spare in range(800 * len(content)):
+        assert full <= _json_memory(content, spare=spare, **costs) <= max(full, spare)
+
+
+@pytest.mark.parametrize("one_message", [False, True])
+def test_json_is_counted_to_its_end_only_if_other_messages_could_use_the_memory(monkeypatch, one_message):
+    reserved = []
+    monkeypatch.setattr(Permit, "hold", lambda _, need, **__: reserved.append(need.memory))
+    content = orders_json(2 * MIB)
+    assert results_of(lambda message: len(message.json()), content, one_message=one_message) == [content.count(b"{")]
+    assert (reserved[-1] > 10 * _json_memory(content)) if one_message else (reserved[-1] == _json_memory(content))
 
 
 def test_decimal_fields_keep_all_their_digits():
