@@ -7,7 +7,7 @@ import itertools
 import statistics
 import time
 from collections.abc import Iterator
-from dataclasses import asdict, dataclass
+from dataclasses import asdict, dataclass, replace
 from functools import cache
 from typing import TYPE_CHECKING, Any, Final
 
@@ -37,7 +37,7 @@ _DEFAULT_SHARE: Final = DEFAULT_MEMORY_MIB / FULL_CORE_MIB
 _ONE_MESSAGE: Final = Topic(Section.CONSUMING, "One message per invocation vs. Powertools", "Powertools")
 _THREADS: Final = Topic(Section.CONSUMING, "Ten messages on threads vs. Powertools", "Powertools")
 _THREADS_METHOD: Final = (
-    "This is the mode without the flag, or with `batch_size=10`. The messages and the CPU limits are the same as "
+    "This is the mode without the flag, or with `batch_size=10`. The handler and the CPU limits are the same as "
     "above, but each round is one invocation with ten messages, which Powertools processes one at a time. Threads "
     "overlap only the waiting, so they gain less on a small function. This library's time includes one call to shorten "
     "the visibility timeout, which a quick batch of new messages skips."
@@ -57,6 +57,7 @@ class Case:
     rounds: int = ROUNDS
     fifo: bool = False
     goal: float | None = None
+    on_page: bool = True
 
     def variables(self) -> dict[str, str]:
         """Return the environment variables of such a function."""
@@ -80,14 +81,14 @@ def _file(megabytes: int, memory_mib: int, *, goal: float, rounds: int = 3) -> C
 
 _FIFO: Final = Case("one small message of a FIFO group", one_message=True, fifo=True)
 CASES: Final = (
-    _json(2, DEFAULT_MEMORY_MIB, rounds=ROUNDS),
-    _json(2, FULL_CORE_MIB, rounds=ROUNDS),
+    _json(2, DEFAULT_MEMORY_MIB, rounds=9),
+    _json(2, FULL_CORE_MIB, rounds=9),
     _json(20, DEFAULT_MEMORY_MIB, rounds=3),
     _file(5, DEFAULT_MEMORY_MIB, goal=0.75, rounds=5),
-    _file(5, FULL_CORE_MIB, goal=0.75, rounds=5),
+    replace(_file(5, FULL_CORE_MIB, goal=0.75, rounds=5), on_page=False),
     _file(30, DEFAULT_MEMORY_MIB, goal=0.8),
     _file(30, FULL_CORE_MIB, goal=1.0, rounds=5),
-    _file(60, DEFAULT_MEMORY_MIB, goal=0.7),
+    replace(_file(60, DEFAULT_MEMORY_MIB, goal=0.7), on_page=False),
     _file(60, FULL_CORE_MIB, goal=1.0),
     _file(100, DEFAULT_MEMORY_MIB, goal=0.75),
     _file(100, FULL_CORE_MIB, goal=0.85),
@@ -95,7 +96,7 @@ CASES: Final = (
     _FIFO,
     Case("ten small messages"),
     Case("ten small messages", FULL_CORE_MIB),
-    Case("ten claims of 2 MB", megabytes=2, rounds=3, goal=1.0),
+    Case("ten JSON payloads of 2 MB", megabytes=2, rounds=3, goal=1.0),
 )
 
 
@@ -116,7 +117,7 @@ def measure(stand: Stand) -> Iterator[Figure]:
             figure = Figure.noted(name, round(row.ratio, 2), unit="x", how=methods[topic])
         else:
             figure = Figure.at_most(name, round(row.ratio, 2), case.goal, unit="x", how=methods[topic])
-        yield figure.on_page(topic, row)
+        yield figure.on_page(topic, row) if case.on_page else figure.as_goal()
 
 
 def _rows(stand: Stand, environment: dict[str, str]) -> Iterator[tuple[Case, Row]]:
@@ -152,7 +153,7 @@ def _one_message_method(busy_share: float, fifo: Row) -> str:
         "JSON, the handler parses an order and adds up its items. A file is saved to disk, with `message.download()` "
         "or with boto3's `download_fileobj`. Both sides connect over TLS, and check the SHA-256 of each payload in S3. "
         f"Each result is the median of {ROUNDS} alternating rounds, or of as few as "
-        f"{min(case.rounds for case in CASES if case.one_message)} for larger payloads. A round is one invocation, or "
+        f"{min(case.rounds for case in CASES if case.one_message)} for payloads in S3. A round is one invocation, or "
         f"the mean of {INVOCATIONS} for a small message.\n\n"
         f"Lambda gives a function one core at {FULL_CORE_MIB:,} MiB, and {_DEFAULT_SHARE:.2f} of one at the "
         f"constructs' default of {DEFAULT_MEMORY_MIB} MiB. To imitate that, each side is stopped whenever it has used "

@@ -14,7 +14,6 @@ from benchmarks import child
 from benchmarks.backlog import worker_variables
 from benchmarks.far_services import CONNECTION_BYTES_PER_SECOND, SQS_SECONDS, far_services
 from benchmarks.figure import Figure
-from benchmarks.page_rows import Row, Section, Topic, Unit
 from benchmarks.pipeline import claim_record
 from claim_check.aws import wiring
 from claim_check.aws.session import shared
@@ -48,10 +47,9 @@ def measure(stand: Stand) -> Iterator[Figure]:
         f"{CONNECTION_BYTES_PER_SECOND / 1e6:g} MB/s. The result is the best of {ROUNDS} reads; the time for one "
         "connection is calculated from that speed."
     )
-    topic = Topic(Section.LARGE_PAYLOADS, "Parallel downloads vs. one connection", "One connection")
-    row = Row("Time to read 200 MB", Unit.SECONDS, seconds, PAYLOAD_BYTES / CONNECTION_BYTES_PER_SECOND)
+    ratio = seconds / (PAYLOAD_BYTES / CONNECTION_BYTES_PER_SECOND)
     name = "time for a worker to read 200 MB : one connection"
-    yield Figure.at_most(name, round(row.ratio, 2), 0.35, unit="x", how=how).on_page(topic, row)
+    yield Figure.at_most(name, round(ratio, 2), 0.35, unit="x", how=how).as_goal()
     name = "memory that a worker allocates to read 200 MB : its budget for reading ahead"
     how = (
         "the peak of Python's allocations, by tracemalloc, during one more read; resident memory would also count "

@@ -1,8 +1,13 @@
 """The benchmarks imitate a function's share of a core, and measure the mode that each row names."""
 
+import io
+import random
+
+import boto3
 import pytest
 
 from benchmarks.cpu_share import PERIOD_SECONDS, Quota
+from benchmarks.far_services import far_services
 from benchmarks.figures import function_sizes, peers
 from claim_check.limits import MIB
 from claim_check.settings import ConsumerSettings
@@ -30,4 +35,20 @@ def test_each_row_has_the_settings_that_its_label_names(case):
     settings = ConsumerSettings.from_environment(peers.SETTINGS | case.variables())
     assert settings.concurrency == (10 if case.messages.startswith("ten ") else 1)
     assert settings.queue_url.endswith(".fifo") == ("FIFO" in case.messages)
+    assert case.variables()["AWS_LAMBDA_FUNCTION_MEMORY_SIZE"] == str(case.memory_mib)
     assert settings.memory_budget_bytes == (case.memory_mib - 192) * MIB
+
+
+@pytest.mark.integration
+def test_boto3_downloads_from_the_stand_in_in_ranges(tmp_path):
+    content = random.Random(1).randbytes(9 * MIB)  # noqa: S311 - the same in every run
+    (tmp_path / "object").write_bytes(content)
+    session = boto3.Session(aws_access_key_id="test", aws_secret_access_key="test", region_name="eu-west-1")
+    file = io.BytesIO()
+    statuses = []
+    with far_services(tmp_path / "object", s3_seconds=0) as endpoint:
+        s3 = session.client("s3", endpoint_url=endpoint)
+        s3.meta.events.register("after-call.s3", lambda http_response, **_: statuses.append(http_response.status_code))
+        s3.download_fileobj("bucket", "key", file)
+    assert file.getvalue() == content
+    assert statuses == [200, 206, 206], "a HEAD request, and two ranges"
