@@ -276,7 +276,7 @@ def powertools(*, has_claims: bool = False, has_files: bool = False) -> Entry:
 
     def process(record: Any) -> float:
         if not has_claims:
-            return _total(record.json_body)
+            return _total(json.loads(record.json_body["inline"]["body"]))
         claim = record.json_body["payloadRef"]
         if has_files:
             return _save_with_boto3(s3, claim)
