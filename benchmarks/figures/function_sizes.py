@@ -40,7 +40,7 @@ _THREADS_METHOD: Final = (
     "This is the mode without the flag, or with `batch_size=10`. The handler and the CPU limits are the same as "
     "above, but each round is one invocation with ten messages, which Powertools processes one at a time. Threads "
     "overlap only the waiting, so they gain less on a small function. This library's time includes one call to shorten "
-    "the visibility timeout, which a quick batch of new messages skips."
+    "the visibility timeout, which a quick batch of new messages skips. The payloads of 2 MB get a single round."
 )
 
 
@@ -96,7 +96,7 @@ CASES: Final = (
     _FIFO,
     Case("ten small messages"),
     Case("ten small messages", FULL_CORE_MIB),
-    Case("ten JSON payloads of 2 MB", megabytes=2, rounds=3, goal=1.0),
+    Case("ten JSON payloads of 2 MB", megabytes=2, rounds=1, goal=1.0),
 )
 
 
