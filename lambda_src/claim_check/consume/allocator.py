@@ -42,7 +42,7 @@ def return_unused_memory() -> None:
     _trim()
 
 
-class Leftovers:
+class RetainedMemory:
     """The memory that messages leave behind in a process that handles one at a time.
 
     No other message is using memory between two of them, so the process's size shows whether there's any to return.

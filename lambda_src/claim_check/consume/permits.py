@@ -79,7 +79,7 @@ class Permits:
         self.settings = settings
         self.total = Amount(settings.memory_budget_bytes - read_ahead, settings.temp_budget_bytes)
         self.line = PerProcess(lambda: Line(try_lock, is_for_one=settings.concurrency == 1))
-        self._leftovers = allocator.Leftovers() if settings.one_message else None
+        self._retained = allocator.RetainedMemory() if settings.one_message else None
         self._usage = PerProcess(_Usage)
 
     @property
@@ -131,8 +131,8 @@ class Permits:
         with self._changed:
             if not self._is_free(permit, need):
                 return False
-            if self._leftovers and need.memory >= _COLLECT_FROM_BYTES:
-                self._leftovers.note_size()
+            if self._retained and need.memory >= _COLLECT_FROM_BYTES:
+                self._retained.note_size()
             self._held[permit] = need
             self._changed.notify_all()
             return True
@@ -168,8 +168,8 @@ class Permits:
         if permit not in self._held:
             return
         if self._held[permit].memory >= _COLLECT_FROM_BYTES:
-            if self._leftovers:
-                self._leftovers.return_if_large()
+            if self._retained:
+                self._retained.return_if_large()
             else:
                 allocator.return_unused_memory()
         with self._changed:

@@ -33,6 +33,15 @@ def test_costs_of_one_gib_payloads_match_a_manual_calculation() -> None:
     assert found["storedBytes"] == 0.5 * 73 * 86_400 * 1024**3
 
 
+@pytest.mark.parametrize("memory_mib, gets", [(512, 1), (1024, 4)])
+def test_ranges_are_counted_from_the_size_at_which_the_function_uses_them(
+    monkeypatch: pytest.MonkeyPatch, memory_mib: int, gets: int
+) -> None:
+    monkeypatch.setattr(assumptions, "MEMORY_MIB", memory_mib)
+    found = planned("--rate 0.1 --payload 30MB")
+    assert found["usdPerMillionMessages"]["S3 requests"] == pytest.approx(5 + gets * 0.4)
+
+
 def test_inline_payloads_have_no_s3_costs_or_limits() -> None:
     found = planned("--rate 10 --inline 1")
     assert found["storedBytes"] == found["usdPerMonth"]["S3 storage"] == found["usdPerMonth"]["S3 requests"] == 0
