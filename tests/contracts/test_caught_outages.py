@@ -83,6 +83,23 @@ def test_a_handler_whose_reads_need_retries_twice_waits_for_the_queues_backoff(c
     assert "tx.get() failed during an outage" in last_errors[2]
 
 
+def test_a_loads_batch_can_need_retries_many_times_without_using_a_receive(clients, table, monkeypatch):
+    last_errors = set()
+    throttles = list(range(5))
+
+    def save(batch, tx):
+        if throttles:
+            fail_once(monkeypatch, DynamoDbItems, "get", Unavailable(f"throttled {throttles.pop()}"))
+        create(table, batch * 2, tx)
+
+    def handle(message, tx):
+        last_errors.add(message.last_error)
+        tx.load(["1"], save)
+
+    result = run(handle, dynamodb=clients.dynamodb, interruptions=0)
+    assert (last_errors, result.rows(table)) == ({None}, [{"pk": "1"}])
+
+
 @pytest.mark.parametrize("where", ["handler", "load", "ingest"])
 def test_a_later_read_of_an_item_does_not_hide_the_row_that_was_skipped_without_it(clients, table, where):
     def book(orders, tx):

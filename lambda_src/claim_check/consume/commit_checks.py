@@ -89,12 +89,12 @@ class Outages:
             Unavailable: The first failed call hit an outage.
             CommitFailed: The first failed call was denied. This uses up one of the message's attempts, just as if the
                 handler hadn't caught the error.
-            LostRace: Each failed call succeeded later, so the handler is called once more. If that call ends the same
-                way, it's an outage. If ``can_repeat`` is false, the transaction may commit instead.
+            LostRace: Each failed call succeeded later, so calling the handler again is likely to succeed. If
+                ``can_repeat`` is false, the transaction may commit instead.
         """
         if not self._calls:
             if self._doubtful_call and can_repeat:
-                raise LostRace(Unavailable(_CAUGHT_OUTAGE.format(self._doubtful_call)), condition=self._doubtful_call)
+                raise LostRace(Unavailable(_CAUGHT_OUTAGE.format(self._doubtful_call)))
             return
         (call, _), denial = next(iter(self._calls.items()))
         if denial is None:

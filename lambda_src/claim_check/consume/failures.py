@@ -124,10 +124,15 @@ def failures_in_a_row(error: Exception, row: InboxRow, delivery: Delivery, own_f
 
     This is normally the attempt count in the inbox row. But an error that isn't the message's fault, such as an outage,
     doesn't add to the attempt count, so the backoff would never grow. If ``error`` is of that kind, the message's
-    receives are counted instead, without those before a load's last commit or those spent behind other FIFO messages.
+    receives are counted instead.
     """
     if not is_refunded(error) or row.attempts == 0:
         return row.attempts
+    return failed_deliveries(row, delivery, own_failures)
+
+
+def failed_deliveries(row: InboxRow, delivery: Delivery, own_failures: OwnFailures) -> int:
+    """Count a message's receives, without those before a load's last commit or behind other FIFO messages."""
     receives = delivery.receive_count
     is_same_message = row.attempts_spent < receives  # a redriven copy's receive count restarts at 1
     if row.position.loops and is_same_message:

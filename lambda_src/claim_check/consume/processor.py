@@ -31,6 +31,7 @@ from claim_check.consume.failures import (
     after_failed_dead_lettering,
     code_of_failed_dead_lettering,
     delay_within,
+    failed_deliveries,
     failures_in_a_row,
     is_final,
     is_outage,
@@ -375,7 +376,7 @@ class Processor:
             error = errors.WorkerStopped()
         elif task.deadline.stopping and isinstance(error, errors.NoTurn | NoTimeAfterRace):
             error = errors.WorkerStopped("the worker was asked to stop before the message had its turn")
-        failures = self._own_failures.count(task.delivery, since=lease.row.first_seen_at)
+        failures = failed_deliveries(lease.row, task.delivery, self._own_failures) if lease.row.attempts else 0
         error = refunded_if_outraced(error, failures=failures)
         retry_time = self._retry_time(lease, task)
         since = None

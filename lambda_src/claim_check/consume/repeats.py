@@ -3,6 +3,7 @@
 A repeated call doesn't use up an attempt. The handler is called again in these cases:
 
 - The handler lost a race with another writer, or its transaction had a conflict.
+- The handler caught an outage and repeated the failed call, for the first time in this attempt.
 - The handler staged an outbox event that was already staged.
 - The payload's checksum didn't match, for the first time in this attempt.
 - The handler was aborted because waiting for memory, disk space, or a path could have caused a deadlock.
@@ -22,7 +23,7 @@ from claim_check.consume.excuses import excusing_timeout
 from claim_check.consume.frameworks.orms import watching_orms
 from claim_check.consume.frameworks.powertools import own_log_keys
 from claim_check.consume.races import MAX_CALLS, LostRace, NoTimeAfterRace
-from claim_check.errors import ChecksumMismatch, DeadlineExceeded, NoTurn
+from claim_check.errors import ChecksumMismatch, DeadlineExceeded, NoTurn, Unavailable
 from claim_check.payloads.room import StartOver
 
 if TYPE_CHECKING:
@@ -94,13 +95,19 @@ class Repeats:
     def _call_until_done(self, call: Callable[[], _Result], permit: Permit, duplicates: DuplicateEvents) -> _Result:
         telemetry = self._runtime.telemetry
         has_differed = False
+        has_met_outage = False
         while True:
             self.take_turn()
             began = self._runtime.monotonic()
             try:
                 return call()
             except (LostRace, TransactionConflict) as error:
-                self.wait_after(error, began)
+                if not (isinstance(error, LostRace) and isinstance(error.error, Unavailable)):
+                    self.wait_after(error, began)
+                elif has_met_outage:  # more calls would repeat the handler's outside effects, and add to the load
+                    raise error.error from None
+                else:
+                    has_met_outage = True
                 continue
             except StagedAgain as error:
                 if not duplicates.calls_again(error):

@@ -1,8 +1,12 @@
 """Deletes the downloads of an attempt whose process has died.
 
 Lambda keeps its temporary folder after a timeout or a crash, and no ``with`` block runs, so each such attempt would
-leave a copy of its payload there. An attempt therefore describes its downloads in a hidden file, its *note*, and holds
-an ``flock`` on that file. A note that nobody has locked belongs to a dead process.
+leave a copy of its payload there. An attempt therefore describes its downloads in a *note*, and meanwhile holds a
+shared ``flock`` on the folder. If a new process can lock the folder, every note belongs to a dead one. Process IDs
+couldn't tell, because they repeat.
+
+A note is an extended attribute of the folder, so that a handler that lists the folder sees only its own files. If the
+file system has no such attributes, it's a hidden file.
 
 Leaving a file is always safer than deleting the wrong one. So a file is deleted only if the download created its
 content, and it still matches the note. Any failure here only leaves a file behind.
@@ -12,9 +16,10 @@ from __future__ import annotations
 
 import json
 import os
-import tempfile
+import stat
 import threading
 import time
+import uuid
 from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
@@ -24,6 +29,9 @@ from typing import IO, Final, NamedTuple
 from claim_check.runtime import PerProcess
 
 _PREFIX: Final = ".claim-check-downloads-"
+
+_NO_ATTRIBUTES: Final = (OSError, AttributeError)
+"""Python has the functions for extended attributes only on Linux."""
 
 _WRITE_NANOSECONDS: Final = 500_000_000
 """How soon a write must follow its entry in the note. A later change could be someone else's."""
@@ -46,6 +54,14 @@ class _Entry(NamedTuple):
         return status.st_ino == self.inode and has_size and status.st_ctime_ns <= self.changed_by_ns
 
 
+class _Held(NamedTuple):
+    """A locked folder, and the name of a note in it."""
+
+    folder: Path
+    descriptor: int
+    note: str
+
+
 class DownloadNote:
     """One attempt's note. It does nothing outside Lambda's temporary folder, or in a forked process."""
 
@@ -53,8 +69,7 @@ class DownloadNote:
         self._process = os.getpid()
         self._lock = threading.Lock()
         self._entries: dict[str, _Entry] = {}
-        self._file: tuple[int, str] | None = None
-        self._length = 0
+        self._held: _Held | None = None
 
     def recorder(self, path: Path) -> Callable[..., None] | None:
         """Return `_record` for a download that's about to begin, or None if the file must never be deleted."""
@@ -63,45 +78,37 @@ class DownloadNote:
         if folder is None or not Path(name).is_relative_to(folder):
             return None
         try:
-            has_content = os.lstat(name).st_size > 0
+            status = os.lstat(name)
+            is_empty = stat.S_ISREG(status.st_mode) and status.st_size == 0
         except OSError:
-            has_content = False
+            is_empty = True
         earlier = self._entries.get(name)
         is_own = earlier is not None and earlier.matches(name)
-        return partial(self._record, name) if is_own or not has_content else None
+        return partial(self._record, folder, name) if is_own or is_empty else None
 
-    def _record(self, name: str, file: IO[bytes], *, coming: int = 0) -> None:
+    def _record(self, folder: Path, name: str, file: IO[bytes], *, coming: int = 0) -> None:
         """Describe an open file as it is now, or as it will be while ``coming`` more bytes are written to it."""
         if os.getpid() != self._process:
             return
         with self._lock, suppress(OSError, ImportError):
+            if self._held is None:
+                self._held = _Held(folder, _lock(folder, is_shared=True), f"{_PREFIX}{uuid.uuid4().hex}")
             status = os.fstat(file.fileno())
             changed_by = time.time_ns() + _WRITE_NANOSECONDS if coming else status.st_ctime_ns
             self._entries[name] = _Entry(status.st_ino, status.st_size, status.st_size + coming, changed_by)
-            self._write()
+            _store(self._held.folder, self._held.note, json.dumps(self._entries).encode())
 
     def clear(self) -> None:
         """Leave the files to the handler, because the attempt is about to commit or has ended."""
-        if not self._entries or os.getpid() != self._process:
+        if self._held is None or os.getpid() != self._process:
             return
         with self._lock:
+            held, self._held = self._held, None
             self._entries = {}
-            if self._file is None:
-                return
-            (descriptor, name), self._file = self._file, None
-            with suppress(OSError):
-                os.ftruncate(descriptor, 0)  # another process may have opened the note already
-            with suppress(OSError):
-                Path(name).unlink()
-            with suppress(OSError):
-                os.close(descriptor)
-
-    def _write(self) -> None:
-        if self._file is None:
-            self._file = _new_locked_note()
-        content = json.dumps(self._entries).encode().ljust(self._length)  # one write replaces all of it
-        self._length = len(content)
-        os.pwrite(self._file[0], content, 0)
+            if held is not None:
+                _erase(held.folder, held.note)
+                with suppress(OSError):
+                    os.close(held.descriptor)
 
 
 class _Sweep:
@@ -122,39 +129,58 @@ def delete_leftovers() -> None:
         sweep.is_done = True
         if (folder := _temporary_folder()) is None:
             return
-        with suppress(OSError):
-            for note in list(folder.glob(f"{_PREFIX}*")):
-                with suppress(OSError, ImportError):
-                    _delete_noted(note, folder)
+        with suppress(OSError, ImportError):
+            descriptor = _lock(folder, is_shared=False)
+            try:
+                for note, content in _notes(folder).items():
+                    _delete_noted(content, folder)
+                    _erase(folder, note)
+            finally:
+                os.close(descriptor)
 
 
-def _delete_noted(note: Path, folder: Path) -> None:
-    with note.open("rb") as file:
-        _lock(file.fileno())
-        with suppress(ValueError, TypeError, AttributeError):  # the note is empty or damaged
-            for name, entry in json.load(file).items():
-                if Path(os.path.realpath(name)).is_relative_to(folder) and _Entry(*entry).matches(name):
-                    with suppress(OSError):
-                        Path(name).unlink()
-        note.unlink()
+def _delete_noted(content: bytes, folder: Path) -> None:
+    with suppress(ValueError, TypeError, AttributeError):  # the note is empty or damaged
+        for name, entry in json.loads(content).items():
+            if Path(os.path.realpath(name)).is_relative_to(folder) and _Entry(*entry).matches(name):
+                with suppress(OSError):
+                    Path(name).unlink()
 
 
-def _new_locked_note() -> tuple[int, str]:
-    descriptor, name = tempfile.mkstemp(prefix=_PREFIX, dir=_temporary_folder())
-    try:
-        _lock(descriptor)
-    except BaseException:
-        os.close(descriptor)
-        Path(name).unlink()
-        raise
-    return descriptor, name
-
-
-def _lock(descriptor: int) -> None:
-    """Lock a note, or raise `OSError` if its process is alive. Process IDs can't tell, because they repeat."""
+def _lock(folder: Path, *, is_shared: bool) -> int:
+    """Lock the folder until the returned descriptor is closed. Raise `OSError` instead of waiting."""
     import fcntl  # Windows has none
 
-    fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
+    descriptor = os.open(folder, os.O_RDONLY)
+    try:
+        fcntl.flock(descriptor, (fcntl.LOCK_SH if is_shared else fcntl.LOCK_EX) | fcntl.LOCK_NB)
+    except OSError:
+        os.close(descriptor)
+        raise
+    return descriptor
+
+
+def _store(folder: Path, note: str, content: bytes) -> None:
+    try:
+        os.setxattr(folder, f"user{note}", content)
+    except _NO_ATTRIBUTES:
+        (folder / note).write_bytes(content)
+
+
+def _notes(folder: Path) -> dict[str, bytes]:
+    notes = {}
+    with suppress(*_NO_ATTRIBUTES):
+        for attribute in os.listxattr(folder):
+            if attribute.startswith(f"user{_PREFIX}"):
+                notes[attribute.removeprefix("user")] = os.getxattr(folder, attribute)
+    return notes | {file.name: file.read_bytes() for file in folder.glob(f"{_PREFIX}*")}
+
+
+def _erase(folder: Path, note: str) -> None:
+    with suppress(*_NO_ATTRIBUTES):
+        os.removexattr(folder, f"user{note}")
+    with suppress(OSError):
+        (folder / note).unlink()
 
 
 def _temporary_folder() -> Path | None:

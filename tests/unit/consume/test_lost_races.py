@@ -6,7 +6,7 @@ from claim_check.backoff import DEFAULT_BACKOFF, receive_count_for
 from claim_check.consume.races import ItemChanged, LostRace
 from claim_check.errors import CommitFailed, ErrorCode
 from claim_check.metrics import Metric
-from tests.support.harness import Fakes, documents
+from tests.support.harness import DOCUMENTS, Fakes, documents
 from tests.support.outages import LONGEST, SHORTEST
 from tests.support.worker_world import make_worker
 
@@ -77,3 +77,20 @@ def test_torn_reads_get_no_refund():
     world.send()
     world.deliver(world.consumer(losing_for(world, 15 * MINUTES, CommitFailed), max_attempts=1))
     assert len(world.dead_lettered()) == 1
+
+
+def test_a_loads_pauses_do_not_use_up_its_refunds():
+    world = Fakes()
+    sent = world.send()
+    rivals_from = []
+
+    def save(batch, tx):
+        if batch == [15]:
+            rivals_from.append(world.clock.now())
+            if world.clock.now() < rivals_from[0] + 5 * MINUTES:
+                raise LostRace(ItemChanged("an item changed"))
+        world.clock.advance(40)  # so that each delivery commits one item
+        tx.put(DOCUMENTS, {"pk": str(batch)})
+
+    world.settle(lambda: world.consumer(lambda _, tx: tx.load(range(17), save, size=1), max_attempts=1))
+    assert (world.row(sent).state, len(world.table.items(DOCUMENTS.name))) == ("COMPLETED", 17)

@@ -25,8 +25,10 @@ FORK = get_context("fork")
 CONTENT = bytes(3 * MIB)
 
 
-@pytest.fixture
-def folder(tmp_path, monkeypatch):
+@pytest.fixture(params=["with extended attributes", "without"])
+def folder(request, tmp_path, monkeypatch):
+    if request.param == "without":
+        monkeypatch.delattr(os, "setxattr", raising=False)
     folder = tmp_path / "tmp"
     folder.mkdir()
     monkeypatch.setenv("AWS_LAMBDA_FUNCTION_NAME", "consumer")
@@ -80,8 +82,8 @@ def test_a_half_written_download_goes(folder, monkeypatch, moment):
     read_at = Payload.read_at
     record = leftovers.DownloadNote._record
 
-    def die_in_a_write(note, name, file, *, coming=0):
-        record(note, name, file, coming=coming)
+    def die_in_a_write(note, folder, name, file, *, coming=0):
+        record(note, folder, name, file, coming=coming)
         if coming and file.tell():
             die(os.write(file.fileno(), b"a part"))
 
@@ -115,6 +117,27 @@ def test_a_file_that_changed_after_its_download_stays(folder, change, when):
     if when == "after it":
         change(path)
     assert seen_by_next_handler(folder) == ["input"]
+
+
+@pytest.mark.parametrize("folder", ["with extended attributes"], indirect=True)
+def test_a_handler_that_lists_the_folder_sees_only_its_own_files(folder, monkeypatch):
+    attributes = {}
+    monkeypatch.setattr(os, "setxattr", lambda _, *entry: attributes.update([entry]), raising=False)  # on any disk
+    seen = []
+    assert deliver(lambda message, _: seen.extend(message.download(folder / "input").parent.iterdir())) == []
+    assert (seen, len(attributes)) == ([folder / "input"], 1)
+
+
+def test_a_named_pipe_stays(folder):
+    def handle(message, _):
+        threading.Thread(target=pipe.read_bytes).start()
+        die(message.download(pipe))
+
+    pipe = folder / "pipe"
+    os.mkfifo(pipe)
+    killed(deliver, handle)
+    seen_by_next_handler(folder)
+    assert pipe.is_fifo()
 
 
 def test_a_file_that_had_content_before_stays(folder):
@@ -193,7 +216,7 @@ def test_a_download_succeeds_if_its_note_cannot_be_written(folder, monkeypatch):
     def fail(*_):
         raise OSError(errno.ENOSPC, "full")
 
-    monkeypatch.setattr(os, "pwrite", fail)
+    monkeypatch.setattr(leftovers, "_store", fail)
     assert deliver(lambda message, _: message.download(folder / "input")) == []
     assert [file.read_bytes() for file in folder.iterdir()] == [CONTENT]
 
