@@ -1,4 +1,4 @@
-"""Each change passes the drill by the steps on the upgrade page, and fails it without them."""
+"""Each change passes the drill by its documented steps, and fails it without them."""
 
 import shutil
 from dataclasses import replace

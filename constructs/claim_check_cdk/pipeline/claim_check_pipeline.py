@@ -246,7 +246,7 @@ class ClaimCheckPipeline(PipelineMetrics):
                 ``store``, unless the ``claim-check:one-message`` feature flag applies.
             provisioned_pollers: Provisioned pollers for the event source mapping, for high message rates. Can't be
                 combined with ``max_concurrency``. By default, there are none. Removing this argument doesn't turn off
-                pollers that are already deployed; the upgrade page has the steps.
+                pollers that are already deployed; "Change a running pipeline" in the manual has the steps.
             max_attempts: How many times a message is attempted before it's dead-lettered. Attempts are counted in the
                 inbox, separately from the SQS receive count.
             retry_for: The minimum time to keep retrying a message after its first failure, so that an outage of this
