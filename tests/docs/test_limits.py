@@ -65,7 +65,7 @@ CONSTANTS = {
     "Time to finish after a stop on Fargate": (MAX_GRACE_SECONDS,),
     "Attempts": (limits.DEFAULT_MAX_ATTEMPTS, RETRY_SECONDS / 2, RETRY_SECONDS),
     "Longest delay between attempts": (DEFAULT_BACKOFF.cap / 60, failures._MAX_DELAY_SECONDS / 3600),
-    "Outage of S3, SQS, or the inbox that dead-letters nothing": (DEFAULT_OUTAGE_SECONDS / 3600,),
+    "How long S3, SQS, or the inbox can be down before messages are dead-lettered": (DEFAULT_OUTAGE_SECONDS / 3600,),
     "Writes in a DynamoDB transaction": (limits.TRANSACTION_MAX_ITEMS - 1, limits.TRANSACTION_MAX_BYTES / 1e6),
     "DynamoDB item": (limits.DYNAMODB_MAX_ITEM_BYTES / KIB, items.MAX_DIGITS),
     "Attributes of an item that `tx.get` compares": (reads.MAX_ATTRIBUTES,),

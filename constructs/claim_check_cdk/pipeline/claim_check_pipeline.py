@@ -242,8 +242,8 @@ class ClaimCheckPipeline(PipelineMetrics):
                 batch run on threads, so your code must be thread-safe.
             max_batching_window: How long Lambda waits to fill a batch, up to 5 minutes. For standard queues only. By
                 default, Lambda doesn't wait. A window turns on threads, even with ``claim-check:one-message``.
-            max_concurrency: The maximum number of concurrent invocations, from 2 to 1,000. Defaults to 10, or 4 with
-                ``store``, unless the ``claim-check:one-message`` feature flag applies.
+            max_concurrency: The maximum number of concurrent invocations, from 2 to 1,000. Defaults to 10, or to 4 if
+                you use both ``store`` and threads.
             provisioned_pollers: Provisioned pollers for the event source mapping, for high message rates. Can't be
                 combined with ``max_concurrency``. By default, there are none. Removing this argument doesn't turn off
                 pollers that are already deployed; "Change a running pipeline" in the manual has the steps.
@@ -656,8 +656,8 @@ class ClaimCheckPipeline(PipelineMetrics):
             image: A container image that includes the ``claim-check`` CLI and your handler.
             handler: The function to call for each event, as ``package.module:function``.
             min_tasks: How many tasks keep running while the queue is empty.
-            max_tasks: The maximum number of tasks to start for a backlog. Defaults to 10, or 4 with ``store``, unless
-                the ``claim-check:one-message`` feature flag applies.
+            max_tasks: The maximum number of tasks to start for a backlog. Defaults to 10, or to 4 if you use both
+                ``store`` and threads.
             grace: How long running handlers get to finish when their task is stopped. Defaults to 110 seconds, the
                 maximum.
 

@@ -211,7 +211,7 @@ class Message:
     def read(self, limit: int | None = None) -> bytes:
         """Read the whole payload into memory and verify it.
 
-        If other messages are using the memory that it needs, this waits for them to finish.
+        On threads, if other messages are using the memory that it needs, this waits for them to finish.
 
         Args:
             limit: The largest payload to accept, in bytes. Defaults to what fits in the function's memory.
@@ -372,8 +372,9 @@ class Message:
         The file has been verified by the time this returns. Delete it when you're done. If Lambda kills the process
         first, the next process deletes it from ``/tmp``.
 
-        The path belongs to this message until its attempt ends. Other messages in the process that download to it wait,
-        and their handlers may be called again. To avoid that, download into a ``tempfile.TemporaryDirectory``.
+        On threads, the path belongs to this message until its attempt ends. Other messages in the process that download
+        to it wait, and their handlers may be called again. To avoid that, download into a
+        ``tempfile.TemporaryDirectory``.
 
         Args:
             path: Where to write the file. The directory must exist.
