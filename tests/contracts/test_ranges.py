@@ -42,6 +42,14 @@ def test_a_ranged_download_returns_the_objects_exact_bytes(
     assert len(s3.get_object.call_args_list) == requests
 
 
+def test_a_version_is_read_in_ranges_too(store: PayloadStore, s3: Mock) -> None:
+    s3.put_bucket_versioning(Bucket=store.put(b"x").bucket, VersioningConfiguration={"Status": "Enabled"})
+    content = os.urandom(4001)
+    with store.open(store.put(content)) as stream:
+        assert stream.read() == content
+    assert [bool(call.kwargs.get("VersionId")) for call in s3.get_object.call_args_list] == [True] * 5
+
+
 def test_only_one_payload_at_a_time_uses_the_read_ahead_memory(store: PayloadStore, s3: Mock) -> None:
     claim = store.put(bytes(10_000))
     for _ in range(2):

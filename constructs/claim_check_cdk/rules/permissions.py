@@ -105,7 +105,7 @@ def check_no_loop(deployment: Deployment) -> Iterator[Finding]:
             )
             fix = (
                 "write to another prefix or bucket, and grant only that, as in bucket.grant_put(function, 'done/*'). "
-                "To remove a file, grant_delete() is enough. If the handler never writes such a file, or skips the "
+                "To remove a file, s3:DeleteObject is enough. If the handler never writes such a file, or skips the "
                 "ones that it wrote, acknowledge this finding"
             )
             yield Finding("file-loop", role, value, limit, fix, severity=Severity.WARNING)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import re
+from contextlib import suppress
 from typing import Final, cast
 
 from aws_cdk import Annotations, Stack
@@ -101,7 +102,8 @@ def _private_subnets_without_routes(vpc: ec2.IVpc) -> set[str]:
         if isinstance(construct, ec2.CfnRoute):
             routed_tables.add(construct.route_table_id)
         elif isinstance(construct, ec2.CfnVPNGatewayRoutePropagation):
-            routed_tables.update(construct.route_table_ids)
+            with suppress(RuntimeError):  # in an included template, this can be a function instead of a list
+                routed_tables.update(construct.route_table_ids)
     associations = [one for one in constructs if isinstance(one, ec2.CfnSubnetRouteTableAssociation)]
     return subnets - {one.subnet_id for one in associations if one.route_table_id in routed_tables}
 

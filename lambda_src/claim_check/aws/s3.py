@@ -35,6 +35,7 @@ from claim_check.errors import (
     Unavailable,
 )
 from claim_check.limits import MIB
+from claim_check.object_keys import PAYLOAD_PREFIX
 from claim_check.payloads.checksums import ALGORITHMS, Checksum
 from claim_check.payloads.objects import (
     ListedObject,
@@ -184,7 +185,9 @@ class S3ObjectStore:
         open_range = partial(self._open_range, _object_request(bucket, key, version_id, info.etag))
         whole = ResumingStream(body, 0, info.content_length - 1, open_range)
         memory_mib = int(os.environ.get("AWS_LAMBDA_FUNCTION_MEMORY_SIZE") or 0)
-        if self._read_ahead is None or info.content_length < ranges_from_bytes(memory_mib):
+        # A handler may move a sender's file before it reads it, and only an open request survives that.
+        ranges_from = ranges_from_bytes(memory_mib) if key.startswith(PAYLOAD_PREFIX) else RANGES_FROM_BYTES
+        if self._read_ahead is None or info.content_length < ranges_from:
             return OpenedObject(info, whole)
 
         def open_resuming(first: int, last: int) -> ResumingStream:

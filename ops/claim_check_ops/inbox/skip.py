@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shlex
 import time
 from typing import TYPE_CHECKING
 
@@ -42,6 +43,9 @@ def skip_event(
         if running := [row for row in named if row.state == "IN_PROGRESS"]:
             advice = next_step(running[0], settings, now=now, then="run this command again if that attempt fails")
             raise InvalidSetting(f"{identity} can't be skipped right now. {advice}")
+        if any(row.state == "DEAD_LETTERED" for row in named):
+            command = for_consumer(f"dlq delete --id {shlex.quote(identity)}", settings)
+            raise InvalidSetting(f"{identity} is already dead-lettered. Fix: to discard it, run `{command}`")
         raise InvalidSetting(
             f"{identity}: no event with this ID is waiting for a retry. "
             f"Fix: see `{for_consumer('inbox list', settings)}`"

@@ -1,7 +1,10 @@
 """A function in private subnets needs VPC endpoints only if the app creates those subnets and gives them no route."""
 
+import json
+
 import pytest
 from aws_cdk import aws_ec2 as ec2
+from aws_cdk.cloudformation_include import CfnInclude
 
 from tests.support.templates import STRICT, add_endpoints, imported_vpc, missing_endpoints, new_stack, pipeline
 
@@ -23,6 +26,18 @@ def test_private_subnets_without_a_nat_gateway_need_endpoints():
     stack = new_stack(**STRICT)
     private_vpc(stack, "Other", nat_gateways=1)
     assert missing_in(private_vpc(stack)) == ["dynamodb, s3, sqs"]
+
+
+def test_an_included_template_may_take_its_route_tables_from_a_parameter(tmp_path):
+    vpc = private_vpc(new_stack(**STRICT), nat_gateways=1)
+    properties = {"RouteTableIds": {"Ref": "Tables"}, "VpnGatewayId": "vgw-1"}
+    template = {
+        "Parameters": {"Tables": {"Type": "CommaDelimitedList"}},
+        "Resources": {"Routes": {"Type": "AWS::EC2::VPNGatewayRoutePropagation", "Properties": properties}},
+    }
+    (tmp_path / "network.json").write_text(json.dumps(template))
+    CfnInclude(vpc.stack, "Network", template_file=str(tmp_path / "network.json"))
+    assert missing_in(vpc) == []
 
 
 def test_adding_those_endpoints_ends_the_warning():

@@ -117,6 +117,15 @@ def test_a_function_with_more_cpu_reads_smaller_objects_in_ranges(  # noqa: PLR0
     assert len(bucket.requests) == requests
 
 
+def test_a_senders_file_keeps_its_one_request_because_the_handler_may_move_it_first(bucket, objects, monkeypatch):
+    monkeypatch.setenv("AWS_LAMBDA_FUNCTION_MEMORY_SIZE", "1769")
+    bucket.content = bytes(12 * MIB)
+    body = objects.open(bucket="bucket", key="acme/march.csv").body
+    while body.read(MIB):
+        pass
+    assert len(bucket.requests) == 1
+
+
 def test_resuming_requests_only_the_remaining_bytes_of_the_same_version(bucket, objects):
     bucket.cuts = [MIB, None]
     body = objects.open(bucket="bucket", key="key", version_id="v7").body

@@ -195,6 +195,11 @@ def test_export_allows_that_the_message_of_a_long_idle_row_has_expired(pipeline)
     assert "expired" in pipeline.run("dlq", "export", "e-1", "case", code=1)
 
 
+def test_skip_points_to_dlq_delete_for_a_dead_letter(pipeline):
+    fail_with_a_dead_letter_queue(pipeline, state="DEAD_LETTERED")
+    assert "dlq delete --id e-1" in pipeline.run("inbox", "skip", "e-1", "--go", code=2)
+
+
 def test_skip_says_that_an_attempt_is_running(pipeline):
     fail_with_a_dead_letter_queue(pipeline, **RUNNING)
     printed = pipeline.run("inbox", "skip", "e-1", "--go", code=2)
