@@ -42,7 +42,7 @@ For specific questions, start here::
     What is done for Django, SQLAlchemy, and Powertools loggers?   consume.frameworks
     How is a load committed in batches?                            consume.loads.loads
     What decides whether and when to retry?                        consume.failures
-    What removes the downloads of a killed process?                payloads.leftovers
+    What removes the downloads of a killed process?                payloads.download_note
     How does a publisher learn the outcome?                        states.reader
 
 Each exported name is imported on first use. Errors that aren't exported here are in `claim_check.errors`.

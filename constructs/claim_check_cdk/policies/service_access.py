@@ -158,8 +158,8 @@ def _warn_of_alias_arn(key: kms.IKey) -> None:
             "claim-check:key-alias",
             f"The key '{key.node.path}' is imported by the ARN of an alias, and an IAM statement on an alias doesn't "
             "let a role use its key. Fix: import it by the key's own ARN, which ends in key/ and its ID. If the alias "
-            f"is in the stack's account and Region, you can use Alias.from_alias_name() with "
-            f"{with_placeholders(name)!r} instead.",
+            f"is in the stack's account and Region, and you pass a key rather than a key_arn, you can use "
+            f"Alias.from_alias_name() with {with_placeholders(name)!r} instead.",
         )
 
 

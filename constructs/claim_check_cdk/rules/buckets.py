@@ -148,7 +148,8 @@ def check_expiry(bucket: Resource, *, prefix: str, own_rule_days: int | None = N
         if own_rule_days is not None:
             fix = (
                 f"add a rule to the CfnBucket's LifecycleConfiguration, with the Prefix {prefix} and an "
-                f"ExpirationInDays of at least {own_rule_days}"
+                f"ExpirationInDays of at least {own_rule_days}. If the bucket is versioned, give the rule a "
+                "NoncurrentVersionExpiration of as many days too"
             )
         yield Finding("payload-expiry", bucket, f"no lifecycle rule expires {prefix}", limit, fix)
 

@@ -4,17 +4,17 @@ A message that succeeds takes these steps:
 
 1. `batch` receives it from Lambda, and gives it a deadline. In a worker, `claim_check.worker` does that.
 2. `acceptance` decodes it, and rejects what no retry could fix.
-3. `processor` takes its lease at the inbox's gate, which stops a duplicate. `inbox` explains that protocol.
-4. `attempt` opens the payload, calls the handler, and commits the handler's writes together with the inbox row.
-5. `processor` returns an `Outcome`, and `batch` tells Lambda to delete the message.
+3. `processor` gets it a `permits.Permit`, and takes its lease at the inbox's gate, which stops a duplicate.
+4. `attempt` opens the payload, calls the handler through `progress`, and commits its writes with the inbox row.
+5. `processor` returns an `Outcome`. `batch` then tells Lambda to delete the message, or the worker deletes it.
 
 If step 4 raises an error, there are three ways to try again. `commit` repeats only the request to the database.
 `repeats` calls the handler again within the same attempt. Otherwise, the attempt fails, and `failures` decides whether
 SQS redelivers the message or it's dead-lettered.
 
-**There are two modes.** With the ``one_message`` setting, a message has its process to itself, and its handler runs on
-Lambda's own thread. Without it, a batch's messages share the process, each on a thread. Both modes run the same code,
-so a lone message also passes the parts that are marked "threads" below, but never has to wait there.
+**There are two modes.** With the ``one_message`` setting, a message has its process to itself. In Lambda, its handler
+then runs on the main thread. Without the setting, several messages share the process, each on a thread. Both modes run
+the same code, so a lone message also passes the parts that are marked "Threads" below, but never has to wait there.
 
 The protocol::
 
@@ -23,7 +23,8 @@ The protocol::
     processor, attempt         One message, and one attempt under its lease
     inbox/                     The row's states, and the conditional writes between them
     commit, commit_checks      Retries of the commit, and the caught errors that must prevent it
-    progress, loads/           Loads, which commit in batches. row_rules says how a resumed one parses its rows
+    progress                   Makes each call of the handler, and tracks how far its loads have got
+    loads/, row_rules          Loads, which commit in batches, and the parsing rules of a resumed one
     duplicate_events           An outbox event that the handler stages again
     replacement, rerun         The messages that the CLI sends for a repair
 
@@ -32,9 +33,10 @@ Calling the handler::
     message, attributes        The handler's first argument
     handler_transaction        The base class of its second
     payload_reader             Opens the payload
-    permits, allocator         The limits on memory and disk. Threads: waiting for another message's share
+    permits                    What a message holds: memory, disk, its paths, and its turn. Threads: waiting for space
+    allocator                  Returns a large payload's memory afterward
     paths                      Threads: keeps two messages from downloading to the same path
-    calling, router            Calls a sync or async handler, or chooses one by event type
+    calling, router            Wraps a sync or async handler in a plain function, or chooses one by event type
     event_loops, futures       An async call's event loop, and the work that a handler returns unfinished
     contexts, frameworks/      Keeps one message's context variables, ORM state, and log keys from the next
 
@@ -60,6 +62,9 @@ Competition for the same rows::
     repeats                    Calls the handler again, after a delay or in its turn
     turns                      The lock between processes after a deadlock. Threads: the line within a process
     congestion                 Remembers recent conflicts, to decide when to take turns or look for a deadlock
+
+PostgreSQL's side of that is in `claim_check.sql`: `turn_lock` is the lock, `lock_waits` asks the server about a waiting
+statement, and `interruptions` cancels it.
 
 Read `processor`, `attempt`, and `inbox` first. For what a crash leaves behind at each step, see
 docs/internals/protocol.md#failure-windows.

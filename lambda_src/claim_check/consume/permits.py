@@ -3,6 +3,8 @@
 A message reserves space when its handler needs it, and keeps it until the attempt ends. If there isn't enough, the
 message waits for another to finish. If every message that holds a reservation is waiting for more, one of them breaks
 the deadlock by releasing its reservation and restarting its handler.
+
+A message's `Permit` also carries whatever else it holds during an attempt: its turn, its paths, and its download note.
 """
 
 from __future__ import annotations
@@ -20,7 +22,7 @@ from claim_check.consume.paths import ReservedPaths
 from claim_check.consume.turns import Line, TryLock, Turn
 from claim_check.errors import NoTurn, PayloadTooLarge
 from claim_check.limits import FUNCTION_BASE_MEMORY_MIB, MAX_READ_AHEAD_BYTES, MIB
-from claim_check.payloads.leftovers import DownloadNote, delete_leftovers
+from claim_check.payloads.download_note import DownloadNote, delete_leftovers
 from claim_check.payloads.room import Amount, Room, StartOver
 from claim_check.runtime import PerProcess
 

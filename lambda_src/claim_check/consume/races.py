@@ -73,7 +73,7 @@ class RacingTransaction(ABC):
 def refunded_if_outraced(error: Exception, *, failures: int) -> Exception:
     """Return the error that fails an attempt. ``failures`` counts the message's deliveries that have failed."""
     if isinstance(error, ItemChanged) and failures <= _REFUNDED_FAILURES:
-        return Outraced(str(error)).with_traceback(error.__traceback__)
+        return Outraced(f"this loss uses no attempt yet: {error}").with_traceback(error.__traceback__)
     return error
 
 

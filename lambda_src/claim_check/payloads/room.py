@@ -11,7 +11,7 @@ from claim_check.errors import ConsumeError
 if TYPE_CHECKING:
     from pathlib import Path
 
-    from claim_check.payloads.leftovers import DownloadNote
+    from claim_check.payloads.download_note import DownloadNote
 
 
 class Amount(NamedTuple):

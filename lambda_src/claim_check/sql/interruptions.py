@@ -60,7 +60,7 @@ class Interruptions:
         if self._first is not None:
             raise error_for(self._first) from self._first
         if self.has_given_way:
-            error = Deadlock("PostgreSQL: the library canceled a statement to end other messages' deadlocks")
+            error = Deadlock("PostgreSQL: the library canceled a statement to end a deadlock")
             error.gave_way = not self._was_deadlocked
             raise error
 

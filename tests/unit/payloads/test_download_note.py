@@ -13,7 +13,7 @@ import pytest
 
 from claim_check.errors import Unavailable
 from claim_check.limits import MIB
-from claim_check.payloads import leftovers
+from claim_check.payloads import download_note
 from claim_check.payloads.payload import Payload
 from claim_check.runtime import PerProcess
 from tests.support.harness import Fakes, documents
@@ -58,7 +58,7 @@ def killed(call, *arguments, **options):
 def seen_by_next_handler(folder):
     seen = []
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(leftovers, "_sweep", PerProcess(leftovers._Sweep))
+        patch.setattr(download_note, "_sweep", PerProcess(download_note._Sweep))
         assert deliver(lambda *_: seen.extend(file.name for file in folder.rglob("*") if file.is_file())) == []
     return sorted(seen)
 
@@ -80,7 +80,7 @@ def test_every_download_goes_and_the_handlers_own_files_stay(folder, one_message
 def test_a_half_written_download_goes(folder, monkeypatch, moment):
     path = folder / "input"
     read_at = Payload.read_at
-    record = leftovers.DownloadNote._record
+    record = download_note.DownloadNote._record
 
     def die_in_a_write(note, folder, name, file, *, coming=0):
         record(note, folder, name, file, coming=coming)
@@ -91,8 +91,8 @@ def test_a_half_written_download_goes(folder, monkeypatch, moment):
         if moment == "between writes":
             patch.setattr(Payload, "read_at", lambda self, at, size: die() if at else read_at(self, at, size))
         else:
-            patch.setattr(leftovers, "_WRITE_NANOSECONDS", PATIENCE_SECONDS * 10**9)
-            patch.setattr(leftovers.DownloadNote, "_record", die_in_a_write)
+            patch.setattr(download_note, "_WRITE_NANOSECONDS", PATIENCE_SECONDS * 10**9)
+            patch.setattr(download_note.DownloadNote, "_record", die_in_a_write)
         killed(deliver, lambda message, _: message.download(path))
     assert 0 < path.stat().st_size < len(CONTENT)
     assert seen_by_next_handler(folder) == []
@@ -162,9 +162,9 @@ def test_a_download_outside_lambdas_temporary_folder_stays(folder, monkeypatch, 
 
 
 def test_a_mounted_file_system_is_not_lambdas_temporary_folder(folder, monkeypatch):
-    assert leftovers._temporary_folder() == folder.resolve()
+    assert download_note._temporary_folder() == folder.resolve()
     monkeypatch.setenv("TMPDIR", "/mnt/shared/tmp")
-    assert not leftovers._temporary_folder().is_relative_to("/mnt")
+    assert not download_note._temporary_folder().is_relative_to("/mnt")
     assert tempfile.tempdir is None
 
 
@@ -216,14 +216,14 @@ def test_a_download_succeeds_if_its_note_cannot_be_written(folder, monkeypatch):
     def fail(*_):
         raise OSError(errno.ENOSPC, "full")
 
-    monkeypatch.setattr(leftovers, "_store", fail)
+    monkeypatch.setattr(download_note, "_store", fail)
     assert deliver(lambda message, _: message.download(folder / "input")) == []
     assert [file.read_bytes() for file in folder.iterdir()] == [CONTENT]
 
 
 @pytest.mark.parametrize("content", ["", "{", "[]", '{"/": 1}', "[" * 100])
 def test_a_damaged_note_is_only_removed(folder, content):
-    (folder / f"{leftovers._PREFIX}damaged").write_text(content)
+    (folder / f"{download_note._PREFIX}damaged").write_text(content)
     assert seen_by_next_handler(folder) == []
 
 
