@@ -18,7 +18,7 @@ HEADLINES = {
     rf"\| A file of 30 MB \|[^|]*\| {RATIO}": ("a file of 30 MB, at 1,769 MiB", RATIO),
     rf"\| A file of 100 MB \| {RATIO}": ("a file of 100 MB, at 512 MiB", RATIO),
     rf"\| A file of 100 MB \|[^|]*\| {RATIO}": ("a file of 100 MB, at 1,769 MiB", RATIO),
-    r"takes (\d+)% of the time it takes with Powertools": ("one small message, at 512 MiB", RATIO),
+    rf"\| A small message \| {RATIO}": ("one small message, at 512 MiB", RATIO),
     r"(\d+)% of Powertools' time at 512 MiB": ("ten small messages, at 512 MiB", RATIO),
     r"(\d+)% at 1,769 MiB": ("ten small messages, at 1,769 MiB", RATIO),
     r"peaks at (\d+) MiB": ("ten payloads of 100 MB", r"([\d.]+) MiB"),
