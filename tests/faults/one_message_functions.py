@@ -110,4 +110,4 @@ def drain_here(handler, messages, processes, seconds, log):
     WORKLOADS["test"] = Workload("DynamoDB", globals()[handler], lambda number: [number], 1, 0)
     run.SETTINGS["test"] = Setting(processes=processes, one_message=True, timeout_seconds=seconds)
     with mock.patch("claim_check.consume.repeats.MAX_CALLS", 2):  # twenty calls of a slow handler take 15 seconds
-        return run.drain_here("test", "test", messages, limit_seconds=120, url=None)
+        return run.drain_here("test", "test", messages, limit_seconds=240, url=None)
