@@ -55,7 +55,7 @@ def test_adding_those_endpoints_ends_the_warning():
     ],
     ids=["imported", "NAT gateway", "VPN"],
 )
-def test_private_subnets_that_may_have_a_way_out_get_no_warning(make_vpc):
+def test_private_subnets_that_may_have_a_route_get_no_warning(make_vpc):
     assert missing_in(make_vpc(new_stack(**STRICT))) == []
 
 
