@@ -70,6 +70,8 @@ class DownloadNote:
         self._lock = threading.Lock()
         self._entries: dict[str, _Entry] = {}
         self._held: _Held | None = None
+        self._clears = 0
+        """How often the note was cleared. A download that began before that, in a stray thread, must not revive it."""
 
     def recorder(self, path: Path) -> Callable[..., None] | None:
         """Return `_record` for a download that's about to begin, or None if the file must never be deleted."""
@@ -84,13 +86,15 @@ class DownloadNote:
             is_empty = True
         earlier = self._entries.get(name)
         is_own = earlier is not None and earlier.matches(name)
-        return partial(self._record, folder, name) if is_own or is_empty else None
+        return partial(self._record, self._clears, folder, name) if is_own or is_empty else None
 
-    def _record(self, folder: Path, name: str, file: IO[bytes], *, coming: int = 0) -> None:
+    def _record(self, clears: int, folder: Path, name: str, file: IO[bytes], *, coming: int = 0) -> None:
         """Describe an open file as it is now, or as it will be while ``coming`` more bytes are written to it."""
         if os.getpid() != self._process:
             return
         with self._lock, suppress(OSError, ImportError):
+            if clears != self._clears:
+                return
             if self._held is None:
                 self._held = _Held(folder, _lock(folder, is_shared=True), f"{_PREFIX}{uuid.uuid4().hex}")
             status = os.fstat(file.fileno())
@@ -100,15 +104,16 @@ class DownloadNote:
 
     def clear(self) -> None:
         """Leave the files to the handler, because the attempt is about to commit or has ended."""
-        if self._held is None or os.getpid() != self._process:
+        if os.getpid() != self._process:
             return
         with self._lock:
+            self._clears += 1
             held, self._held = self._held, None
             self._entries = {}
             if held is not None:
                 _erase(held.folder, held.note)
                 with suppress(OSError):
-                    os.close(held.descriptor)
+                    _unlock(held.descriptor)
 
 
 class _Sweep:
@@ -136,7 +141,7 @@ def delete_leftovers() -> None:
                     _delete_noted(content, folder)
                     _erase(folder, note)
             finally:
-                os.close(descriptor)
+                _unlock(descriptor)
 
 
 def _delete_noted(content: bytes, folder: Path) -> None:
@@ -148,7 +153,7 @@ def _delete_noted(content: bytes, folder: Path) -> None:
 
 
 def _lock(folder: Path, *, is_shared: bool) -> int:
-    """Lock the folder until the returned descriptor is closed. Raise `OSError` instead of waiting."""
+    """Lock the folder until `_unlock` is called with the result. Raise `OSError` instead of waiting."""
     import fcntl  # Windows has none
 
     descriptor = os.open(folder, os.O_RDONLY)
@@ -158,6 +163,13 @@ def _lock(folder: Path, *, is_shared: bool) -> int:
         os.close(descriptor)
         raise
     return descriptor
+
+
+def _unlock(descriptor: int) -> None:
+    import fcntl  # Windows has none
+
+    fcntl.flock(descriptor, fcntl.LOCK_UN)  # closing isn't enough if a forked child shares the descriptor
+    os.close(descriptor)
 
 
 def _store(folder: Path, note: str, content: bytes) -> None:

@@ -82,8 +82,9 @@ def test_a_half_written_download_goes(folder, monkeypatch, moment):
     read_at = Payload.read_at
     record = download_note.DownloadNote._record
 
-    def die_in_a_write(note, folder, name, file, *, coming=0):
-        record(note, folder, name, file, coming=coming)
+    def die_in_a_write(*arguments, coming=0):
+        record(*arguments, coming=coming)
+        file = arguments[-1]
         if coming and file.tell():
             die(os.write(file.fileno(), b"a part"))
 
@@ -238,3 +239,26 @@ def test_the_error_for_a_full_disk_names_its_fix(folder, monkeypatch, code, fix)
             message.download(folder / "input")
 
     assert deliver(handle) == []
+
+
+def test_a_thread_that_outlives_its_attempt_cannot_note_its_file(folder):
+    def write_late():
+        note = download_note.DownloadNote()
+        record = note.recorder(folder / "input")
+        note.clear()
+        with (folder / "input").open("wb") as file:
+            die(record(file))
+
+    killed(write_late)
+    assert seen_by_next_handler(folder) == ["input"]
+
+
+def test_a_child_that_outlives_its_attempt_does_not_block_the_next_sweep(folder):
+    child = FORK.Process(target=threading.Event().wait)
+    assert deliver(lambda message, _: message.download(folder / "first").unlink() or child.start()) == []
+    try:
+        killed(deliver, lambda message, _: die(message.download(folder / "second")))
+        assert seen_by_next_handler(folder) == []
+    finally:
+        child.kill()
+        child.join()
