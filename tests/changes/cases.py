@@ -123,7 +123,11 @@ CASES = {
     "standard-to-fifo": Case(
         "standard to FIFO",
         Version(),
-        [Step("Stop", sent_tenants=()), Step("`fifo`", fifo=True), Step("Start", sent_tenants=("acme",))],
+        [
+            Step("Stop the publishers", sent_tenants=()),
+            Step("`fifo`", fifo=True),
+            Step("start the publishers", sent_tenants=("acme",)),
+        ],
         shortcut_fails="is denied|never applied",
     ),
     "new-subscriber": Case(
