@@ -55,17 +55,21 @@ class RetainedMemory:
         """Call this before a payload is read."""
         self._smallest_size = min(self._smallest_size, _resident_bytes() or math.inf)
 
-    def return_if_large(self) -> None:
-        """Return unused memory if the process has grown. Collecting is slow, so do it only if trimming isn't enough."""
-        if self._has_grown():
-            _trim()
-        if self._has_grown():
+    def return_if_large(self, *, reusable: int) -> None:
+        """Return unused memory if the process has grown, not counting ``reusable`` bytes of buffers.
+
+        Collecting is slow, so do it only if trimming isn't enough.
+        """
+        if not self._has_grown(_TOLERATED_BYTES + reusable):
+            return
+        _trim()
+        if self._has_grown(_TOLERATED_BYTES):
             return_unused_memory()
             self._smallest_size = _resident_bytes() or math.inf  # the application may keep more than it did before
 
-    def _has_grown(self) -> bool:
+    def _has_grown(self, tolerated: int) -> bool:
         size = _resident_bytes()
-        return size is None or size > self._smallest_size + _TOLERATED_BYTES
+        return size is None or size > self._smallest_size + tolerated
 
 
 def _resident_bytes() -> int | None:

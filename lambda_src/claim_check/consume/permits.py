@@ -45,6 +45,9 @@ _COLLECT_FROM_BYTES: Final = 32 * MIB
 _REUSED_PAYLOAD_BYTES: Final = 4 * MIB
 """With one message at a time, glibc may keep the memory of a payload up to this size, so that the next can reuse it."""
 
+_REUSED_COPIES: Final = 3
+"""Reading such a payload fills this many buffers of its size: the downloaded pieces, the bytes, and the text."""
+
 
 def read_ahead_bytes(settings: ConsumerSettings) -> int:
     """Return how many bytes of memory to use for downloading ahead of the handler.
@@ -105,7 +108,7 @@ class Permits:
         """
         delete_leftovers()
         advance = self.need(content_length)
-        permit = Permit(self, deadline, advance, is_small=0 < content_length <= _REUSED_PAYLOAD_BYTES)
+        permit = Permit(self, deadline, advance, content_length=content_length)
         try:
             if advance == _NOTHING or self.wait(permit, advance, seconds=deadline.remaining()):
                 yield permit
@@ -171,7 +174,7 @@ class Permits:
             return
         if self._held[permit].memory >= _COLLECT_FROM_BYTES:
             if self._retained:
-                self._retained.return_if_large()
+                self._retained.return_if_large(reusable=permit.reusable_memory)
             else:
                 allocator.return_unused_memory()
         with self._changed:
@@ -220,9 +223,10 @@ class Permit(Room):
         turn: The message's place in `Permits.line`.
         paths: The paths that the message has downloaded its payload to.
         downloads: Which of those files to delete if the process dies.
+        reusable_memory: How many bytes of freed buffers the process may keep for its next message.
     """
 
-    def __init__(self, permits: Permits, deadline: Deadline, advance: Amount, *, is_small: bool = False) -> None:
+    def __init__(self, permits: Permits, deadline: Deadline, advance: Amount, *, content_length: int = 0) -> None:
         self.deadline = deadline
         self.concurrency = permits.settings.concurrency
         self.unshared_memory = permits.settings.memory_budget_bytes if permits.settings.one_message else 0
@@ -232,8 +236,9 @@ class Permit(Room):
             self.turn, longest_wait=partial(_longest_wait, deadline), is_alone=self.concurrency == 1
         )
         self.downloads: DownloadNote = DownloadNote()
+        is_reused = permits.settings.one_message and content_length <= _REUSED_PAYLOAD_BYTES
+        self.reusable_memory = _REUSED_COPIES * content_length if is_reused else 0
         self._permits = permits
-        self._reuses_memory = is_small and permits.settings.one_message
         self._least = advance
         self._wanted = advance
         self._in_use = False
@@ -272,7 +277,7 @@ class Permit(Room):
             NoTurn: The memory or storage didn't become available in time.
             StartOver: Waiting would deadlock.
         """
-        if need.memory and not self._reuses_memory:
+        if need.memory and not self.reusable_memory:
             allocator.unmap_large_blocks()
         need = need.at_least(self._least).at_most(self._permits.total)
         self._wanted = self._wanted.at_least(need)

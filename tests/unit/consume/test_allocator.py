@@ -7,7 +7,12 @@ from pathlib import Path
 
 import pytest
 
+from claim_check.consume import allocator
+from claim_check.consume.permits import Permits
 from claim_check.limits import MIB
+from claim_check.payloads.room import Amount
+from claim_check.runtime import Deadline, Runtime
+from claim_check.settings import ConsumerSettings
 
 pytestmark = pytest.mark.skipif(platform.libc_ver()[0] != "glibc", reason="only glibc's allocator is tuned")
 
@@ -125,10 +130,26 @@ def test_one_message_at_a_time_frees_a_payload_that_a_traceback_holds(handler):
 
 def test_small_leftovers_do_not_add_up():
     growth, collections, _ = twenty_messages(2 * MIB, "fails")
-    assert growth < 14 * MIB
+    assert growth < 20 * MIB  # twenty of them are 40 MiB
     assert collections < 10
 
 
 @pytest.mark.parametrize("size, is_tuned", [(4 * MIB, False), (4 * MIB + 1, True)])
 def test_one_message_at_a_time_lets_glibc_reuse_the_memory_of_smaller_payloads(size, is_tuned):
     assert twenty_messages(size, "frees")[2] == is_tuned
+
+
+@pytest.mark.parametrize("size, is_kept", [(4 * MIB, True), (4 * MIB + 1, False)])
+def test_one_message_at_a_time_keeps_the_buffers_that_the_next_small_payload_reuses(size, is_kept, monkeypatch):
+    """Trimming them would cost the next message a page fault for every 4 KiB."""
+    resident, trims = [80 * MIB], []
+    monkeypatch.setattr(allocator, "_resident_bytes", lambda: resident[0])
+    monkeypatch.setattr(allocator, "_trim", lambda: trims.append(resident[0]))
+    monkeypatch.setattr(allocator, "unmap_large_blocks", lambda: None)
+    settings = ConsumerSettings(
+        consumer="c", bucket="b", queue_url="q", inbox_table="t", inbox_ttl_seconds=1, one_message=True
+    )
+    with Permits(settings).hold(size, Deadline(Runtime(), 60)) as permit:
+        permit.hold(Amount(memory=32 * size), before_waiting=lambda: None)
+        resident[0] += 4 * size
+    assert (trims == []) == is_kept
