@@ -44,6 +44,8 @@ class _Entry(NamedTuple):
     smallest: int
     largest: int
     changed_by_ns: int
+    modified_ns: int | None
+    """None during a write."""
 
     def matches(self, path: str) -> bool:
         try:
@@ -51,7 +53,18 @@ class _Entry(NamedTuple):
         except OSError:
             return False
         has_size = self.smallest <= status.st_size <= self.largest
-        return status.st_ino == self.inode and has_size and status.st_ctime_ns <= self.changed_by_ns
+        has_times = status.st_ctime_ns <= self.changed_by_ns and self.modified_ns in {None, status.st_mtime_ns}
+        return status.st_ino == self.inode and has_size and has_times
+
+
+def _entry_of(descriptor: int, coming: int) -> _Entry:
+    status = os.fstat(descriptor)
+    if coming:
+        return _Entry(status.st_ino, status.st_size, status.st_size + coming, time.time_ns() + _WRITE_NANOSECONDS, None)
+    # A file's times can advance in ticks of several milliseconds. Backdating reveals a write within the same tick.
+    os.utime(descriptor, ns=(status.st_atime_ns, status.st_mtime_ns - 1))
+    status = os.fstat(descriptor)
+    return _Entry(status.st_ino, status.st_size, status.st_size, status.st_ctime_ns, status.st_mtime_ns)
 
 
 class _Held(NamedTuple):
@@ -97,9 +110,7 @@ class DownloadNote:
                 return
             if self._held is None:
                 self._held = _Held(folder, _lock(folder, is_shared=True), f"{_PREFIX}{uuid.uuid4().hex}")
-            status = os.fstat(file.fileno())
-            changed_by = time.time_ns() + _WRITE_NANOSECONDS if coming else status.st_ctime_ns
-            self._entries[name] = _Entry(status.st_ino, status.st_size, status.st_size + coming, changed_by)
+            self._entries[name] = _entry_of(file.fileno(), coming)
             _store(self._held.folder, self._held.note, json.dumps(self._entries).encode())
 
     def clear(self) -> None:

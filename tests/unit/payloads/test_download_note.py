@@ -6,6 +6,7 @@ import shutil
 import signal
 import tempfile
 import threading
+import time
 from multiprocessing import get_context
 from pathlib import Path
 
@@ -100,9 +101,7 @@ def test_a_half_written_download_goes(folder, monkeypatch, moment):
 
 
 def _overwrite(path):
-    downloaded_at = path.stat().st_ctime_ns
-    while path.stat().st_ctime_ns == downloaded_at:  # the file system's clock is coarse
-        path.write_bytes(b"1" * len(CONTENT))
+    path.write_bytes(b"1" * len(CONTENT))
 
 
 def _link_elsewhere(path):
@@ -118,6 +117,25 @@ def test_a_file_that_changed_after_its_download_stays(folder, change, when):
     if when == "after it":
         change(path)
     assert seen_by_next_handler(folder) == ["input"]
+
+
+@pytest.mark.parametrize("change, left", [(_overwrite, ["input"]), (lambda _: None, [])], ids=["changed", "unchanged"])
+def test_a_change_within_one_tick_of_the_file_systems_clock_is_noticed(folder, monkeypatch, change, left):
+    """Before Linux 6.13, a file's times advance only every few milliseconds. Here they don't advance at all."""
+    tick = time.time_ns() - 10**9
+
+    def within_the_tick(stat):
+        def coarse(*arguments, **options):
+            status = stat(*arguments, **options)
+            fields = {name: getattr(status, name) for name in dir(status) if name.endswith("_ns")}
+            return os.stat_result(status, {name: min(value, tick) for name, value in fields.items()})
+
+        return coarse
+
+    monkeypatch.setattr(os, "fstat", within_the_tick(os.fstat))
+    monkeypatch.setattr(os, "lstat", within_the_tick(os.lstat))
+    killed(deliver, lambda message, _: die(change(message.download(folder / "input"))))
+    assert seen_by_next_handler(folder) == left
 
 
 @pytest.mark.parametrize("folder", ["with extended attributes"], indirect=True)
