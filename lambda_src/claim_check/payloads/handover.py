@@ -29,7 +29,7 @@ from claim_check.limits import MIB
 from claim_check.messages.event import Content, checked_payload
 from claim_check.messages.file_versions import file_version
 from claim_check.payloads.sections import Section, check_size, moved_error, section_of
-from claim_check.payloads.streams import OPEN_AGAIN, already_at_end, copy_stream
+from claim_check.payloads.streams import OPEN_AGAIN, already_at_end, copy_stream, warn_of_skipped_start
 from claim_check.payloads.watched_files import FileWatcher, WatchedFile
 from claim_check.payloads.wrappers import can_seek, layers_of
 from claim_check.runtime import PerProcess
@@ -40,6 +40,7 @@ COPIED_BYTES: Final = 4 * MIB
 _OPEN_FILE_BYTES: Final = MIB
 """The bytes that each open file adds to ``held_bytes``. This limits how many files a batch keeps open at once."""
 
+_REWIND: Final = "call seek(0) first"
 _CLOSE_WRITER: Final = "it's open only for writing, so close it and pass its Path"
 
 
@@ -204,9 +205,11 @@ def _rest_of(file: BinaryIO, start: int, max_bytes: int) -> Section:
     end = file.tell() or reached or 0  # a file that another task has just rewound must not look empty
     if 0 < end <= start:
         is_write_only = isinstance(file, io.IOBase) and file.writable() and not file.readable()
-        raise already_at_end(end, fix=_CLOSE_WRITER if is_write_only else "call seek(0) first")
+        raise already_at_end(end, fix=_CLOSE_WRITER if is_write_only else _REWIND)
     length = max(0, end - start)
     check_size(length, max_bytes)
+    if start and length:
+        warn_of_skipped_start(start, fix=_REWIND)
     return Section(file, start, length)
 
 

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import errno
 import io
+import logging
 import os
 import sys
 import threading
@@ -50,6 +51,10 @@ _pinned: Final[dict[int, object]] = {}
 """Recent streams that don't support weak references. Keeping them alive stops Python from reusing their IDs."""
 _PINNING: Final = PerProcess(threading.Lock)
 
+_LOG: Final = logging.getLogger(__name__)
+_warned_with: Final[set[str]] = set()
+"""The fixes that `warn_of_skipped_start` has already logged."""
+
 
 def copy_stream(stream: BinaryIO, copy: BinaryIO, *, max_bytes: int, pipe: Hashable | None = None) -> None:
     """Copy the rest of ``stream`` to ``copy``.
@@ -63,7 +68,9 @@ def copy_stream(stream: BinaryIO, copy: BinaryIO, *, max_bytes: int, pipe: Hasha
         PublishError: A download ended early.
     """
     history = _history_of(stream) if pipe is None else _histories.setdefault(pipe, _History())
-    read_before = _position(stream) or history.bytes_read or _finished_download_size(stream)
+    start = _position(stream) or _download_position(stream)
+    read_before = start or history.bytes_read
+    is_partly_read = start not in (0, history.bytes_read)  # a refilled stream continues after its last payload
     was_closed = getattr(stream, "closed", False) is True
     with _read_to_its_end(stream, history, fix=OPEN_AGAIN if pipe is None else _RESTART_WRITER):
         while piece := cast("bytes | None", stream.read(CHUNK_BYTES)):
@@ -83,6 +90,21 @@ def copy_stream(stream: BinaryIO, copy: BinaryIO, *, max_bytes: int, pipe: Hasha
             limit="an open stream",
             fix="publish it inside the with block that opens it, before anything else reads it",
         )
+    if is_partly_read:
+        warn_of_skipped_start(start, fix="pass the stream from its beginning, before anything else reads it")
+
+
+def warn_of_skipped_start(skipped_bytes: int, *, fix: str) -> None:
+    """Warn that a payload lacks the start of its file. It's logged once, because some programs skip it on purpose."""
+    if fix in _warned_with:
+        return
+    _warned_with.add(fix)
+    _LOG.warning(
+        "claim-check reads a file from its current position, so the first %s bytes are left out of a payload. Fix: "
+        "unless you skipped them on purpose, %s. This warning isn't repeated for later payloads",
+        skipped_bytes,
+        fix,
+    )
 
 
 def _is_empty_response(stream: BinaryIO) -> bool:
@@ -168,18 +190,21 @@ def _position(stream: BinaryIO) -> int | None:
         return None
 
 
-def _finished_download_size(stream: BinaryIO) -> int:
-    """Return the size of an `http.client` response that has been fully read, or 0 for any other stream.
+def _download_position(stream: BinaryIO) -> int:
+    """Return how many bytes of an `http.client` response have been read, or 0 for any other stream.
 
-    The size comes from the Content-Length header, because `http.client` doesn't report a position.
+    The count comes from the Content-Length header, because `http.client` doesn't report a position.
     """
     from http.client import HTTPResponse  # slow to import, and most payloads aren't streams
 
-    if not isinstance(stream, HTTPResponse) or getattr(stream, "length", None) != 0:
+    if not isinstance(stream, HTTPResponse):
+        return 0
+    unread = getattr(stream, "length", None)
+    if not isinstance(unread, int):
         return 0
     has_body = stream.status not in _WITHOUT_BODY and getattr(stream, "_method", None) != "HEAD"
     length = stream.headers.get("Content-Length", "")
-    return int(length) if has_body and length.isdecimal() else 0
+    return int(length) - unread if has_body and length.isdecimal() else 0
 
 
 def _check_download(stream: BinaryIO) -> None:

@@ -15,7 +15,7 @@ import pytest
 from botocore.exceptions import IncompleteReadError
 
 from claim_check import ClaimCheckError, Event, InvalidEvent, PayloadStore, Producer, Published, PublishError
-from claim_check.payloads import handover
+from claim_check.payloads import handover, streams
 from claim_check.payloads.source import CHUNK_BYTES
 from claim_check.payloads.writer import PayloadWriter
 from claim_check.testing import InMemoryObjects, InMemoryOutbox, run, run_batch
@@ -188,6 +188,32 @@ def test_a_truncated_download_stream_fails_to_publish_and_cannot_be_reused(way, 
     stream = getattr(sources, kind)(contents[0], missing=3)
     assert isinstance(WAYS[way]([stream])[0], PublishError | IncompleteReadError)
     assert isinstance(WAYS[way]([stream])[0], InvalidEvent)
+
+
+@pytest.fixture
+def logged(monkeypatch, caplog):
+    monkeypatch.setattr(streams, "_warned_with", set())
+    return lambda: [record.message for record in caplog.records if record.name == streams.__name__]
+
+
+@pytest.mark.parametrize("way", WAYS)
+@pytest.mark.parametrize("kind", ["file", "buffer", "slow_file", "gzip_file", "download", "s3_body", "gzip_s3_body"])
+def test_partly_read_files_are_published_from_their_position_with_one_warning(way, kind, sources, logged):
+    files = [getattr(sources, kind)(b"123456") for _ in range(2)]
+    for file in files:
+        file.read(2)
+    assert WAYS[way](files) == [b"3456"] * 2
+    (warning,) = logged()
+    assert f"the first {files[0].tell() if kind in FILES else 2} bytes are left out" in warning
+    assert ("seek(0)" in warning, "from its beginning" in warning) == (kind in FILES, kind in STREAMS)
+
+
+@pytest.mark.parametrize("way", ["publish", "generator"])
+@pytest.mark.parametrize("kind", ["path", "slow_file", "gzip_file", *STREAMS, *ARCHIVES, *REUSED])
+def test_files_at_their_start_cause_no_warning(way, kind, sources, contents, logged):
+    source = getattr(sources, kind)
+    assert WAYS[way](source(contents) if kind in ARCHIVES + REUSED else map(source, contents)) == contents
+    assert logged() == []
 
 
 class FullDisk(io.BytesIO):
