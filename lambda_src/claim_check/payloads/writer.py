@@ -18,7 +18,7 @@ from __future__ import annotations
 import math
 import threading
 from collections.abc import Iterator, Mapping
-from concurrent.futures import FIRST_EXCEPTION, ThreadPoolExecutor, wait
+from concurrent.futures import FIRST_EXCEPTION, wait
 from contextlib import contextmanager, suppress
 from contextvars import copy_context
 from dataclasses import dataclass, replace
@@ -49,6 +49,7 @@ from claim_check.payloads.objects import (
 )
 from claim_check.payloads.sections import Part
 from claim_check.payloads.source import PayloadSource
+from claim_check.payloads.thread_pool import ThreadPool
 from claim_check.retry import Retry
 from claim_check.runtime import Runtime
 from claim_check.wire_format import GZIP, Compression
@@ -310,7 +311,7 @@ class PayloadWriter:
         workers = min(self._parallel, len(source.parts)) if source.side_by_side else 1
         if workers == 1:
             return [send(part) for part in source.parts]
-        with ThreadPoolExecutor(workers, thread_name_prefix="part") as pool:
+        with ThreadPool(workers, thread_name_prefix="part") as pool:
             try:
                 sent = [pool.submit(copy_context().run, send, part) for part in source.parts]
                 done = wait(sent, return_when=FIRST_EXCEPTION).done

@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from concurrent.futures import ThreadPoolExecutor
 from contextvars import copy_context
 from typing import Self, TypeVar
+
+from claim_check.payloads.thread_pool import ThreadPool
 
 _Item = TypeVar("_Item")
 _Result = TypeVar("_Result")
@@ -21,7 +22,7 @@ class ParallelCalls:
     def __init__(self, parallel: int) -> None:
         """Allow up to ``parallel`` concurrent calls. With 1, no threads are used."""
         self._parallel = parallel
-        self._pool: ThreadPoolExecutor | None = None
+        self._pool: ThreadPool | None = None
 
     def __enter__(self) -> Self:
         return self
@@ -45,6 +46,6 @@ class ParallelCalls:
             results = [function(item) for item in items]
             return lambda: results
         if self._pool is None:
-            self._pool = ThreadPoolExecutor(self._parallel, thread_name_prefix="publish")
+            self._pool = ThreadPool(self._parallel, thread_name_prefix="publish")
         futures = [self._pool.submit(copy_context().run, function, item) for item in items]
         return lambda: [future.result() for future in futures]

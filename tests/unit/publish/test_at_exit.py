@@ -1,0 +1,49 @@
+"""A program can publish after its main thread has ended, when Python's thread pools accept no more work."""
+
+import subprocess
+import sys
+import threading
+from unittest.mock import Mock
+
+import pytest
+
+from claim_check.payloads.thread_pool import ThreadPool
+
+PROGRAM = """
+import atexit, threading
+from claim_check import Event, Producer
+from claim_check.payloads.writer import PayloadWriter
+from claim_check.testing import InMemoryObjects
+from claim_check.testing.world import Simulation
+
+world = Simulation()
+objects = InMemoryObjects(world.clock)
+writer = PayloadWriter(objects, bucket="bucket", before_send_seconds=60, multipart_threshold=99, part_bytes=5 * 2**20)
+producer = Producer(writer, world.queues, queue_url=world.queue_url)
+
+def publish():
+    events = [Event("Filed", tenant_id="t", payload=b"x" * size) for size in [*range(10), 6_000_000]]
+    print([result.content_length for result in producer.publish_batch(events)])
+"""
+
+
+@pytest.mark.parametrize(
+    "ending",
+    [
+        "atexit.register(publish)",
+        "threading.Thread(target=lambda: (threading.main_thread().join(), publish())).start()",
+    ],
+    ids=["atexit", "thread"],
+)
+def test_a_batch_and_an_upload_in_parts_are_published(ending):
+    done = subprocess.run([sys.executable, "-c", PROGRAM + ending], capture_output=True, text=True, check=True)  # noqa: S603 - our own program
+    assert (done.stdout.strip(), done.stderr) == (str([*range(10), 6_000_000]), "")
+
+
+def test_a_call_that_is_already_queued_does_not_also_run_on_the_callers_thread(monkeypatch):
+    call = Mock()
+    no_thread = RuntimeError("can't create new thread at interpreter shutdown")
+    monkeypatch.setattr(threading.Thread, "start", Mock(side_effect=no_thread))
+    with ThreadPool(1) as pool, pytest.raises(RuntimeError, match="new thread"):
+        pool.submit(call)
+    call.assert_not_called()
