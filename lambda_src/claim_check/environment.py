@@ -34,6 +34,7 @@ class Settings:
     """The base class for settings, which are dataclasses with one environment variable per field."""
 
     prefix: ClassVar[str] = SETTING_PREFIX
+    _fix_if_unset: ClassVar[str] = "set it yourself, or deploy with the constructs"
 
     @classmethod
     def from_environment(cls, variables: Mapping[str, str]) -> Self:
@@ -51,7 +52,7 @@ class Settings:
             if text := variables.get(name, "").strip():
                 given[field.name] = _parsed(kinds[field.name], text, name)
             elif field.default is MISSING and field.default_factory is MISSING:
-                raise InvalidSetting(f"{name} is not set; set it yourself, or deploy with the constructs")
+                raise InvalidSetting(f"{name} is not set. Fix: {cls._fix_if_unset}")
         return cls(**given)
 
     @classmethod

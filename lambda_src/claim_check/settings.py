@@ -118,6 +118,8 @@ class ProducerSettings(TelemetrySettings):
         compression: ``gzip`` compresses payloads in S3, except with the ``extended-client`` format. Default: none.
     """
 
+    _fix_if_unset = "set the variables of pipeline.producer_environment(), or use Producer.from_stack in a script"
+
     bucket: str
     queue_url: str
     before_send_seconds: AtLeastOne
@@ -530,6 +532,7 @@ class OutboxSettings(TelemetrySettings):
     """
 
     prefix: ClassVar[str] = f"{SETTING_PREFIX}OUTBOX_"
+    _fix_if_unset = "set the variables of outbox.stage_environment()"
 
     name: str
     table: str
@@ -561,6 +564,8 @@ class RelaySettings(OutboxSettings):
             it.
         max_attempts: How many times the queue can reject a message before its row is marked as failed.
     """
+
+    _fix_if_unset = "set the variables of outbox.stage_environment(), and the TTL to outbox.outbox_table.ttl_text"
 
     ttl_seconds: AtLeastOne
     before_send_seconds: AtLeastOne = DEFAULT_OUTBOX_SECONDS

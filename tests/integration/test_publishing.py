@@ -178,11 +178,11 @@ def test_fastapi_endpoint_publishes_an_upload(world: RecordedProducer, monkeypat
         monkeypatch.setenv(name, value)
     content = b"%PDF" * 500_000  # Starlette keeps more than 1 MiB in a temporary file
     with TestClient(load("publishing/endpoint.py").app) as client:
-        answer = client.put("/documents/7", files={"file": ("contract.pdf", content)})
+        answer = client.put("/documents/7/versions/2", files={"file": ("contract.pdf", content)})
     (received,) = world.received()
     claim = received.payload
     assert (answer.status_code, answer.json()) == (202, {"sha256": claim.sha256})
-    assert (received.message_id, claim.content_type) == ("7", "application/pdf")
+    assert (received.message_id, claim.content_type) == ("7-v2", "application/pdf")
     assert world.aws.s3.get_object(Bucket=claim.bucket, Key=claim.key)["Body"].read() == content
 
 

@@ -41,6 +41,7 @@ class StateSettings(Settings):
     """
 
     prefix: ClassVar[str] = f"{SETTING_PREFIX}STATE_"
+    _fix_if_unset = "set the variables of pipeline.state_environment(), or use EventStates.from_stack in a script"
 
     consumer: str
     table: str
