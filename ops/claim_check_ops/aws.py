@@ -16,6 +16,7 @@ from claim_check.aws.session import shared
 from claim_check.errors import ReadRefused, Unavailable
 from claim_check.limits import SQS_MAX_MESSAGE_BYTES
 from claim_check.messages.delivery import is_fifo, queue_name
+from claim_check.payloads.credential_errors import is_expiry
 
 if TYPE_CHECKING:
     from mypy_boto3_sqs import SQSClient
@@ -43,13 +44,9 @@ def expiry_as_aws_error() -> Iterator[None]:
     try:
         yield
     except RuntimeError as error:
-        if _is_expiry(error):
+        if is_expiry(error):
             raise ExpiredToken from error
         raise
-
-
-def _is_expiry(error: BaseException) -> bool:
-    return isinstance(error, RuntimeError) and "credentials are still expired" in str(error)
 
 
 def explained(error: BaseException) -> str:
@@ -61,7 +58,7 @@ def explained(error: BaseException) -> str:
     text = str(error)
     cause: BaseException | None = error
     while cause is not None and not isinstance(cause, ClientError | BotoCoreError):
-        if _is_expiry(cause):
+        if is_expiry(cause):
             return explained(ExpiredToken())
         cause = cause.__cause__ or cause.__context__
     if cause is None:

@@ -278,23 +278,22 @@ def _send(producer: Producer, files: Sequence[File], sent: list[Sent], *, as_jso
     """Send the files, print a line for each, and return whether the command was interrupted."""
     console = Console(stderr=True)
     try:
-        with exit_on_sigterm(), expiry_as_aws_error(), _send_progress(console, files) as progress:
+        with exit_on_sigterm(), _send_progress(console, files) as progress:
             for attempt in send_files(producer, files, progress.moved):
                 progress.finished(len(sent))
                 sent.append(attempt)
                 if not as_json:
                     _print(attempt)
     except KeyboardInterrupt:
-        _print_unsent("Interrupted", files[len(sent) :])
+        _print_unsent(files[len(sent) :])
         return True
-    except ExpiredToken as error:
-        _print_unsent(explained(error), files[len(sent) :])
-        raise typer.Exit(terminal.FAILED) from error
     return False
 
 
-def _print_unsent(reason: str, files: Sequence[File]) -> None:
-    terminal.echo(f"{reason}. These files may not have been sent. To retry one safely, pass its ID as --id:", err=True)
+def _print_unsent(files: Sequence[File]) -> None:
+    terminal.echo(
+        "Interrupted. These files may not have been sent. To retry one safely, pass its ID as --id:", err=True
+    )
     for file in files:
         terminal.echo(f"{file.event.message_id}  {file.name}", err=True)
 

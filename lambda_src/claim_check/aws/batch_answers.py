@@ -10,7 +10,7 @@ from botocore.exceptions import BotoCoreError, ClientError
 from botocore.parsers import ResponseParserError
 
 from claim_check.aws.account import fix_in_shell
-from claim_check.aws.failures import code_of, is_transient, key_fix, kind_of
+from claim_check.aws.failures import code_of, credentials_fix, is_transient, key_fix, kind_of
 from claim_check.errors import PublishError, Unavailable
 from claim_check.messages.delivery import SendResult
 
@@ -42,7 +42,7 @@ def send_once(
     except (ClientError, BotoCoreError) as error:
         if kind_of(error) in {"transient", "conflict"} or _repeated(getattr(error, "response", None) or {}):
             raise Unavailable(f"{service} did not accept the messages ({code_of(error)})") from error
-        fix = key_fix(error) or fix_in_shell(error) or f"check {to_check}"
+        fix = key_fix(error) or fix_in_shell(error) or credentials_fix(error) or f"check {to_check}"
         raise PublishError(f"{service} rejected the messages: {code_of(error)}; {fix}") from error
     except _UNREADABLE:
         results = {}

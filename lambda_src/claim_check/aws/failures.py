@@ -8,6 +8,7 @@ from typing import Final, Literal
 from botocore.exceptions import BotoCoreError, ClientError, ConnectionError, HTTPClientError  # noqa: A004 - shadows the builtin
 
 from claim_check.errors import PublishError, Unavailable
+from claim_check.payloads.credential_errors import CHECK_SOURCE, is_from_renewal
 
 Kind = Literal["exists", "conflict", "missing", "upload gone", "transient", "refused"]
 
@@ -63,6 +64,17 @@ _PASSING_CREDENTIAL_FAULTS: Final = {
     "UnauthorizedSSOTokenError": _SIGNED_OUT,
 }
 """The problem and the fix for each temporary failure of otherwise valid credentials."""
+
+_WRONG_CREDENTIALS: Final = frozenset(
+    {
+        "InvalidAccessKeyId",
+        "InvalidClientTokenId",
+        "InvalidToken",
+        "NoCredentialsError",
+        "SignatureDoesNotMatch",
+        "UnrecognizedClientException",
+    }
+)
 
 _ENABLE_KEY: Final = "enable the KMS key"
 _RECOVER_KEY: Final = (
@@ -120,6 +132,13 @@ def credentials_outage(error: ClientError | BotoCoreError) -> Unavailable | None
         return None
     problem, fix = _PASSING_CREDENTIAL_FAULTS[code]
     return Unavailable(f"S3: the AWS credentials of this process {problem} ({code}). Fix: {fix}")
+
+
+def credentials_fix(error: ClientError | BotoCoreError) -> str | None:
+    """Return the fix if a call failed because its credentials are missing or wrong, or couldn't be fetched."""
+    if code_of(error) in _WRONG_CREDENTIALS:
+        return "check the AWS credentials of this process"
+    return CHECK_SOURCE if is_from_renewal(error) else None
 
 
 def key_fix(error: BaseException | None) -> str | None:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import os
+from collections.abc import Callable
 from functools import lru_cache, partial
 from typing import Any, Final
 
@@ -13,7 +14,7 @@ from botocore.httpsession import get_cert_path
 from claim_check.aws.failures import code_of
 from claim_check.aws.postgres_tls import verification
 from claim_check.aws.postgres_url import DatabaseUrl, parse_url
-from claim_check.aws.session import shared
+from claim_check.aws.session import Clients, shared
 from claim_check.sql import Connection, Database
 from claim_check.sql.database import Address, OwnDatabase
 
@@ -64,16 +65,25 @@ def database(url: str) -> Database:
     Raises:
         InvalidSetting: The URL is malformed, or ``auth`` has an unknown value.
     """
+    return _new_database(url, _connect)
+
+
+def unshared_database(url: str, clients: Clients) -> Database:
+    """Return a new `Database` that gets its secret or token from ``clients``, and so shares no connections."""
+    return _new_database(url, partial(_connect, clients=clients))
+
+
+def _new_database(url: str, connect: Callable[[DatabaseUrl], Connection]) -> Database:
     parsed = parse_url(url)
     options = parsed.options
     address = Address.of(options.get("host"), options.get("port"), options.get("dbname", parsed.default_dbname))
-    return OwnDatabase(partial(_connect, parsed), dsql=parsed.auth == "dsql", address=address)
+    return OwnDatabase(partial(connect, parsed), dsql=parsed.auth == "dsql", address=address)
 
 
-def _connect(url: DatabaseUrl) -> Connection:
+def _connect(url: DatabaseUrl, clients: Clients | None = None) -> Connection:
     """Open a connection. Credentials are fetched each time, so rotating them doesn't require a restart."""
     try:
-        options = _OPTIONS | url.options | _credentials(url)
+        options = _OPTIONS | url.options | _credentials(url, clients or shared())
     except (ClientError, BotoCoreError) as error:
         raise Connection.OperationalError(f"no credentials: {code_of(error)}. {_FIX}") from None
     if url.default_dbname:
@@ -105,27 +115,27 @@ def _password_for(options: dict[str, Any]) -> dict[str, str]:
     return {"password": password} if password else {}
 
 
-def _credentials(url: DatabaseUrl) -> dict[str, Any]:
+def _credentials(url: DatabaseUrl, clients: Clients) -> dict[str, Any]:
     given = url.options
     if url.auth is None:
         return {}
     if url.auth == "iam":
-        client = shared().client("rds")
+        client = clients.client("rds")
         return {"password": client.generate_db_auth_token(given["host"], given.get("port", 5432), given["user"])}
     if url.auth == "dsql":
-        client = shared().client("dsql")
+        client = clients.client("dsql")
         admin = given["user"] == "admin"
         generate = client.generate_db_connect_admin_auth_token if admin else client.generate_db_connect_auth_token
         # DSQL endpoints are public, so verify the server before sending the token. boto3's CA bundle includes Amazon's
         # roots.
         verified = {"sslmode": "verify-full", "sslrootcert": get_cert_path(verify=True)}
         return {"password": generate(given["host"], client.meta.region_name), **verified}
-    secret = _read_secret(url.auth)
+    secret = _read_secret(url.auth, clients)
     return {name: secret[key] for name, key in _FROM_SECRET.items() if secret.get(key) and name not in given}
 
 
-def _read_secret(arn: str) -> dict[str, Any]:
-    answer = shared().client("secretsmanager").get_secret_value(SecretId=arn)
+def _read_secret(arn: str, clients: Clients) -> dict[str, Any]:
+    answer = clients.client("secretsmanager").get_secret_value(SecretId=arn)
     try:
         secret = json.loads(answer.get("SecretString", ""))
     except ValueError:

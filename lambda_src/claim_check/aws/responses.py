@@ -14,6 +14,8 @@ from typing import Any, Final
 from botocore.exceptions import HTTPClientError
 from botocore.parsers import ResponseParserFactory
 
+from claim_check.errors import InvalidSetting
+
 _WEB_PAGE: Final = re.compile(rb"(\xef\xbb\xbf)?\s*(<\?xml[^>]*>\s*)?<(!doctype\s+html|html)", re.IGNORECASE)
 
 
@@ -34,6 +36,17 @@ class CheckedParsers(ResponseParserFactory):
         return _CheckedParser(super().create_parser(protocol_name), is_json=protocol_name.endswith("json"))
 
 
+def check_responses(client: Any) -> None:
+    """Give `CheckedParsers` to a new client from a caller's session, without changing that session."""
+    endpoint: Any = getattr(client, "_endpoint", None)
+    if not hasattr(endpoint, "_response_parser_factory"):
+        raise InvalidSetting(
+            "boto3_session: the responses to its clients cannot be checked with this version of botocore. "
+            "Fix: upgrade claim-check-sqs, or leave out the session and set AWS_PROFILE"
+        )
+    endpoint._response_parser_factory = CheckedParsers()  # noqa: SLF001 - only a session has a public setting for it
+
+
 class _CheckedParser:
     def __init__(self, parser: Any, *, is_json: bool) -> None:
         self._parser = parser
@@ -46,15 +59,17 @@ class _CheckedParser:
             is_empty = parsed.keys() <= {"ResponseMetadata"}
         except Exception:  # noqa: BLE001 - the parsers have no common exception class
             raise UnreadableResponse(status=status) from None
-        if is_empty and status < HTTPStatus.MULTIPLE_CHOICES and self._is_foreign(response["body"]):
+        if status < HTTPStatus.MULTIPLE_CHOICES and self._is_foreign(response["body"], is_empty=is_empty):
             raise UnreadableResponse(status=status)
         return parsed
 
-    def _is_foreign(self, body: object) -> bool:
+    def _is_foreign(self, body: object, *, is_empty: bool) -> bool:
         if not isinstance(body, bytes) or not body.strip():
             return False
-        if not self._is_json:
+        if not self._is_json:  # even if the result isn't empty, because a web page can have an ETag header too
             return _WEB_PAGE.match(body) is not None
+        if not is_empty:
+            return False
         try:
             json.loads(body)
         except ValueError:

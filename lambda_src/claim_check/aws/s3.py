@@ -23,7 +23,7 @@ from botocore.exceptions import BotoCoreError, ClientError, FlexibleChecksumErro
 from urllib3.exceptions import HTTPError
 
 from claim_check.aws.bucket_encryption import BucketEncryption, encryption_headers
-from claim_check.aws.failures import code_of, credentials_outage, key_fix, kind_of, publish_error_in
+from claim_check.aws.failures import code_of, credentials_fix, credentials_outage, key_fix, kind_of, publish_error_in
 from claim_check.errors import (
     AccessDenied,
     ChecksumMismatch,
@@ -64,14 +64,7 @@ _EARLY_RANGES_MEMORY_MIB: Final = 1024
 
 _LOG: Final = logging.getLogger(__name__)
 _EXPIRY_DATE: Final = re.compile(r'expiry-date="([^"]+)"')
-_CREDENTIAL_FIXES: Final = dict.fromkeys(
-    ("InvalidAccessKeyId", "InvalidToken", "NoCredentialsError", "SignatureDoesNotMatch"),
-    "check the AWS credentials of this process",
-)
-"""The fix for errors caused by missing or wrong credentials, which retrying won't resolve."""
-
 _FIXES: Final = {
-    **_CREDENTIAL_FIXES,
     "AccessDenied": (
         "allow s3:PutObject on the payload prefix and the use of its KMS key. If a policy requires encryption headers, "
         "allow s3:GetEncryptionConfiguration, and make the required encryption the bucket's default encryption"
@@ -573,7 +566,7 @@ def _put_error(error: ClientError | BotoCoreError) -> Exception:
         return known
     if kind == "transient":
         return Unavailable(f"S3 did not accept the payload ({code})")
-    fix = key_fix(error) or _FIXES.get(code, "see the error code")
+    fix = key_fix(error) or credentials_fix(error) or _FIXES.get(code, "see the error code")
     return PublishError(f"S3 rejected the payload: {code}. Fix: {fix}")._with_aws_code(code)  # noqa: SLF001 - not public API
 
 
@@ -589,6 +582,6 @@ def _read_error(error: ClientError | BotoCoreError, rights: str = _READ_RIGHTS) 
     if outage := credentials_outage(error):
         return outage
     if kind == "refused":
-        fix = _CREDENTIAL_FIXES.get(code, f"allow {rights} and the use of the KMS key")
+        fix = credentials_fix(error) or f"allow {rights} and the use of the KMS key"
         return AccessDenied(f"S3 denied access to the object ({code}). Fix: {fix}")
     return Unavailable(f"S3 did not respond to the request ({code})")

@@ -10,6 +10,7 @@ botocore session.
 
 from __future__ import annotations
 
+import os
 import threading
 from collections.abc import Callable
 from functools import lru_cache, partial
@@ -18,16 +19,19 @@ from typing import TYPE_CHECKING, Any, Final
 from urllib.parse import urlsplit
 
 import botocore.session
+from botocore.client import BaseClient
 from botocore.config import Config
 from botocore.loaders import create_loader
 
 from claim_check._former import forward
 from claim_check.aws.account import choose_region
+from claim_check.aws.account_choice import AccountChoice
 from claim_check.aws.ca_bundle import read_ca_bundle_once
 from claim_check.aws.forks import connect_per_process, refresh_per_process
-from claim_check.aws.responses import CheckedParsers
+from claim_check.aws.responses import CheckedParsers, check_responses
 from claim_check.aws.send_timeout import set_send_timeout
 from claim_check.aws.service_models import ServiceModels
+from claim_check.errors import InvalidSetting
 from claim_check.limits import SQS_LONG_POLL_SECONDS
 from claim_check.runtime import PerProcess
 
@@ -120,6 +124,8 @@ class Clients:
         """
         self._session = session
         self._core: botocore.session.Session | None = None
+        self._choice: AccountChoice | None = None
+        self._fallback_region: str | None = None
         self._clients: dict[str, Any] = {}
         self._lock = PerProcess(threading.RLock)
 
@@ -131,8 +137,16 @@ class Clients:
             return self._session
 
     def _own_core(self) -> botocore.session.Session:
-        self._core = self._core or _new_session()
+        if self._core is None:
+            core = _new_session()
+            self._choice = AccountChoice(core)
+            self._core = core
         return self._core
+
+    def _ignores_chosen_account(self) -> bool:
+        """Return whether the session is the library's own, and the program has chosen another account or Region."""
+        self._either_session()
+        return self._choice is not None and self._choice.is_overridden()
 
     def _either_session(self) -> boto3.Session | botocore.session.Session:
         """Return the boto3 session if there is one, or else the botocore session, which avoids importing boto3."""
@@ -186,11 +200,35 @@ class Clients:
                 region = None
             name = " ".join((service, region or "", *options))
             if name not in self._clients:
-                client = make_client(self._either_session(), service, region, **options)
+                client = make_client(self._either_session(), service, region or self._fallback_region, **options)
                 if self._core is not None:  # a session that was passed in may be in use elsewhere
                     refresh_per_process(self._core.get_credentials())
+                elif isinstance(client, BaseClient):  # a test's session may return mocks
+                    check_responses(client)
                 self._clients[name] = client
             return self._clients[name]
+
+
+class SessionClients(Clients):
+    """The clients for a ``boto3_session`` argument. Unlike plain `Clients`, they also sign in to PostgreSQL."""
+
+    _CREATING: Final = PerProcess(threading.RLock)
+
+    def __init__(self, session: boto3.Session) -> None:
+        if isinstance(session, type) or not hasattr(session, "client") or not hasattr(session, "region_name"):
+            raise InvalidSetting(
+                f"boto3_session: of type {type(session).__name__}, but must be a session from boto3. "
+                'Fix: pass one such as boto3.Session(profile_name="staging")'
+            )
+        super().__init__(session)
+        self._lock = self._CREATING  # several objects can share a session, and sessions aren't thread-safe
+        if not session.region_name:
+            self._fallback_region = os.environ.get("AWS_REGION") or None  # as in `choose_region`
+
+
+def clients_for(boto3_session: boto3.Session | None) -> Clients | None:
+    """Turn a public ``boto3_session`` argument into the ``clients`` option of `claim_check.aws.wiring`."""
+    return None if boto3_session is None else SessionClients(boto3_session)
 
 
 def make_client(

@@ -3,27 +3,33 @@
 from __future__ import annotations
 
 import json
+import logging
 from collections.abc import Sequence
-from typing import Final
+from contextlib import suppress
+from typing import Any, Final
 
 from botocore.exceptions import BotoCoreError, ClientError
 
 from claim_check.aws.account import account_and_region, fix_for_lookup, is_not_found
-from claim_check.aws.session import Clients, shared
+from claim_check.aws.session import Clients, clients_for, shared
 from claim_check.errors import InvalidSetting
+from claim_check.payloads.credential_errors import credential_errors_as
 from claim_check.settings import PRODUCER_OUTPUT, ProducerSettings
 from claim_check.states.settings import StateSettings
 
+_LOG: Final = logging.getLogger(__name__)
 _CONSUMER: Final = StateSettings.variable("consumer")
 _USE_VARIABLES: Final = "set the variables of the pipeline, and use from_environment()"
 
 
+@credential_errors_as(InvalidSetting)
 def pipeline_variables(clients: Clients, stack: str) -> list[dict[str, str]]:
     """Return the environment variables of each pipeline in a stack.
 
     Raises:
         InvalidSetting: The stack doesn't exist, or has no pipelines.
     """
+    _warn_of_ignored_account(clients, stack)
     try:
         (description,) = clients.cloudformation.describe_stacks(StackName=stack)["Stacks"]
     except (ClientError, BotoCoreError) as error:
@@ -40,14 +46,27 @@ def pipeline_variables(clients: Clients, stack: str) -> list[dict[str, str]]:
     return [json.loads(document) for document in sorted(documents)]
 
 
-def state_variables(stack: str, pipeline: str | None) -> dict[str, str]:
+def _warn_of_ignored_account(clients: Clients, stack: str) -> None:
+    """Warn if the program meant another account or Region, where a stack often has the same name."""
+    with suppress(Exception):  # the check reads boto3's internals, and the lookup reports a bad profile itself
+        if clients._ignores_chosen_account():  # noqa: SLF001 - not public API
+            _LOG.warning(
+                "claim-check may use the stack %s in the wrong account or Region, because it ignores "
+                "boto3.setup_default_session, and changes to AWS_PROFILE and similar variables after its first use. "
+                "Fix: pass boto3_session=boto3.Session(...) to from_stack, with the profile, Region, or keys you want",
+                stack,
+            )
+
+
+def state_variables(stack: str, pipeline: str | None, boto3_session: Any = None) -> dict[str, str]:
     """Return the variables for reading event states, from the named pipeline or the stack's only one.
 
     Raises:
         InvalidSetting: The stack doesn't exist, its outputs don't name an inbox, or it doesn't have exactly one
             matching pipeline.
     """
-    with_inbox = [variables for variables in pipeline_variables(shared(), stack) if _CONSUMER in variables]
+    clients = clients_for(boto3_session) or shared()
+    with_inbox = [variables for variables in pipeline_variables(clients, stack) if _CONSUMER in variables]
     if not with_inbox:
         raise InvalidSetting(
             f"stack {stack}: its outputs name no inbox, so it may predate 0.3. Fix: deploy it again, or set "

@@ -12,6 +12,7 @@ from __future__ import annotations
 
 import importlib
 import os
+import weakref
 from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import replace
@@ -19,7 +20,8 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
 from claim_check.aws.regions import region_of
-from claim_check.aws.session import Clients, shared
+from claim_check.aws.session import Clients, SessionClients, shared
+from claim_check.aws.session import clients_for as clients_for  # noqa: PLC0414 - for the `from_` factories
 from claim_check.errors import InvalidSetting
 from claim_check.function_names import module_and_function
 from claim_check.limits import (
@@ -33,6 +35,8 @@ from claim_check.tables import PARTITION_KEY, is_database_url, ledger_checkpoint
 from claim_check.telemetry.gathered_metrics import GatheredMetrics
 
 if TYPE_CHECKING:
+    import boto3
+
     from claim_check import settings as s
     from claim_check.aws.sqs import SqsQueue
     from claim_check.consume.batch import Consumer
@@ -120,10 +124,15 @@ def inbox_table(
 ) -> InboxStore:
     """Create the store for an inbox. With ``direct``, frequent DynamoDB calls bypass the boto3 client."""
     if is_database_url(table):
-        from claim_check.aws.postgres import database
+        from claim_check.aws.postgres import database, unshared_database
         from claim_check.sql import PostgresInbox
 
-        return PostgresInbox(database(table))
+        if not isinstance(clients, SessionClients):
+            return PostgresInbox(database(table))
+        connections = unshared_database(table, clients)
+        inbox = PostgresInbox(connections)
+        weakref.finalize(inbox, connections.close)
+        return inbox
     from claim_check.aws.inbox_table import DynamoDbInbox
 
     return DynamoDbInbox(_client(clients or shared(), "dynamodb", direct=direct), table, sleep=runtime.sleep)
@@ -201,7 +210,7 @@ def _sender(clients: Clients, *destinations: str, direct: bool = False) -> Messa
     return _queue(clients, destinations[0], direct=direct, sends=True)
 
 
-def stack_settings(stack: str, pipeline: str | None = None) -> s.ProducerSettings:
+def stack_settings(stack: str, pipeline: str | None = None, clients: Clients | None = None) -> s.ProducerSettings:
     """Read a producer's settings from the stack output that `ClaimCheckPipeline` creates.
 
     Raises:
@@ -210,17 +219,18 @@ def stack_settings(stack: str, pipeline: str | None = None) -> s.ProducerSetting
     from claim_check.aws.stacks import pipeline_variables, select_pipeline
     from claim_check.settings import ProducerSettings
 
-    variables = select_pipeline(stack, pipeline_variables(shared(), stack), pipeline)
+    variables = select_pipeline(stack, pipeline_variables(clients or shared(), stack), pipeline)
     own = {name: value for name, value in os.environ.items() if name == ProducerSettings.variable("direct_calls")}
     return ProducerSettings.from_environment({**variables, **own})
 
 
-def payload_objects() -> ObjectStore:
+def payload_objects(boto3_session: boto3.Session | None = None) -> ObjectStore:
     """Create the S3 object store that a `PayloadStore` uses by default."""
     from claim_check.aws.s3 import S3ObjectStore
     from claim_check.payloads.ranges import ReadAhead
 
-    return S3ObjectStore(shared().s3, read_ahead=ReadAhead())
+    clients = clients_for(boto3_session) or shared()
+    return S3ObjectStore(clients.s3, read_ahead=ReadAhead())
 
 
 def upload_api(

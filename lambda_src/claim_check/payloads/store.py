@@ -12,12 +12,14 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from contextlib import contextmanager
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from claim_check._former import former
+from claim_check.errors import InvalidSetting, PublishError, Unavailable
 from claim_check.limits import DAY_SECONDS, S3_MAX_OBJECT_BYTES
 from claim_check.messages.envelope import Claim
 from claim_check.messages.event import Content, Event, Id, guess_content_type, id_text
+from claim_check.payloads.credential_errors import credential_errors_as
 from claim_check.payloads.decompression import payload_body
 from claim_check.payloads.download import Download
 from claim_check.payloads.payload import Payload, verified
@@ -41,25 +43,36 @@ class PayloadStore:
     """
 
     def __init__(
-        self, bucket: str, *, objects: ObjectStore | None = None, compression: Compression | None = None
+        self,
+        bucket: str,
+        *,
+        objects: ObjectStore | None = None,
+        compression: Compression | None = None,
+        boto3_session: Any = None,
     ) -> None:
         """Create a store for one bucket.
 
         Args:
             bucket: The bucket's name. Payloads are stored under the prefix ``payloads/``.
-            objects: The storage backend. Defaults to S3 with your current AWS credentials and Region. Pass
-                ``claim_check.testing.InMemoryObjects()`` in tests, or ``claim_check.aws.s3.S3ObjectStore(client)`` to
-                use your own client.
+            objects: The storage backend. Defaults to S3. Pass ``claim_check.testing.InMemoryObjects()`` in tests, or
+                ``claim_check.aws.s3.S3ObjectStore(client)`` to use your own client.
             compression: Set to ``gzip`` to have `put` compress payloads that shrink by at least 10%. `open` reads
                 compressed payloads regardless of this setting.
+            boto3_session: A ``boto3.Session`` to use for every AWS call. By default, the credentials and Region come
+                from the environment and the AWS config files.
 
         Raises:
-            InvalidSetting: ``compression`` isn't a supported value.
+            InvalidSetting: ``compression`` isn't a supported value, or you passed both ``objects`` and
+                ``boto3_session``.
         """
+        if objects is not None and boto3_session is not None:
+            raise InvalidSetting(
+                "boto3_session: cannot be combined with objects, which has its own connection. Fix: pass only one"
+            )
         if objects is None:
             from claim_check.aws.wiring import payload_objects  # boto3 is needed only for this default
 
-            objects = payload_objects()
+            objects = payload_objects(boto3_session)
         self.bucket = bucket
         self._objects = objects
         self._writer = PayloadWriter(objects, bucket=bucket, before_send_seconds=DAY_SECONDS, compression=compression)
@@ -98,7 +111,10 @@ class PayloadStore:
             message_id=message_id,
             content_type=content_type or guess_content_type(payload),
         )
-        with opened(event.payload, max_bytes=S3_MAX_OBJECT_BYTES, part_size=self._writer.part_size) as source:
+        with (
+            opened(event.payload, max_bytes=S3_MAX_OBJECT_BYTES, part_size=self._writer.part_size) as source,
+            credential_errors_as(PublishError),
+        ):
             identity = event.message_id or source.sha256
             return self._writer.put(
                 source,
@@ -132,6 +148,7 @@ class PayloadStore:
             raise TypeError(f"claim: of type {type(claim).__name__}. Fix: read JSON with Claim.from_json(text)")
         claim.check_place(bucket=self.bucket, tenant_id=id_text(tenant_id))
 
+        @credential_errors_as(Unavailable)
         def fetch() -> ByteStream:
             stored = self._objects.open(bucket=claim.bucket, key=claim.key, version_id=claim.version_id)
             return payload_body(stored, claim.content_length)

@@ -9,12 +9,13 @@ from datetime import UTC, datetime
 from typing import Final
 
 from claim_check import object_keys
-from claim_check.errors import ClaimCheckError, InvalidEvent
+from claim_check.errors import ClaimCheckError, InvalidEvent, PublishError
 from claim_check.limits import KIB, SQS_MAX_ATTRIBUTES
 from claim_check.messages.delivery import MessageAttribute, OutgoingMessage, is_event_bus, is_fifo
 from claim_check.messages.envelope import Claim, Envelope, Inline, encode
 from claim_check.messages.event import Event, file_has_changed, has_encoded_json, published_domain_ref
 from claim_check.payloads import source as payload_source
+from claim_check.payloads.credential_errors import credential_errors_as
 from claim_check.payloads.handover import failure_of
 from claim_check.payloads.sections import Section
 from claim_check.payloads.source import OnProgress, PayloadSource, Readable
@@ -218,7 +219,7 @@ class Preparation:
             extended_client.check_text(source)
             source = replace(source, compressible=False)
         self.runtime.telemetry.log("debug", "storing the payload", messageId=draft.message_id)
-        with span("put_payload"):
+        with span("put_payload"), credential_errors_as(PublishError):
             claim = self.store.put(
                 source,
                 tenant_id=draft.event.tenant_id,

@@ -13,6 +13,7 @@ import os
 from collections.abc import Iterable, Iterator, Mapping, Sized
 from contextlib import contextmanager
 from functools import partial
+from typing import Any
 
 from claim_check._former import former
 from claim_check.errors import ClaimCheckError
@@ -115,11 +116,13 @@ class Producer:
         self._flushes = flushes
 
     @staticmethod
-    def from_environment(variables: Mapping[str, str] | None = None) -> Producer:
+    def from_environment(variables: Mapping[str, str] | None = None, *, boto3_session: Any = None) -> Producer:
         """Create a producer from the environment variables that ``pipeline.producer_environment()`` provides.
 
         Args:
             variables: The variables to read. Defaults to ``os.environ``.
+            boto3_session: A ``boto3.Session`` to use for every AWS call. By default, the credentials and Region come
+                from the environment and the AWS config files.
 
         Returns:
             A producer for that pipeline.
@@ -129,11 +132,13 @@ class Producer:
         """
         from claim_check.aws import wiring  # a producer can be created without boto3
 
-        return wiring.producer(ProducerSettings.from_environment(os.environ if variables is None else variables))
+        settings = ProducerSettings.from_environment(os.environ if variables is None else variables)
+        clients = wiring.clients_for(boto3_session)
+        return wiring.producer(settings, clients=clients)
 
     @staticmethod
-    def from_stack(name: str, *, pipeline: str | None = None) -> Producer:
-        """Create a producer for a pipeline in a deployed stack, using your current AWS credentials and Region.
+    def from_stack(name: str, *, pipeline: str | None = None, boto3_session: Any = None) -> Producer:
+        """Create a producer for a pipeline in a deployed stack.
 
         This is meant for scripts. In a service, use `from_environment`, which needs no access to CloudFormation.
 
@@ -141,6 +146,8 @@ class Producer:
             name: The name of the CloudFormation stack.
             pipeline: Which pipeline to use if the stack has several. Pass its ``consumer_name`` (by default its
                 construct ID) or the name shown by ``claim-check status``.
+            boto3_session: A ``boto3.Session`` to use for every AWS call. By default, the credentials and Region come
+                from the environment and the AWS config files.
 
         Returns:
             A producer for that pipeline.
@@ -150,7 +157,8 @@ class Producer:
         """
         from claim_check.aws import wiring  # a producer can be created without boto3
 
-        return wiring.producer(wiring.stack_settings(name, pipeline))
+        clients = wiring.clients_for(boto3_session)
+        return wiring.producer(wiring.stack_settings(name, pipeline, clients), clients=clients)
 
     def publish(
         self, event: Event, *, trace_header: str | None = None, on_progress: OnProgress | None = None

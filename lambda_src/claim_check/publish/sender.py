@@ -11,6 +11,7 @@ from claim_check.messages.delivery import MessageSender, SendResult, queue_name
 from claim_check.messages.envelope import Claim, Envelope, Inline
 from claim_check.messages.event import Event
 from claim_check.metrics import Metric
+from claim_check.payloads.credential_errors import credential_errors_as
 from claim_check.publish.preparation import Prepared
 from claim_check.publish.sending import send_all
 from claim_check.retry import Retry
@@ -84,7 +85,11 @@ class Sender:
     def send(self, call: Sequence[Prepared]) -> list[tuple[Prepared, Answer]]:
         """Send messages as one batch, and pair each with its SQS message ID or its error."""
         messages = [prepared.message for prepared in call]
-        results = send_all(self._queue, self._queue_url, messages, retry=self._retry, runtime=self._runtime)
+        try:
+            with credential_errors_as(PublishError):
+                results = send_all(self._queue, self._queue_url, messages, retry=self._retry, runtime=self._runtime)
+        except PublishError as error:
+            return [(prepared, error) for prepared in call]
         return [(prepared, _answer(result)) for prepared, result in zip(call, results, strict=True)]
 
     def succeeded(self, prepared: Prepared, sqs_message_id: str) -> Published:

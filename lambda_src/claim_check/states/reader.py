@@ -16,7 +16,7 @@ from __future__ import annotations
 import os
 from collections.abc import Callable, Iterable, Mapping
 from itertools import count
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from claim_check import tables
 from claim_check._former import former_arguments
@@ -53,27 +53,27 @@ class EventStates:
         self._runtime = runtime
 
     @staticmethod
-    def from_environment(variables: Mapping[str, str] | None = None) -> EventStates:
+    def from_environment(variables: Mapping[str, str] | None = None, *, boto3_session: Any = None) -> EventStates:
         """Create a reader from the environment variables that ``pipeline.state_environment()`` provides.
 
         Args:
             variables: The variables to read. Defaults to ``os.environ``.
+            boto3_session: A ``boto3.Session`` to use for every AWS call. By default, the credentials and Region come
+                from the environment and the AWS config files.
 
         Raises:
             InvalidSetting: A variable is missing or malformed.
         """
         from claim_check.aws import wiring  # keeps boto3 optional for other ways to build a reader
 
-        try:
-            settings = StateSettings.from_environment(os.environ if variables is None else variables)
-        except InvalidSetting as error:
-            raise InvalidSetting(f"{error}. Fix: set the variables of pipeline.state_environment()") from None
-        return EventStates(wiring.inbox_table(settings.table).state_row, consumer=settings.consumer)
+        settings = StateSettings.from_environment(os.environ if variables is None else variables)
+        clients = wiring.clients_for(boto3_session)
+        return EventStates(wiring.inbox_table(settings.table, clients).state_row, consumer=settings.consumer)
 
     @staticmethod
     @former_arguments
-    def from_stack(name: str, *, pipeline: str | None = None) -> EventStates:
-        """Create a reader for a pipeline in a deployed stack, using your current AWS credentials and Region.
+    def from_stack(name: str, *, pipeline: str | None = None, boto3_session: Any = None) -> EventStates:
+        """Create a reader for a pipeline in a deployed stack.
 
         This is meant for scripts. In a service, use `from_environment`, which needs no access to CloudFormation.
 
@@ -81,13 +81,16 @@ class EventStates:
             name: The name of the CloudFormation stack.
             pipeline: Which pipeline to use if the stack has several. Pass its ``consumer_name`` (by default its
                 construct ID) or the name shown by ``claim-check status``.
+            boto3_session: A ``boto3.Session`` to use for every AWS call. By default, the credentials and Region come
+                from the environment and the AWS config files.
 
         Raises:
             InvalidSetting: The stack or pipeline doesn't exist, or the stack was deployed with an earlier version.
         """
         from claim_check.aws import stacks  # keeps boto3 optional for other ways to build a reader
 
-        return EventStates.from_environment(stacks.state_variables(name, pipeline))
+        variables = stacks.state_variables(name, pipeline, boto3_session)
+        return EventStates.from_environment(variables, boto3_session=boto3_session)
 
     def get(
         self,

@@ -1,0 +1,86 @@
+"""However a publisher's credentials fail, it gets the library's own error, with advice about credentials."""
+
+import json
+from datetime import UTC, datetime, timedelta
+from types import SimpleNamespace
+
+import pytest
+
+from claim_check import ClaimCheckError, InvalidSetting, PayloadStore, Producer, PublishError
+from claim_check.testing import InMemoryObjects
+from tests.support.publisher_shell import FILE, INLINE, PROFILES, VARIABLES, publisher_shell
+
+ROLE = "role_arn = arn:aws:iam::444455556666:role/Publisher"
+NOT_RENEWED = "the source of the AWS credentials|credentials of this process could not be renewed"
+
+
+@pytest.fixture
+def aws(monkeypatch, tmp_path):
+    with publisher_shell(monkeypatch, tmp_path) as server:
+        yield server
+
+
+@pytest.fixture(params=["expired", "failed process", "garbled process", "denied role", "missing token"])
+def failing(request, aws, monkeypatch, tmp_path):
+    issued = tmp_path / "issued.json"
+    soon = (datetime.now(UTC) + timedelta(minutes=5)).isoformat()
+    issued.write_text(json.dumps({"Version": 1, "AccessKeyId": "a", "SecretAccessKey": "s", "Expiration": soon}))
+    sources = {
+        "denied role": f"{ROLE}\nsource_profile = default",
+        "missing token": f"{ROLE}\nweb_identity_token_file = {tmp_path / 'token'}",
+    }
+    source = sources.get(request.param, f"credential_process = cat {issued}")
+    aws.config.write_text(f"{PROFILES}[profile failing]\n{source}")
+    aws.respond = lambda _: (403, {}, b"<ErrorResponse><Error><Code>AccessDenied</Code></Error></ErrorResponse>")
+    monkeypatch.setenv("AWS_PROFILE", "failing")
+    if request.param == "expired":
+        monkeypatch.setenv("AWS_ACCESS_KEY_ID", "test")
+        monkeypatch.setenv("AWS_SECRET_ACCESS_KEY", "test")
+        monkeypatch.setenv("AWS_CREDENTIAL_EXPIRATION", "2020-01-01T00:00:00Z")
+    producer, store = Producer.from_environment(VARIABLES), PayloadStore("payloads")
+    issued.unlink()
+    if request.param == "garbled process":
+        issued.write_text("Sign in first")
+    advice = "credentials have expired" if request.param == "expired" else NOT_RENEWED
+    return SimpleNamespace(producer=producer, store=store, advice=advice)
+
+
+@pytest.mark.parametrize("event", [INLINE, FILE], ids=["inline", "file"])
+def test_publish_raises_a_publish_error(failing, event):
+    with pytest.raises(PublishError, match=failing.advice):
+        failing.producer.publish(event)
+
+
+def test_publish_batch_returns_its_failures(failing):
+    results = failing.producer.publish_batch([FILE, *[INLINE] * 11])
+    assert [isinstance(result.error, PublishError) for result in results] == [True] * 12
+
+
+def test_a_payload_store_explains_writes_and_reads(failing):
+    with pytest.raises(PublishError, match=failing.advice):
+        failing.store.put(b"content")
+    claim = PayloadStore("payloads", objects=InMemoryObjects()).put(b"content")
+    with pytest.raises(ClaimCheckError, match=failing.advice), failing.store.open(claim):
+        pass
+
+
+@pytest.mark.usefixtures("failing")
+def test_looking_up_a_stack_raises_invalid_setting():
+    with pytest.raises(InvalidSetting, match="credentials"):
+        Producer.from_stack("Billing")
+
+
+def test_keys_that_sqs_does_not_know_get_advice_about_credentials(aws):
+    aws.respond = lambda _: (403, {}, b'{"__type": "InvalidClientTokenId"}')
+    with pytest.raises(PublishError, match="check the AWS credentials"):
+        Producer.from_environment(VARIABLES).publish(INLINE)
+
+
+@pytest.mark.usefixtures("aws")
+def test_another_runtime_error_is_not_blamed_on_credentials(monkeypatch):
+    def fail(*_):
+        raise RuntimeError("a bug")
+
+    monkeypatch.setattr("claim_check.aws.sqs.SqsQueue.send_batch", fail)
+    with pytest.raises(RuntimeError, match="a bug"):
+        Producer.from_environment(VARIABLES).publish(INLINE)
