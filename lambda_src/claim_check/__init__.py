@@ -50,6 +50,7 @@ Each exported name is imported on first use. Errors that aren't exported here ar
 
 from __future__ import annotations
 
+import concurrent.futures.thread as _  # noqa: F401 - it can't be imported at exit, where `Producer` may first be used
 from importlib import import_module
 from importlib.machinery import PathFinder
 from typing import TYPE_CHECKING, Final

@@ -16,7 +16,10 @@ from botocore.parsers import ResponseParserFactory
 
 from claim_check.errors import InvalidSetting
 
-_WEB_PAGE: Final = re.compile(rb"(\xef\xbb\xbf)?\s*(<\?xml[^>]*>\s*)?<(!doctype\s+html|html)", re.IGNORECASE)
+_WEB_PAGE: Final = re.compile(
+    rb"(\xef\xbb\xbf)?\s*(<\?xml[^>]*>\s*)?(<!--.*?-->\s*)*+<(!doctype\s+html|html|head|body|title|h1|div|p)\b",
+    re.IGNORECASE | re.DOTALL,
+)
 
 
 class UnreadableResponse(HTTPClientError):

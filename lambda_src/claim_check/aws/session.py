@@ -125,7 +125,6 @@ class Clients:
         self._session = session
         self._core: botocore.session.Session | None = None
         self._choice: AccountChoice | None = None
-        self._fallback_region: str | None = None
         self._clients: dict[str, Any] = {}
         self._lock = PerProcess(threading.RLock)
 
@@ -138,15 +137,13 @@ class Clients:
 
     def _own_core(self) -> botocore.session.Session:
         if self._core is None:
-            core = _new_session()
-            self._choice = AccountChoice(core)
-            self._core = core
+            self._core = _new_session()
+            self._choice = AccountChoice(self._core)
         return self._core
 
-    def _ignores_chosen_account(self) -> bool:
+    def _ignores_chosen_account(self, region_in_use: str) -> bool:
         """Return whether the session is the library's own, and the program has chosen another account or Region."""
-        self._either_session()
-        return self._choice is not None and self._choice.is_overridden()
+        return self._choice is not None and self._choice.is_overridden(region_in_use)
 
     def _either_session(self) -> boto3.Session | botocore.session.Session:
         """Return the boto3 session if there is one, or else the botocore session, which avoids importing boto3."""
@@ -200,13 +197,16 @@ class Clients:
                 region = None
             name = " ".join((service, region or "", *options))
             if name not in self._clients:
-                client = make_client(self._either_session(), service, region or self._fallback_region, **options)
-                if self._core is not None:  # a session that was passed in may be in use elsewhere
-                    refresh_per_process(self._core.get_credentials())
-                elif isinstance(client, BaseClient):  # a test's session may return mocks
-                    check_responses(client)
-                self._clients[name] = client
+                self._clients[name] = self._new_client(service, region, **options)
             return self._clients[name]
+
+    def _new_client(self, service: str, region: str | None, **options: bool) -> Any:
+        client = make_client(self._either_session(), service, region, **options)
+        if self._core is not None:  # a session that was passed in may be in use elsewhere
+            refresh_per_process(self._core.get_credentials())
+        elif isinstance(client, BaseClient):  # a test's session may return mocks
+            check_responses(client)
+        return client
 
 
 class SessionClients(Clients):
@@ -221,9 +221,14 @@ class SessionClients(Clients):
                 'Fix: pass one such as boto3.Session(profile_name="staging")'
             )
         super().__init__(session)
-        self._lock = self._CREATING  # several objects can share a session, and sessions aren't thread-safe
-        if not session.region_name:
-            self._fallback_region = os.environ.get("AWS_REGION") or None  # as in `choose_region`
+        self._region = session.region_name or os.environ.get("AWS_REGION") or None  # as in `choose_region`
+
+    def _default_region(self) -> str | None:
+        return self._region
+
+    def _new_client(self, service: str, region: str | None, **options: bool) -> Any:
+        with self._CREATING.get():  # several objects can share a session, and sessions aren't thread-safe
+            return super()._new_client(service, region or self._region, **options)
 
 
 def clients_for(boto3_session: boto3.Session | None) -> Clients | None:

@@ -29,8 +29,8 @@ def pipeline_variables(clients: Clients, stack: str) -> list[dict[str, str]]:
     Raises:
         InvalidSetting: The stack doesn't exist, or has no pipelines.
     """
-    _warn_of_ignored_account(clients, stack)
     try:
+        _warn_of_ignored_account(clients, stack)
         (description,) = clients.cloudformation.describe_stacks(StackName=stack)["Stacks"]
     except (ClientError, BotoCoreError) as error:
         if is_not_found(error):
@@ -48,8 +48,9 @@ def pipeline_variables(clients: Clients, stack: str) -> list[dict[str, str]]:
 
 def _warn_of_ignored_account(clients: Clients, stack: str) -> None:
     """Warn if the program meant another account or Region, where a stack often has the same name."""
-    with suppress(Exception):  # the check reads boto3's internals, and the lookup reports a bad profile itself
-        if clients._ignores_chosen_account():  # noqa: SLF001 - not public API
+    cloudformation = clients.cloudformation
+    with suppress(Exception):  # the check reads boto3's internals
+        if clients._ignores_chosen_account(cloudformation.meta.region_name):  # noqa: SLF001 - not public API
             _LOG.warning(
                 "claim-check may use the stack %s in the wrong account or Region, because it ignores "
                 "boto3.setup_default_session, and changes to AWS_PROFILE and similar variables after its first use. "

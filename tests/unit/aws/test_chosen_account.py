@@ -12,6 +12,7 @@ from unittest.mock import Mock
 import boto3
 import psycopg
 import pytest
+from botocore.credentials import DeferredRefreshableCredentials
 
 from claim_check import EventStates, InvalidSetting, PayloadStore, Producer, PublishError, Unavailable
 from claim_check.aws.responses import CheckedParsers, check_responses
@@ -81,12 +82,14 @@ def test_the_guides_profile_assumes_its_role_again_when_the_keys_expire(aws):
     assert first != second
 
 
-@pytest.mark.parametrize("headers", [{}, {"ETag": '"of-the-page"'}])
+@pytest.mark.parametrize(
+    "headers, page", [({}, b"<html/>"), ({"ETag": '"1"'}, b"<!-- proxy -->\n<body>Blocked</body>")]
+)
 @pytest.mark.parametrize("profile", [None, "other"])
-def test_no_claim_is_sent_if_a_proxy_answers_the_upload(aws, profile, headers):
+def test_no_claim_is_sent_if_a_proxy_answers_the_upload(aws, profile, headers, page):
     def respond(request):
         if request.method == "PUT":
-            return 200, headers, b"<html><body>Blocked</body></html>"
+            return 200, headers, page
         return (403, {}, b"") if request.service == "s3" else accept(request)
 
     aws.respond = respond
@@ -159,7 +162,13 @@ def test_a_choice_for_boto3s_default_session_is_ignored_with_a_warning(aws, capl
 
 @each_lookup
 @pytest.mark.parametrize(
-    "name, value", [("AWS_PROFILE", "other"), ("AWS_DEFAULT_REGION", "eu-north-1"), ("AWS_ACCESS_KEY_ID", "THIRD")]
+    "name, value",
+    [
+        ("AWS_PROFILE", "other"),
+        ("AWS_DEFAULT_REGION", "eu-north-1"),
+        ("AWS_REGION", "eu-north-1"),
+        ("AWS_ACCESS_KEY_ID", "THIRD"),
+    ],
 )
 def test_a_variable_that_changes_after_the_first_use_causes_a_warning(monkeypatch, caplog, from_stack, name, value):
     from_stack("Billing")
@@ -167,6 +176,24 @@ def test_a_variable_that_changes_after_the_first_use_causes_a_warning(monkeypatc
     monkeypatch.setenv(name, value)
     from_stack("Billing")
     assert "boto3_session" in caplog.text
+
+
+def test_only_the_lookup_that_misses_the_chosen_region_causes_a_warning(monkeypatch, caplog):
+    monkeypatch.setenv("AWS_DEFAULT_REGION", "eu-west-1")
+    PayloadStore("payloads")
+    for region, warnings in [("us-east-2", 0), ("eu-west-1", 1)]:
+        monkeypatch.setenv("AWS_DEFAULT_REGION", region)
+        Producer.from_stack("Billing")
+        assert len(caplog.messages) == warnings
+
+
+def test_a_role_that_was_assumed_for_boto3_causes_a_warning_without_being_renewed(caplog):
+    renew = Mock()
+    boto3.setup_default_session()
+    boto3.DEFAULT_SESSION._session._credentials = DeferredRefreshableCredentials(renew, "sts-assume-role")
+    Producer.from_stack("Billing")
+    assert "boto3_session" in caplog.text
+    renew.assert_not_called()
 
 
 def test_a_profile_in_code_causes_a_warning_if_exported_keys_override_it_for_the_library(monkeypatch, caplog):

@@ -8,6 +8,7 @@ from unittest.mock import Mock
 import pytest
 
 from claim_check.payloads.thread_pool import ThreadPool
+from tests.support.publisher_shell import VARIABLES, publisher_shell
 
 PROGRAM = """
 import atexit, threading
@@ -38,6 +39,20 @@ def publish():
 def test_a_batch_and_an_upload_in_parts_are_published(ending):
     done = subprocess.run([sys.executable, "-c", PROGRAM + ending], capture_output=True, text=True, check=True)  # noqa: S603 - our own program
     assert (done.stdout.strip(), done.stderr) == (str([*range(10), 6_000_000]), "")
+
+
+def test_the_producer_can_be_used_for_the_first_time_at_exit(monkeypatch, tmp_path):
+    program = f"""
+import atexit, claim_check
+
+@atexit.register
+def publish():
+    event = claim_check.Event.json(1, event_type="Filed", tenant_id="t")
+    claim_check.Producer.from_environment({VARIABLES}).publish_batch([event] * 11)
+"""
+    with publisher_shell(monkeypatch, tmp_path) as aws:
+        subprocess.run([sys.executable, "-c", program], check=True)  # noqa: S603 - our own program
+    assert [request.body.count(b"MessageBody") for request in aws.requests] == [10, 1]
 
 
 def test_a_call_that_is_already_queued_does_not_also_run_on_the_callers_thread(monkeypatch):
