@@ -102,7 +102,9 @@ def retry(
     in the order that they had, and otherwise in the order that you name them.
 
     You can retry a message even if it has waited longer than the outbox's `before_send` limit. The later messages in
-    its FIFO group, which it held up, are then sent too.
+    its FIFO group, which it held up, are then sent too, but only for one sweep, which lasts up to a minute. If the
+    group needs longer, its next overdue message fails as `TooOld`. Retry again, or send the whole group at once: raise
+    `before_send` well above the age of its oldest message, deploy, and then retry.
 
     A message is not sent if its payload no longer exists or will expire too soon. The payload must outlast the message,
     which could wait in the queue and then in the dead-letter queue. With the default retention periods, you can retry a

@@ -17,6 +17,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
+from itertools import zip_longest
 from typing import Any, Final, NamedTuple
 
 from claim_check.errors import ErrorCode, PublishError, Unavailable
@@ -169,7 +170,9 @@ class Relay:
                 queue_url = self._settings.destinations[row.destination].producer.queue_url
                 sendable.setdefault(queue_url, []).append(row)
         self._record(failed, leases)
-        calls = [call for queue_url, queue_rows in sendable.items() for call in self._packed(queue_url, queue_rows)]
+        # Queues take turns, or the calls to one that times out could use up the run before another gets its first.
+        turns = zip_longest(*(self._packed(queue_url, queue_rows) for queue_url, queue_rows in sendable.items()))
+        calls = [call for turn in turns for call in turn if call is not None]
         sent = 0
         for start in range(0, len(calls), self._parallel):
             answers = run.calls.map(partial(self._send_in_time, run), calls[start : start + self._parallel])

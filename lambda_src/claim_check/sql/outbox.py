@@ -156,6 +156,12 @@ DELETE FROM claim_check.outbox WHERE key = ANY(ARRAY(
 _EXPIRE_EVERY: Final = 500
 """The number of rows that a relay settles between deletions of expired rows."""
 
+_SEARCH_SECONDS: Final = 0.25
+"""How often a relay that is busy with FIFO groups searches for other rows."""
+
+_COSTLY_SEARCH_SECONDS: Final = 1.0
+"""The same interval if the search has to scan the table, or could add groups to a round that is already full."""
+
 _LISTEN: Final = f"LISTEN {CHANNEL}".encode()
 
 _REPLACE_FAILED: Final = f"""
@@ -318,7 +324,9 @@ class PostgresLeases:
         self._run = run
         self._leased: set[str] = set()
         self._groups: list[str] = []
-        self._searches_at = 0.0
+        self._searched_at = -math.inf
+        self._has_backlog = False
+        self._found_groups = False
         self._settled = 0
         self._destinations = list(run.settings.destinations)
         self.pending = 0
@@ -336,9 +344,11 @@ class PostgresLeases:
         groups = self._groups
         self._groups = []
         rows = self._lease(_LEASE_NEXT, groups=groups) if groups else {}
-        if not rows or self._run.runtime.monotonic() >= self._searches_at:
-            rows |= self._lease_due(groups)
-            self._searches_at = self._run.runtime.monotonic() + 1
+        if not rows or self._run.runtime.monotonic() >= self._searched_at + self._search_interval(len(rows)):
+            due, self._has_backlog = self._lease_due(groups)
+            self._found_groups = any(row.group_key for row in due.values())
+            self._searched_at = self._run.runtime.monotonic()
+            rows |= due
         self._leased.update(rows)
         return list(rows.values())
 
@@ -376,8 +386,20 @@ class PostgresLeases:
         except Unavailable as error:
             runtime.telemetry.log("warning", str(error), errorCode=error.code, call="outbox")
 
-    def _lease_due(self, continued: Sequence[str]) -> dict[str, OutboxRow]:
-        """Lease the rows that are due, searching one FIFO group at a time.
+    def _search_interval(self, busy_groups: int) -> float:
+        """Return the seconds between searches while the relay is sending this many FIFO groups.
+
+        A backlog gets a share of every round. But a group stays in the rounds until it's empty, so adding groups at
+        that rate would fill the relay's memory.
+        """
+        if busy_groups >= BATCH and self._found_groups:
+            return _COSTLY_SEARCH_SECONDS
+        if self._has_backlog:
+            return 0.0
+        return _SEARCH_SECONDS if self._searches_by_group else _COSTLY_SEARCH_SECONDS
+
+    def _lease_due(self, continued: Sequence[str]) -> tuple[dict[str, OutboxRow], bool]:
+        """Lease the rows that are due, searching one FIFO group at a time. Also return whether there may be more.
 
         Fall back to scanning the oldest rows if there are too many groups, or if another relay leased the rows first.
         """
@@ -387,10 +409,11 @@ class PostgresLeases:
             if keys is None:
                 self._searches_by_group = False
             elif not keys:
-                return {}
+                return {}, False
             elif rows := self._lease(_LEASE_FOUND, keys=keys):
-                return rows
-        return self._lease(_LEASE_DUE, **wanted)
+                return rows, len(keys) == BATCH
+        rows = self._lease(_LEASE_DUE, **wanted)
+        return rows, len(rows) == BATCH
 
     def _lease(self, statement: bytes, **more: object) -> dict[str, OutboxRow]:
         return _by_key([result[:-1] for result in self._database.execute(statement, self._lease_values() | more)])

@@ -35,7 +35,7 @@ ORDER BY group_key, group_position LIMIT 1
 """
 _WITHOUT_GROUP: Final = f"""
 SELECT row.* FROM unnest(%(destinations)s::text[]) AS wanted (name), LATERAL (
-  SELECT key, staged_at FROM claim_check.outbox
+  SELECT key, destination, staged_at FROM claim_check.outbox
   WHERE CASE WHEN group_key IS NULL THEN state END = 'PENDING' AND destination = wanted.name AND {{due}} AND {DUE}
   ORDER BY due_at, staged_at LIMIT %(limit)s
 ) AS row
@@ -51,10 +51,12 @@ WITH RECURSIVE step AS (
 )
 SELECT CASE WHEN (SELECT count(*) FROM first_pending) <= {MAX_GROUPS} THEN ARRAY(
   SELECT key FROM (
-    SELECT key, staged_at FROM first_pending AS row WHERE {DUE} AND group_key <> ALL(%(groups)s) AND {FIRST_IN_GROUP}
+    SELECT key, destination, staged_at FROM first_pending AS row
+    WHERE {DUE} AND group_key <> ALL(%(groups)s) AND {FIRST_IN_GROUP}
     UNION ALL {_WITHOUT_GROUP.format(due="due_at IS NULL")}
     UNION ALL {_WITHOUT_GROUP.format(due="due_at <= %(now)s")}
-  ) AS due ORDER BY staged_at, key LIMIT %(limit)s
+  ) AS due
+  ORDER BY row_number() OVER (PARTITION BY destination ORDER BY staged_at, key), staged_at, key LIMIT %(limit)s
 ) END
 """.encode()
 
@@ -65,7 +67,10 @@ def has_indexes(database: Database) -> bool:
 
 
 def due_keys(database: Database, values: Mapping[str, Any]) -> list[str] | None:
-    """Return the keys of the oldest rows that are due, or None if more than `MAX_GROUPS` groups have pending rows.
+    """Return the keys of rows that are due, or None if more than `MAX_GROUPS` groups have pending rows.
+
+    Destinations take turns, so that one's backlog can't fill every round. Each offers its oldest rows first, so a retry
+    keeps its place.
 
     ``values`` must contain ``destinations``, ``limit``, ``now``, the run's ``owner``, and the ``groups`` to skip.
     """

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import re
+from dataclasses import replace
 from typing import Any
 
 import pytest
@@ -11,6 +12,7 @@ from typer.testing import CliRunner
 
 from claim_check.errors import Unavailable
 from claim_check.outbox.failed import FailedRows
+from claim_check.outbox.relay import Relay
 from claim_check.settings import OnPoison
 from claim_check_ops.cli import app
 from tests.support.outbox_world import BEFORE_SEND_SECONDS, BUCKET, TTL_SECONDS, OutboxWorld, relay_settings
@@ -95,6 +97,26 @@ def test_retry_skips_a_row_that_is_too_old() -> None:
     world.clock.advance(BEFORE_SEND_SECONDS + 1)
     world.sweep()
     assert failed_rows(world).retry(key) == "too old"
+
+
+@pytest.mark.parametrize("before_send_days, retries", [(1, 3), (3, 1)])
+def test_an_overdue_group_needs_a_retry_for_each_sweep_unless_before_send_is_raised(before_send_days, retries):
+    world = OutboxWorld(fifo=True)
+    orders = [f"o-{number}" for number in range(6)]
+    for order in orders:
+        world.stage(order, group=GROUP)
+    world.clock.advance(2 * 86_400)
+    world.sweep()
+    settings = relay_settings({"invoices": world.queue_url}, before_send_seconds=before_send_days * 86_400)
+    settings = replace(settings, late_seconds=19 * 86_400)
+    failed = FailedRows(world.table, world.objects, settings, runtime=world.runtime())
+    world.faults.on("send_batch", lambda: world.clock.advance(29), times=len(orders))
+    for _ in range(retries):
+        (row,) = failed.rows()
+        assert (row.last_code, failed.retry(row.key)) == ("TooOld", "retried")
+        for _ in range(3):
+            world.sweep(Relay(world.table, world.queue, settings, runtime=world.runtime()))
+    assert world.sent() == orders
 
 
 def test_retry_and_discard_skip_a_row_that_has_not_failed() -> None:
