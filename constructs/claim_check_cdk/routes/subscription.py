@@ -35,6 +35,7 @@ from claim_check_cdk.retention_plan import RetentionPlan
 from claim_check_cdk.routes.bus_filters import warn_of_unwritten_fields, with_plain_conditions
 from claim_check_cdk.routes.event_rule import EventRule, undelivered_queue
 from claim_check_cdk.routes.filter_syntax import check_filter_syntax, without_none
+from claim_check_cdk.routes.numeric_filters import warn_of_numeric_conditions
 from claim_check_cdk.routes.route_order import deploy_before_routes
 from claim_check_cdk.routes.subscription_checks import check_bus, check_filter_policy, check_order, check_topic
 
@@ -101,6 +102,7 @@ class Subscription(Construct):
             self, "Undelivered", encryption_key=target.encryption_master_key, fifo=fifo
         )
         if sns_topic is not None:
+            warn_of_numeric_conditions(self, policy)
             self._subscribe(sns_topic, target, policy)
             return
         assert bus is not None  # noqa: S101 - a topic that isn't an SNS topic is a bus
