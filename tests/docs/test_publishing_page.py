@@ -1,9 +1,12 @@
-"""The function that the publishing guide begins with runs on the emulator."""
+"""The publishing guide's Lambda functions run on the emulator."""
 
 import json
 
 import pytest
 
+from claim_check.settings import ProducerSettings
+from claim_check_ops.local import EmbeddedAws
+from demo.waiting import wait_until
 from tests.support.cloudformation import deploy_assembly
 from tests.support.pages import EXAMPLES, run_app
 
@@ -19,3 +22,29 @@ def test_add_producer_lets_a_function_publish_without_bundling_the_library(embed
     (queue,) = (url for url in embedded_aws.sqs.list_queues()["QueueUrls"] if "DeadLetter" not in url)
     (message,) = embedded_aws.sqs.receive_message(QueueUrl=queue)["Messages"]
     assert json.loads(message["Body"])["messageId"] == "order-1"
+
+
+@pytest.mark.integration
+def test_a_failed_asynchronous_invocation_is_kept_whole_and_can_be_resent(tmp_path):
+    run_app(EXAMPLES / "failed_invocations" / "app.py", tmp_path)
+    request = {"tenantId": "t-1", "eventType": "DocumentUploaded", "messageId": "doc-1", "payloadText": "private"}
+    with EmbeddedAws() as aws:
+        (stack,) = deploy_assembly(aws, tmp_path).values()
+        function = stack.physical_id("Producer", resource_type="AWS::Lambda::Function")
+        failed = stack.physical_id("FailedInvocations", resource_type="AWS::SQS::Queue")
+        variables = aws.lambda_.get_function_configuration(FunctionName=function)["Environment"]["Variables"]
+        settings = ProducerSettings.from_environment(variables)
+        aws.s3.delete_bucket(Bucket=settings.bucket)
+
+        response = aws.lambda_.invoke(FunctionName=function, Payload=json.dumps(request))
+        assert (response["StatusCode"], "FunctionError" in response) == (200, True)
+
+        aws.lambda_.invoke(FunctionName=function, InvocationType="Event", Payload=json.dumps(request))
+        (kept,) = wait_until(lambda: aws.sqs.receive_message(QueueUrl=failed).get("Messages"), what="the record")
+        record = json.loads(kept["Body"])
+        assert (record["requestPayload"], record["responsePayload"]["errorType"]) == (request, "PublishError")
+
+        aws.s3.create_bucket(Bucket=settings.bucket)
+        aws.lambda_.invoke(FunctionName=function, Payload=json.dumps(record["requestPayload"]))
+        (message,) = aws.sqs.receive_message(QueueUrl=settings.queue_url)["Messages"]
+        assert json.loads(message["Body"])["messageId"] == "doc-1"

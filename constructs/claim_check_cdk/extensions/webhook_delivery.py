@@ -28,6 +28,7 @@ from claim_check_cdk.base.tokens import known_seconds
 from claim_check_cdk.base.validation import Mistakes, describe
 from claim_check_cdk.buckets.extended_client import ForeignMessages
 from claim_check_cdk.consumers.queue_consumer import set_environment
+from claim_check_cdk.functions.claim_check_function import reject_own_options
 from claim_check_cdk.parts import PipelineBucket, PipelineInbox
 from claim_check_cdk.pipeline.claim_check_pipeline import ClaimCheckPipeline
 from claim_check_cdk.queues.message_queue import MessageQueue
@@ -158,6 +159,7 @@ class WebhookDelivery(Construct):
         mistakes = Mistakes(describe(self))
         _check_delays(mistakes, delays)
         _check_arguments(mistakes, pipeline)
+        reject_own_options(mistakes, WebhookDelivery, pipeline.get("function_options") or {})
         mistakes.raise_all()
 
         key = pipeline.get("encryption_key")

@@ -23,7 +23,7 @@ from claim_check.settings import SETTING_PREFIX, OutboxSettings, ProducerSetting
 from claim_check_cdk.base import compatibility
 from claim_check_cdk.base.acknowledgements import ALL_RESOURCES, acknowledge, acknowledge_arn
 from claim_check_cdk.base.argument_types import as_path
-from claim_check_cdk.base.arguments import checks_arguments
+from claim_check_cdk.base.arguments import annotations_of, checks_arguments
 from claim_check_cdk.base.cdk_versions import DEFAULT_RUNTIME
 from claim_check_cdk.base.validation import InvalidSettingsError, Mistake, Mistakes, describe, is_imported
 from claim_check_cdk.functions.deployable import SETTINGS_OF_ENTRY_POINTS, check_settings_at_synth
@@ -60,21 +60,26 @@ _NETWORK_INTERFACES: Final = [
 ]
 """The actions that Lambda calls with the execution role to attach a function to a VPC."""
 
-_OWN_OPTIONS: Final = {
-    "code": "pass handler_package",
-    "dead_letter_queue": "leave it out",
-    "ephemeral_storage_size": "pass ephemeral_storage",
-    "handler": (
-        "pass your handler as the construct's own handler argument. To wrap the Lambda entry point, create the "
-        "construct, and then set its function.node.default_child.handler to the wrapper's name"
-    ),
-    "memory_size": "pass memory_size_mib",
-    "role": (
-        "grant permissions to the construct's own role, or create the function yourself and pass it to add_consumer()"
-    ),
-    "timeout": "pass timeout",
+_WRAPPING: Final = (
+    "To wrap the Lambda entry point, create the construct, and then set its function.node.default_child.handler to the "
+    "wrapper's name"
+)
+_OWN_OPTIONS: Final[Mapping[str, Mapping[str, str]]] = {
+    "code": {"handler_package": "pass handler_package"},
+    "dead_letter_queue": {"dead_letter_queue": "pass dead_letter_queue"},
+    "ephemeral_storage_size": {"ephemeral_storage": "pass ephemeral_storage"},
+    "handler": {
+        "handler": f"pass your handler as the construct's own handler argument. {_WRAPPING}",
+        "apply_put": f"pass your handlers as apply_put and apply_delete. {_WRAPPING}",
+    },
+    "memory_size": {"memory_size_mib": "pass memory_size_mib"},
+    "role": {},
+    "timeout": {"timeout": "pass timeout"},
 }
-"""The ``aws_lambda.Function`` arguments that this construct sets itself, each with the alternative to suggest."""
+"""The ``aws_lambda.Function`` arguments that this construct sets itself.
+
+Each has the alternatives to suggest, keyed by the argument that the caller's construct needs for that alternative.
+"""
 
 _PYTHON: Final = re.compile(r"python(3\.(?:1[1-9]|[2-9][0-9]))")
 
@@ -94,6 +99,8 @@ class ClaimCheckFunction(Construct):
             only the members of ``ILogGroup``.
         bundle: The built asset, or a placeholder if ``aws:cdk:bundling-stacks`` excludes this stack.
     """
+
+    _how_to_lower_memory = "lower memory_size_mib or max_payload, leave payload_access out"
 
     def __init__(
         self,
@@ -163,6 +170,8 @@ class ClaimCheckFunction(Construct):
         root = folder if folder and is_root(folder, modules_loaded(handler, environment or {})) else None
         requirements = as_path(requirements_lock) or (requirements_of(root) if root else None)
         _check(mistakes, handler, handler_package, requirements, options, as_root=root is not None)
+        if options.keys() & _OWN_OPTIONS.keys():
+            reject_own_options(mistakes, _configured_through(self), options)
         mistakes.raise_all()
         options["environment"] = {**(options.get("environment") or {}), **(environment or {})}
         options["environment"] |= compatibility.variables(self)
@@ -286,8 +295,8 @@ class ClaimCheckFunction(Construct):
             cdk.Annotations.of(self).add_warning_v2(
                 "claim-check:new-account-memory",
                 f"This function has {memory_mib} MiB of memory, and new AWS accounts are limited to "
-                f"{LAMBDA_NEW_ACCOUNT_MEMORY_MIB} MiB. If its deployment fails, lower memory_size_mib or max_payload, "
-                "leave payload_access out, or ask AWS Support to raise the limit.",
+                f"{LAMBDA_NEW_ACCOUNT_MEMORY_MIB} MiB. If its deployment fails, {self._how_to_lower_memory}, "
+                "or ask AWS Support to raise the limit.",
             )
 
     def _make_role(self, *, tracing: bool, in_vpc: bool) -> iam.Role:
@@ -387,6 +396,37 @@ def check_environment(mistakes: Mistakes, argument: str, environment: Mapping[st
         )
 
 
+def reject_own_options(mistakes: Mistakes, construct: type[Construct], options: Mapping[str, Any]) -> None:
+    """Record a mistake for each function option that can't be set, with a fix that works for ``construct``."""
+    for name in sorted(options.keys() & _OWN_OPTIONS.keys()):
+        if fix := _alternative_to(name, construct):
+            mistakes.add("function_options", repr(name), "is set by the construct", fix)
+        else:
+            mistakes.add("function_options", repr(name), f"is fixed in {construct.__name__}", "leave it out")
+
+
+def _alternative_to(option: str, construct: type[Construct]) -> str | None:
+    if option == "role":
+        fix = "grant permissions to the construct's own role"
+        if hasattr(construct, "add_consumer"):
+            fix += ", or create the function yourself and pass it to add_consumer()"
+        return fix
+    if option == "dead_letter_queue" and construct is not ClaimCheckFunction:
+        return None  # a pipeline's argument of that name belongs to its queue, not to its function
+    arguments = annotations_of(construct.__init__)
+    return next((fix for argument, fix in _OWN_OPTIONS[option].items() if argument in arguments), None)
+
+
+def _configured_through(function: ClaimCheckFunction) -> type[Construct]:
+    """Return the class of the library's nearest construct that passes ``function_options`` on to a function."""
+    for scope in reversed(function.node.scopes):
+        for kind in type(scope).__mro__:
+            is_ours = kind.__module__.startswith("claim_check_cdk.") and kind is not ClaimCheckFunction
+            if is_ours and issubclass(kind, Construct) and "function_options" in annotations_of(kind.__init__):
+                return kind
+    return ClaimCheckFunction
+
+
 def _check(
     mistakes: Mistakes,
     handler: str,
@@ -430,9 +470,7 @@ def _check_folder(mistakes: Mistakes, folder: Path, *, as_root: bool) -> None:
 def _check_options(mistakes: Mistakes, options: Mapping[str, Any]) -> None:
     known_options = inspect.signature(lambda_.Function.__init__).parameters
     for name in options:
-        if name in _OWN_OPTIONS:
-            mistakes.add("function_options", repr(name), "is set by the construct", _OWN_OPTIONS[name])
-        elif name not in known_options:
+        if name not in known_options:
             mistakes.add(
                 "function_options", repr(name), "is not an argument of aws_lambda.Function", "correct its name"
             )

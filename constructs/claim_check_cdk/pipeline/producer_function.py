@@ -14,7 +14,9 @@ from aws_cdk import aws_sns as sns
 from constructs import Construct
 
 from claim_check.settings import ProducerSettings
-from claim_check_cdk.base.arguments import checks_arguments
+from claim_check_cdk.base.argument_types import Refused, accept
+from claim_check_cdk.base.arguments import annotations_of, checks_arguments
+from claim_check_cdk.base.validation import Mistakes
 from claim_check_cdk.functions.claim_check_function import ClaimCheckFunction
 from claim_check_cdk.monitoring.alarm_set import (
     FUNCTION_ALARMS,
@@ -24,9 +26,14 @@ from claim_check_cdk.monitoring.alarm_set import (
     Window,
     function_metrics,
 )
+from claim_check_cdk.policies.service_access import grant_key
 from claim_check_cdk.routes.subscription import Topic
+from claim_check_cdk.rules.services import SENDING_KEY_ACTIONS
 
 PRODUCER_HANDLER: Final = "claim_check.handlers.producer"
+
+_ARGUMENTS: Final = {"dead_letter_queue": "dead_letter_queue", "memory_size": "memory_size_mib", "timeout": "timeout"}
+"""The function options that `ClaimCheckFunction` takes as arguments, with the names of those arguments."""
 
 _ERRORS: Final = replace(
     FUNCTION_ALARMS["FunctionErrors"],
@@ -54,10 +61,15 @@ class ProducerFunction(ClaimCheckFunction):
     Lambda limits a request to 6 MiB, which is about 4.5 MiB of payload in base64. For larger files, use the library or
     upload directly to S3. If an event is invalid, the invocation returns an error and nothing is written.
 
+    Lambda discards an asynchronous invocation that keeps failing. To keep its event, set ``on_failure`` in
+    ``function_options``.
+
     Attributes:
         service: The name used in logs, metrics, and traces.
         alarms: The CloudWatch alarms, keyed by ID.
     """
+
+    _how_to_lower_memory = "lower memory_size in function_options"
 
     def __init__(
         self,
@@ -84,11 +96,14 @@ class ProducerFunction(ClaimCheckFunction):
             alarm_topic: An SNS topic to notify when an alarm goes into ALARM and when it returns to OK. By default,
                 alarms notify no one.
             log_retention: How long CloudWatch Logs keeps the logs. Defaults to one month.
-            function_options: Additional arguments for ``aws_lambda.Function``, such as ``vpc`` or ``layers``.
+            function_options: Additional arguments for ``aws_lambda.Function``, such as ``vpc``, ``on_failure``,
+                ``dead_letter_queue``, ``timeout`` (60 seconds by default), or ``memory_size`` (512 MiB by default).
         """
         # Pass topic only if it's set, because a custom pipeline class may not accept it.
         destination: dict[str, Any] = {} if topic is None else {"topic": topic}
         environment = pipeline.producer_environment(**destination)
+        options = function_options or {}
+        arguments = _as_arguments(options, Mistakes(f"{type(self).__name__} '{scope.node.path}/{construct_id}'"))
         super().__init__(
             scope,
             construct_id,
@@ -96,12 +111,34 @@ class ProducerFunction(ClaimCheckFunction):
             handler_package=handler_package,
             environment=environment,
             log_retention=log_retention,
-            function_options=function_options,
+            function_options={name: value for name, value in options.items() if name not in _ARGUMENTS},
+            **arguments,
         )
-        self.acknowledge_no_dead_letter_queue("Applications invoke it synchronously and see the error.")
+        if queue := arguments.get("dead_letter_queue"):
+            if key := queue.encryption_master_key:  # the CDK grants only the queue
+                grant_key(self, key, *SENDING_KEY_ACTIONS)
+        elif options.get("on_failure"):
+            self.acknowledge_no_dead_letter_queue("Its on-failure destination keeps the events that fail.")
+        else:
+            self.acknowledge_no_dead_letter_queue("Applications invoke it synchronously and see the error.")
         pipeline.grant_publish(self, **destination)
         self.service = environment[ProducerSettings.variable("service")]
         alarms = AlarmSet(Construct(self, "Alarms"), service=self.service, topic=alarm_topic)
         alarms.add(PUBLISH_ALARMS)
         alarms.add({**FUNCTION_ALARMS, "FunctionErrors": _ERRORS}, function_metrics(self.function))
         self.alarms: Mapping[str, cloudwatch.Alarm] = alarms.alarms
+
+
+def _as_arguments(options: Mapping[str, Any], mistakes: Mistakes) -> dict[str, Any]:
+    """Convert function options to arguments. Types are checked here, so that errors name what the caller wrote."""
+    types = annotations_of(ClaimCheckFunction.__init__)
+    arguments = {}
+    for option, argument in _ARGUMENTS.items():
+        if options.get(option) is None:
+            continue
+        try:
+            arguments[argument] = accept(options[option], types[argument], token_unit="seconds")  # noqa: S106 - a unit
+        except Refused as refused:
+            mistakes.add(f"function_options[{option!r}]", refused.value, refused.limit, refused.fix)
+    mistakes.raise_all()
+    return arguments

@@ -93,7 +93,7 @@ def payload_warning(invocation: Mapping[str, Any]) -> str | None:
     """Return a warning if consumers would misread a valid request's text payload. Otherwise, return None."""
     if isinstance(invocation.get("payload"), str):
         return _JSON_STRING
-    if "payloadText" not in invocation:
+    if invocation.get("payloadText") is None:
         return None
     content = invocation["payloadText"].encode()
     encoding = decoding_of(content[:START_BYTES], invocation.get("contentType") or "").encoding
@@ -143,6 +143,8 @@ def event_fields(document: Mapping[str, Any]) -> dict[str, Any]:
 
 def _payload(document: Mapping[str, Any]) -> tuple[str, bytes]:
     given = [name for name in _PAYLOADS if name in document]
+    if len(given) > 1:  # many clients write their unset fields as null
+        given = [name for name in given if document[name] is not None]
     if len(given) != 1:
         limit = f"one of {', '.join(_PAYLOADS)}"
         fix = "set exactly one of them"

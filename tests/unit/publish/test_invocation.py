@@ -61,6 +61,22 @@ def test_the_default_content_type_depends_on_whether_the_payload_is_json_or_text
     assert (event.payload, event.content_type) == (payload, content_type)
 
 
+@pytest.mark.parametrize(
+    "fields", [{"payload": 0}, {"payloadText": ""}, {"payloadText": "x"}, {"payloadBase64": "eA=="}]
+)
+def test_a_null_beside_another_payload_field_counts_as_absent(fields: dict[str, Any]) -> None:
+    request = BASE | dict.fromkeys(invocation._PAYLOADS) | fields
+    event = invocation.to_event(request, message_id="request-1")
+    expected = invocation.to_event(BASE | fields, message_id="request-1")
+    assert (event.payload, event.content_type) == (expected.payload, expected.content_type)
+    assert invocation.payload_warning(request) is None
+
+
+def test_the_payload_is_missing_if_several_payload_fields_are_all_null() -> None:
+    with pytest.raises(InvalidEvent, match="payload: missing"):
+        invocation.to_event(BASE | {"payload": None, "payloadText": None}, message_id="request-1")
+
+
 def test_the_message_id_defaults_to_the_lambda_request_id() -> None:
     assert invocation.to_event(BASE | {"payload": 1}, message_id="request-1").message_id == "request-1"
 
