@@ -29,6 +29,7 @@ def invoke(world, monkeypatch):
     producer = Producer(writer, world.queue, queue_url=world.queue_url, runtime=runtime)
     monkeypatch.setattr(wiring, "producer", lambda _: producer)
     monkeypatch.setenv(ProducerSettings.variable("bucket"), BUCKET)
+    monkeypatch.setenv(ProducerSettings.variable("before_send_seconds"), "3600")
     monkeypatch.setenv(ProducerSettings.variable("queue_url"), world.queue_url)
     handler = handlers._producer()
     request = {"tenantId": "t-1", "eventType": "Uploaded", "payloadText": "text"}
