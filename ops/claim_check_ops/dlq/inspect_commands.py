@@ -99,7 +99,8 @@ def list_(
     The filters are the same as for `redrive`, and apply only to the messages that were read (see --all).
 
     For each error, the output says whether its messages can be redriven. That answer is based on only the first ten
-    messages with the error. To check every message, run `redrive` without --go.
+    messages whose events are unfinished. To check every message, run `redrive` without --go. A message whose event has
+    since been completed is obsolete, so a redrive deletes it without sending it.
 
     If SQS itself dead-lettered a message, the reason comes from the inbox. The reason is `Untraced` if the inbox has no
     record of the message.

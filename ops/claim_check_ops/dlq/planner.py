@@ -27,6 +27,8 @@ Action = Literal["send", "stay", "done"]
 """The action that a redrive takes for a message. ``done`` means that it's obsolete, and is deleted unsent."""
 
 ROW_EXPIRED: Final = "RowExpired"
+ALREADY_COMPLETED: Final = "AlreadyCompleted"
+REPLACED: Final = "Replaced"
 _PAYLOAD_ARCHIVED: Final = "PayloadArchived"
 
 MAY_BE_REPEATED: Final = (
@@ -336,6 +338,12 @@ class RedrivePlanner:
         return self._source_queues[name]
 
 
+def why_obsolete(message: DeadLetteredMessage) -> str | None:
+    """Return the code with which a redrive would delete a message unsent, if its inbox row alone decides that."""
+    step = _settled_by_inbox(message, None)
+    return step.code if step is not None and step.action == "done" else None
+
+
 def _settled_by_inbox(message: DeadLetteredMessage, destination: Queue | None) -> Planned | None:
     """Return the plan for a message if the inbox shows that its event is completed or its payload was replaced.
 
@@ -348,10 +356,10 @@ def _settled_by_inbox(message: DeadLetteredMessage, destination: Queue | None) -
         text = "its event has another file and is not finished; if no other message is left, repeat `dlq replace`"
         return Planned(message, "stay", destination, "BeingReplaced", text)
     if message.replaced:
-        return Planned(message, "done", destination, "Replaced", "its event's file has been replaced")
+        return Planned(message, "done", destination, REPLACED, "its event's file has been replaced")
     if row.state == "COMPLETED" and not message.is_conflict:
         text = f"its event was {str(row.last_code).lower()}" if is_given_up(row) else "its event is already completed"
-        return Planned(message, "done", destination, "AlreadyCompleted", text)
+        return Planned(message, "done", destination, ALREADY_COMPLETED, text)
     return None
 
 

@@ -21,7 +21,7 @@ from claim_check.object_keys import key_hash
 from claim_check.wire_format import COMPRESSED_ENVELOPE_VERSION
 from claim_check_ops import terminal
 from claim_check_ops.dlq.file_names import files_of
-from claim_check_ops.dlq.planner import ROW_EXPIRED, RedrivePlanner
+from claim_check_ops.dlq.planner import ALREADY_COMPLETED, REPLACED, ROW_EXPIRED, RedrivePlanner, why_obsolete
 from claim_check_ops.dlq.queue import AT_LIMIT
 from claim_check_ops.dlq.replacement import may_need_another_file
 from claim_check_ops.dlq.uploads import LOAD_GIVEN_UP, NEWER_UPLOAD, SUPERSEDED, is_by_name
@@ -69,6 +69,8 @@ _USERS_FIELDS: Final = frozenset({"attributes", "domainRef"})
 @dataclass
 class _Group:
     examples: list[DeadLetteredMessage] = field(default_factory=list)
+    unfinished_examples: list[DeadLetteredMessage] = field(default_factory=list)
+    obsolete_codes: Counter[str] = field(default_factory=Counter)
     tenants: Counter[str] = field(default_factory=Counter)
     types: Counter[str] = field(default_factory=Counter)
     error: str = ""
@@ -120,6 +122,10 @@ class Groups:
         group.error = common_text(group.error, message.error) if group.examples else message.error
         if len(group.examples) < _EXAMPLES:
             group.examples.append(message)
+        if code := why_obsolete(message):
+            group.obsolete_codes[code] += 1
+        elif len(group.unfinished_examples) < _EXAMPLES:
+            group.unfinished_examples.append(message)
         group.tenants[message.tenant_id] += 1
         group.types[message.event_type] += 1
         group.moved_by_sqs += message.dead_lettered is None
@@ -146,17 +152,17 @@ class Groups:
         A document can suggest a command that redrives the group. ``filters`` are extra CLI arguments for that command.
         """
         for group in sorted(self._groups.values(), key=_Group.rank):
-            planned = self.planner.plan(group.examples)
+            planned = self.planner.plan(group.unfinished_examples or group.examples)
             deadline = self._next_deadline(group.deadline, *(step.deadline for step in planned))
-            first = group.examples[0]
+            first = planned[0].message
             stay = {step.code for step in planned if step.action == "stay"}
-            can_be_sent_back = _can_be_sent_back(planned)
+            can_be_sent_back = _can_be_sent_back(planned, has_obsolete=bool(group.obsolete_codes))
             location = {"error": first.code_location} if first.code_location else {}
             selection = {"reason": first.reason, **location, "cause": first.cause}
             selected = [word for name, value in selection.items() for word in (f"--{name}", value)]
             selected += filters
             superseded = {step.message.id for step in planned if step.code == SUPERSEDED}
-            is_obsolete = len(superseded) == group.types.total()
+            is_obsolete = len(superseded) + group.obsolete_codes.total() == group.types.total()
             explained = {step.message.id for step in planned if step.is_about_uploads}
             positions = [] if is_obsolete else list(group.committed_items.values())
             loads = [message for message in group.loads if message.id not in superseded]
@@ -185,7 +191,7 @@ class Groups:
                 "retentionLeftDays": _days(group.expires_at, self._dlq.runtime.now()),
                 "redriveLeftDays": _days(deadline, self._dlq.runtime.now()),
                 "canBeSentBack": can_be_sent_back,
-                "why": sorted(stay),
+                "why": sorted(stay.union(group.obsolete_codes)),
                 "selection": selection,
                 "examples": {example.id: example.event_id for example in group.examples[:_NAMES]},
                 "next": command("show", first.id) if can_be_sent_back == "no" else command("redrive", *selected),
@@ -231,11 +237,13 @@ def suggests_replace(step: Planned) -> bool:
     return not step.is_about_uploads and (is_lost or may_need_another_file(message))
 
 
-def _can_be_sent_back(planned: Sequence[Planned]) -> str:
-    staying = sum(step.action == "stay" for step in planned)
-    if staying == len(planned):
+def _can_be_sent_back(planned: Sequence[Planned], *, has_obsolete: bool) -> str:
+    actions = {step.action for step in planned}
+    if actions == {"done"}:  # a redrive is also the way to remove obsolete messages
+        return "yes"
+    if actions == {"stay"}:
         return "no"
-    return "some" if staying else "yes"
+    return "some" if has_obsolete or "stay" in actions else "yes"
 
 
 def group_lines(document: Document) -> Iterator[str]:
@@ -298,13 +306,14 @@ def group_facts(document: Document) -> Iterator[str]:
         events = counted(document["partlyLoaded"], "event is", "events are")
         yield f"{events} partly loaded, with items committed; see below. {advice}".strip()
     yield from document["otherUploads"]
+    why = f" ({', '.join(document['why'])})" if document["why"] else ""
     if document["obsolete"]:
-        yield "A redrive sends nothing, and deletes the obsolete messages."
+        yield f"A redrive sends nothing, and deletes the obsolete messages{why}."
         return
     verdict = {"yes": "Can be redriven", "some": "Some can be redriven", "no": "Cannot be redriven"}
-    if {NEWER_UPLOAD, LOAD_GIVEN_UP, ROW_EXPIRED}.issuperset(document["why"]):  # the operator can name these
+    obstacles = set(document["why"]) - {ALREADY_COMPLETED, REPLACED}
+    if obstacles <= {NEWER_UPLOAD, LOAD_GIVEN_UP, ROW_EXPIRED}:  # the operator can name these
         verdict["no"] = "Held back"
-    why = f" ({', '.join(document['why'])})" if document["why"] else ""
     depends_on_settings = _DEPEND_ON_SETTINGS.intersection(document["why"])
     if depends_on_settings:
         why = f" with the consumer's current settings{why}"
