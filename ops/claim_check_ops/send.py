@@ -50,6 +50,11 @@ WAIT_SECONDS: Final = 300
 NO_OUTCOME: Final = 3
 """The exit code of ``--wait`` when no file has failed, but at least one outcome is unknown."""
 
+_EARLIER_OUTCOME: Final = (
+    "was dead-lettered before this send, so this is the earlier outcome. A FIFO queue drops a repeat for five minutes; "
+    "otherwise, the consumer may still process it. To try a fix and see its outcome, use `claim-check dlq redrive`."
+)
+
 
 def send(
     files: Annotated[list[str], typer.Argument(help="Files to publish. Use - for standard input.", metavar="FILE")],
@@ -115,7 +120,9 @@ def send(
     interrupted.
 
     With --wait, the command waits for each file in turn. If that file's handler fails and will be retried, the command
-    prints the first error since this send, and its line, to standard error, and keeps waiting.
+    prints the first error since this send, and its line, to standard error, and keeps waiting. If you repeat an event
+    that is already dead-lettered, the command may print the earlier outcome, and then says so on standard error. Use
+    `dlq redrive` to try a fix.
 
     With --wait, the exit code is 0 only if every file was completed. It is 1 if any file was dead-lettered, skipped, or
     erased. It is 3 if no file failed, but an outcome was still unknown when the wait ended.
@@ -311,6 +318,8 @@ def _wait(awaited: Awaited, sent: list[Sent], *, seconds: float, as_json: bool) 
                 sent[index] = replace(sent[index], state=state)
                 if not as_json:
                     terminal.echo(f"{published[index].message_id}  {state_text(state)}  {sent[index].file.name}")
+                if state.status == "dead-lettered" and state == awaited.before:
+                    terminal.echo(f"{published[index].message_id} {_EARLIER_OUTCOME}", err=True)
                 if state.items and state.status == "dead-lettered":
                     terminal.echo(f"{published[index].message_id} has committed items. {LOADED_TWICE}", err=True)
     except KeyboardInterrupt:

@@ -51,9 +51,9 @@ def producer_variables(queue_url):
 class Command:
     """The command in an account with two consumers, of which one processes what is sent."""
 
-    def __init__(self, monkeypatch):
+    def __init__(self, monkeypatch, *, fifo=False):
         """Put the fakes in place."""
-        self.world = Fakes()
+        self.world = Fakes(fifo=fifo)
         self.tables = []
         self.functions = [
             consumer_function("other", "https://sqs/0/other"),
@@ -62,7 +62,7 @@ class Command:
         ]
         runtime = self.world.clock.runtime()
         writer = PayloadWriter(self.world.objects, bucket=BUCKET, before_send_seconds=60, runtime=runtime)
-        producer = Producer(writer, self.world.queue, queue_url=QUEUE, runtime=runtime, parallel=1)
+        producer = Producer(writer, self.world.queue, queue_url=self.world.queue_url, runtime=runtime, parallel=1)
         monkeypatch.setattr("claim_check_ops.send._producer", lambda _: producer)
         monkeypatch.setattr(Inventory, "functions", property(lambda _: self._functions()))
         monkeypatch.setattr(Inventory, "named", lambda _, name: self._functions(name))
@@ -194,6 +194,20 @@ def test_wait_prints_only_failures_since_this_send(command, options, before, aft
     command._state_row = state_row
     result = command.run("later.csv", *options, "--wait")
     assert (result.exit_code, result.stderr.count("attempt failed")) == (0, failures)
+
+
+@pytest.mark.usefixtures("command")
+@pytest.mark.parametrize("options", [[], ["--json"]])
+def test_wait_says_that_a_repeat_on_fifo_has_the_earlier_outcome(monkeypatch, options):
+    command = Command(monkeypatch, fifo=True)
+    arguments = "empty.csv", "--id", "doc-1", "--group", "g", "--wait", *options
+    first = command.run(*arguments)
+    repeat = command.run(*arguments)
+    assert (first.stderr, repeat.exit_code, repeat.stdout) == ("", 1, first.stdout)
+    assert re.fullmatch(r"doc-1 .* the earlier outcome.*dlq redrive.*\n", repeat.stderr)
+    command.world.clock.sleep(301)
+    failed_again = command.run(*arguments)
+    assert (failed_again.exit_code, failed_again.stderr) == (1, "")
 
 
 @pytest.mark.parametrize("code", ["Paused", "Rerun"])
