@@ -34,6 +34,8 @@ from claim_check_ops.inventory import (
     Inventory,
     NoDeployment,
     WorkersUnknown,
+    unreadable,
+    why_unreadable,
 )
 
 DEFAULT_BEFORE_SEND_SECONDS: Final = 3600
@@ -47,6 +49,9 @@ _SERVICE: Final = ConsumerSettings.variable("service")
 """The environment variable that holds a consumer's name as `claim-check status` prints it."""
 
 _CONSUMER_NAME: Final = ConsumerSettings.variable("consumer")
+
+_MONITOR_HANDLERS: Final = ("claim_check.handlers.dead_letters", "claim_check.handlers.archive")
+"""The current and former entry points of a `DlqMonitor`."""
 
 CHECK_ACCOUNT: Final = "check your Region and credentials"
 """The fix to suggest when no deployment is found."""
@@ -306,10 +311,11 @@ def deployed(
     - With ``function`` or ``consumer``: the matching consumers. If no consumer matches, other components with that
       name.
     - With neither, if ``environment`` holds a consumer's settings: only that consumer.
-    - Otherwise: every deployed component.
+    - Otherwise: every deployed component. The list is empty if all the library's functions are `unreadable`.
     """
     if function is None and consumer is None and not _CONSUMER.describes(environment):
-        if deployments := _deployments(inventory.functions_and_workers()):
+        deployments = _deployments(inventory.functions_and_workers())
+        if deployments or unreadable(inventory.functions):
             return deployments
         raise NoDeployment(f"Nothing is deployed in {inventory.location}. Fix: {CHECK_ACCOUNT}")
     try:
@@ -340,12 +346,20 @@ def _by_identity(kind: _Kind, candidates: Iterable[Deployment]) -> list[list[Dep
     return list(members.values())
 
 
-def deployed_in(inventory: Inventory, stack: str) -> list[tuple[type[ComponentSettings], Deployment]]:
+def deployed_in(
+    inventory: Inventory, stack: str, on_unreadable: Callable[[Deployment], None], on_nested: Callable[[str], None]
+) -> list[tuple[type[ComponentSettings], Deployment]]:
     """Return a ``(settings class, function)`` pair for each component in a CloudFormation stack.
 
     A component is, for example, a consumer or an outbox. If a component has several functions, the first is returned.
+    The callbacks receive what is left out: each `unreadable` function, and the name of each nested stack.
     """
-    return [(kind, members[0]) for kind, members in _deployments(every_function(inventory, {}, stack=stack))]
+    functions = every_function(inventory, {}, stack=stack)
+    for function in unreadable(functions):
+        on_unreadable(function)
+    for nested in inventory.nested_stacks(stack):
+        on_nested(nested)
+    return [(kind, members[0]) for kind, members in _deployments(functions)]
 
 
 def every_function(
@@ -378,7 +392,10 @@ def consumers_of(inventory: Inventory, queue_url: str, environment: Mapping[str,
 
     if _CONSUMER.describes(environment):
         return among([Deployment(None, environment)])
-    return among(inventory.functions) or among(inventory.functions_and_workers())
+    consumers = among(inventory.functions) or among(inventory.functions_and_workers())
+    if not consumers:
+        inventory.report_unreadable("The queue's consumer may have been missed")
+    return consumers
 
 
 def settings_of(kind: type[_Settings], candidates: Iterable[Deployment]) -> list[_Settings]:
@@ -440,18 +457,21 @@ def database_url(
     inventory: Inventory, environment: Mapping[str, str], *, function: str | None = None, component: str | None = None
 ) -> str:
     """Return the URL of the PostgreSQL database that the named consumer or outbox uses, or of the only database."""
-    databases = {}
     if function is None:
         databases = _databases([Deployment(None, environment)], component)
-    if not databases:
+    else:
         databases = _databases(inventory.named(function), component)
     if not databases and function is None:
-        databases = _databases(inventory.functions_and_workers(), component)
+        databases = _databases(inventory.functions, component)
+        databases = databases or _databases(inventory.functions_and_workers(), component)
+        if databases and not _is_unique(component):
+            inventory.report_unreadable("There may be another database")
     if not databases:
         named = "" if component is None else f" under the name {component}"
-        raise NoDeployment(
-            f"No inbox or outbox in PostgreSQL is deployed{named} in {inventory.location}. "
-            "Fix: name a database with --database"
+        raise inventory.not_found(
+            f"No inbox or outbox in PostgreSQL is deployed{named} in {inventory.location}",
+            "name a database with --database",
+            function=function,
         )
     if len(databases) > 1:
         choices = ", ".join(sorted(_choice_of_database(url, user) for url, user in databases.items()))
@@ -490,7 +510,7 @@ def reconciler_settings(
     """Return the settings for reconciling payloads with database rows. ``options`` override deployed values.
 
     If no `Reconciler` is deployed, the payloads are compared with all the inboxes and outboxes that use the bucket.
-    ``on_skipped`` receives the warning about each outbox that is left out. By default, the warning is printed.
+    ``on_skipped`` receives the warning about each outbox or function that is left out. By default, it's printed.
     """
     name = _one_name(reconciler=reconciler, bucket=bucket)
     try:
@@ -524,6 +544,11 @@ def _by_hand(inventory: Inventory, bucket: str | None, on_skipped: Callable[[str
         raise DeploymentNotFound(
             f"Several consumers of bucket {buckets[0]} share a name but have different inboxes: "
             f"{', '.join(ambiguous)}. Fix: give them different names, or their payloads would be reported as unknown"
+        )
+    if functions := unreadable(inventory.functions):
+        on_skipped(
+            "An inbox or outbox may not be covered, in which case its events may be listed as lost. "
+            f"{why_unreadable(*functions)}"
         )
     outboxes = _outboxes(inventory, buckets[0], on_skipped)
     return ReconcilerSettings.to_environment(name=BY_HAND, bucket=buckets[0], inboxes=inboxes, outboxes=outboxes)
@@ -579,6 +604,7 @@ def _archive_variables(inventory: Inventory, environment: Mapping[str, str], dlq
     for function in inventory.functions:
         if function.variables.get(dlq_variable) == dlq_url and function.variables.get(bucket_variable):
             return function.variables
+    inventory.report_unreadable("Archived messages may be left out", _MONITOR_HANDLERS)
     return {}
 
 
@@ -599,11 +625,15 @@ def _workers_to_choose(inventory: Inventory, kind: _Kind, name: str | None) -> l
     matches = [function for function in of_kind if kind.is_named(name, function.variables)]
     if not matches:
         return [other for other in inventory.functions_and_workers() if other.worker]
-    is_unique = name is not None and "/" in name
-    if not is_unique and kind is not _PAYLOADS:  # `_by_hand` includes a bucket's workers itself
+    if not _is_unique(name) and kind is not _PAYLOADS:  # `_by_hand` includes a bucket's workers itself
         with suppress(WorkersUnknown):
             _report_passed_over(inventory, kind, name, matches)
     return []
+
+
+def _is_unique(name: str | None) -> bool:
+    """Return whether a name can match only one deployment, because it includes the stack or is a queue URL."""
+    return name is not None and "/" in name
 
 
 def _report_passed_over(inventory: Inventory, kind: _Kind, name: str | None, matches: list[Deployment]) -> None:
@@ -670,13 +700,16 @@ def _find(
         )
     matches = [candidate for candidate in candidates if kind.is_named(name, candidate.variables)]
     if not matches and not candidates:
-        raise NoDeployment(f"No {kind.noun} is deployed in {inventory.location}. Fix: {CHECK_ACCOUNT}")
+        raise inventory.not_found(f"No {kind.noun} is deployed in {inventory.location}", CHECK_ACCOUNT)
     if not matches:
         choices = ", ".join(kind.choices(candidates))
-        raise NoDeployment(
-            f"There is no {kind.noun} {name} in {inventory.location}. "
-            f"Fix: name one of these with {kind.option}: {choices}"
+        raise inventory.not_found(
+            f"There is no {kind.noun} {name} in {inventory.location}",
+            f"name one of these with {kind.option}: {choices}",
+            function=function,
         )
+    if function is None and not _is_unique(name) and kind is not _PAYLOADS:  # `_by_hand` has its own warning
+        inventory.report_unreadable(f"There may be another {kind.noun}")
     if kind is _PIPELINE:  # the name matches the pipeline's consumer, but its producers have more settings
         identities = set(map(kind.identity, matches))
         matches += [other for other in candidates if other not in matches and kind.identity(other) in identities]

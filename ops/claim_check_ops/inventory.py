@@ -7,7 +7,7 @@ commands create a new inventory for each refresh.
 from __future__ import annotations
 
 import json
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from contextvars import ContextVar
 from dataclasses import dataclass
@@ -27,6 +27,7 @@ CONSUMER_FIELDS: Final = ("consumer", "queue_url", "inbox_table")
 """The settings that every consumer has. Together, they identify it."""
 
 _FIX_OF_FUNCTION: Final = "check its name, the Region, and your credentials"
+_OWN_HANDLERS: Final = ("claim_check.",)
 
 
 class DeploymentNotFound(InvalidSetting):
@@ -48,6 +49,8 @@ class Deployment:
     Attributes:
         name: The Lambda function's name, or None for a worker or this process.
         worker: The worker's name, such as ``Shop/scans``. It's accepted wherever a function name is.
+        handler: The Lambda function's entry point.
+        variables_error: The error code that Lambda returned in place of the variables, if it couldn't decrypt them.
     """
 
     name: str | None
@@ -55,6 +58,8 @@ class Deployment:
     role: str | None = None
     log_group: str | None = None
     worker: str | None = None
+    handler: str = ""
+    variables_error: str | None = None
 
     def __post_init__(self) -> None:
         object.__setattr__(self, "variables", current_variables(self.variables))
@@ -80,6 +85,24 @@ class Deployment:
         return self.variables.get(ConsumerSettings.variable("queue_url"))
 
 
+def unreadable(functions: Iterable[Deployment], handler_prefixes: tuple[str, ...] = _OWN_HANDLERS) -> list[Deployment]:
+    """Return the functions that run this library, but whose variables can't be read.
+
+    Without the variables, only the handler distinguishes them from other teams' functions.
+    """
+    return [one for one in functions if one.variables_error and one.handler.startswith(handler_prefixes)]
+
+
+def why_unreadable(*functions: Deployment) -> str:
+    """Name functions whose variables can't be read, and say how to get access."""
+    names = ", ".join(f"{function.name} ({function.variables_error})" for function in functions)
+    noun, keys = ("function", "its KMS key") if len(functions) == 1 else ("functions", "their KMS keys")
+    return (
+        f"The environment variables of {noun} {names} cannot be read. "
+        f"Fix: allow kms:Decrypt on {keys}, which must be enabled"
+    )
+
+
 class Inventory:
     """A lazy cache of what is deployed. Each AWS request is made on first use, and failures aren't cached.
 
@@ -90,6 +113,7 @@ class Inventory:
         self._named_functions: dict[str, Deployment] = {}
         self._worker_outputs: dict[str | None, Sequence[Deployment]] = {}
         self._resources: dict[str, Sequence[Mapping[str, Any]]] = {}
+        self._reported: set[str] = set()
 
     @cached_property
     def location(self) -> str:
@@ -150,6 +174,15 @@ class Inventory:
                 )
         return self._resources[stack]
 
+    def nested_stacks(self, stack: str) -> list[str]:
+        """Return the names of the stacks that are nested directly in a stack."""
+        return [
+            arn.rpartition(":stack/")[2].partition("/")[0]
+            for resource in self.stack_resources(stack)
+            if resource.get("ResourceType") == "AWS::CloudFormation::Stack"
+            and (arn := resource.get("PhysicalResourceId"))
+        ]
+
     def producer_outputs(self, stack: str) -> list[dict[str, str]]:
         """Return the producer variables of each pipeline in a stack, or an empty list if the stack can't be read."""
         try:
@@ -161,14 +194,30 @@ class Inventory:
         return list(filter(None, map(_variables_in, values)))
 
     def report_left_out(self, explanation: str) -> None:
-        """Print a warning that explains which deployments the command is leaving out."""
-        terminal.echo(explanation, err=True)
+        """Print a warning that explains which deployments the command is leaving out, unless it's a repeat."""
+        if explanation not in self._reported:
+            self._reported.add(explanation)
+            terminal.echo(explanation, err=True)
+
+    def report_unreadable(self, consequence: str, handler_prefixes: tuple[str, ...] = _OWN_HANDLERS) -> None:
+        """Print a warning if a search of all functions may have missed some that are `unreadable`."""
+        if functions := unreadable(self.functions, handler_prefixes):
+            self.report_left_out(f"Warning: {consequence}. {why_unreadable(*functions)}")
+
+    def not_found(self, problem: str, fix: str, *, function: str | None = None) -> NoDeployment:
+        """Return the error for a search of one function or all, naming any that may hide what was sought."""
+        if functions := unreadable(self.named(function)):
+            return NoDeployment(f"{problem}, as far as the CLI can see. {why_unreadable(*functions)}. Otherwise, {fix}")
+        return NoDeployment(f"{problem}. Fix: {fix}")
 
     def _named_function(self, name: str) -> Deployment:
         if name not in self._named_functions:
             with self._looking_up(f"Function {name}", _FIX_OF_FUNCTION):
                 configuration = aws.client("lambda").get_function_configuration(FunctionName=name)
-            self._named_functions[name] = _function(configuration)
+            function = _function(configuration)
+            if function.variables_error:
+                raise DeploymentNotFound(why_unreadable(function))
+            self._named_functions[name] = function
         return self._named_functions[name]
 
     def _possible_workers(self, stack: str | None) -> Sequence[Deployment]:
@@ -224,11 +273,15 @@ def current_inventory() -> Inventory:
 
 
 def _function(configuration: Mapping[str, Any]) -> Deployment:
+    environment = configuration.get("Environment", {})
+    error = environment.get("Error")
     return Deployment(
         name=configuration["FunctionName"],
-        variables=configuration.get("Environment", {}).get("Variables", {}),
+        variables=environment.get("Variables", {}),
         role=configuration.get("Role"),
         log_group=configuration.get("LoggingConfig", {}).get("LogGroup"),
+        handler=configuration.get("Handler", ""),
+        variables_error=error.get("ErrorCode", "unknown error") if error else None,
     )
 
 

@@ -46,8 +46,8 @@ _MEANINGS: Final = {
 }
 
 _INCOMPLETE: Final = (
-    "This report is incomplete, because the warnings name an outbox that was skipped. Its pending events weren't "
-    "checked for missing payloads, and their payloads may be counted as unknown."
+    "This report is incomplete, because the warnings name an outbox or function that was skipped. Its pending events "
+    "weren't checked for missing payloads, and their payloads may be counted as unknown."
 )
 
 
@@ -101,7 +101,8 @@ def reconcile(
     them again could apply them twice.
 
     Exits with 0 if no payload is missing, 1 if one is missing or couldn't be checked, 2 on a usage or AWS error, and
-    130 if interrupted. A skipped outbox doesn't change the exit code, but makes `complete` false in the JSON.
+    130 if interrupted. A skipped outbox doesn't change the exit code, but makes `complete` false in the JSON. So does
+    a function of the library whose environment variables you can't decrypt, unless a `Reconciler` is used.
     """
     if consumer is not None and not reveal:
         raise typer.BadParameter(

@@ -23,7 +23,7 @@ from claim_check_ops.inventory import Deployment, current_inventory
 from claim_check_ops.status.checks import POLLING
 from claim_check_ops.status.collect import read_mappings
 from claim_check_ops.status.facts import MAX_ROWS
-from claim_check_ops.status.metrics import read_metrics
+from claim_check_ops.status.metrics import read_oldest_ages
 from claim_check_ops.status.parallel import ParallelReads
 
 if TYPE_CHECKING:
@@ -86,10 +86,9 @@ def _queue(url: str | None) -> Document | None:
     if url is None:
         return None
     with ParallelReads() as reads:
-        metrics_read = reads.start("metrics", read_metrics, aws.client("cloudwatch"), queue=queue_name(url))
+        ages_read = reads.start("metrics", read_oldest_ages, aws.client("cloudwatch"), queue_name(url))
         queue = aws.get_queue(aws.client("sqs"), url)
-    metrics = metrics_read.result()
-    ages = metrics.oldest_age if metrics else ()
+    ages = ages_read.result()
     return {
         "visible": queue.visible,
         "inFlight": queue.in_flight,

@@ -19,7 +19,14 @@ from claim_check_ops.deployments import every_function
 from claim_check_ops.erase.erasure import Erasure
 from claim_check_ops.erase.report import ErasureReport
 from claim_check_ops.erase.senders import payloads_left
-from claim_check_ops.inventory import Deployment, WorkersUnknown, current_inventory
+from claim_check_ops.inventory import (
+    Deployment,
+    NoDeployment,
+    WorkersUnknown,
+    current_inventory,
+    unreadable,
+    why_unreadable,
+)
 from claim_check_ops.options import DryRun
 from claim_check_ops.signals import exit_on_sigterm
 
@@ -60,6 +67,10 @@ def erase(
     - Payloads in a shared bucket that another consumer's events also use. These payloads are deleted when you erase
       that consumer's data. With --id, other consumers are detected only if they're deployed with the constructs and
       you use --stack.
+    - The data of the library's functions whose environment variables you can't decrypt. Get kms:Decrypt on their keys,
+      and run the command again. If such a function is outside --stack, the command only warns you that the payloads it
+      shares with the stack aren't protected.
+    - With --stack, the data of nested stacks. They don't change the exit code. Run the command for each of them.
 
     Erasing a whole tenant scans the inbox and outbox tables, and the command prints how many read request units the
     scans take. For a pipeline with `on_poison="block"`, the command scans the inbox once more, even with --id, to find
@@ -77,9 +88,7 @@ def erase(
         if not is_name(tenant):
             raise InvalidSetting(f"--tenant {tenant!r}: must be 1 to 128 letters, digits and . _ -")
         report = ErasureReport(tenant_id=tenant, dry_run=dry_run)
-        own = every_function(current_inventory(), os.environ, stack=stack)
-        report.not_deleted += _unknown_workers(own, stack)
-        erasure = Erasure(report, identity or [], own, other_functions=_left_out(own, stack))
+        erasure = _prepare(report, identity or [], stack)
         stores = list(erasure.stores())
     with (
         exit_on_sigterm(),
@@ -115,6 +124,29 @@ def erase(
     )
     if report.ended_at is None or report.not_deleted:
         raise typer.Exit(terminal.FAILED if report.ended_at else terminal.INTERRUPTED)
+
+
+def _prepare(report: ErasureReport, ids: list[str], stack: str | None) -> Erasure:
+    """Find the functions and workers whose data is to be erased, and report what the search couldn't cover."""
+    inventory = current_inventory()
+    own = every_function(inventory, os.environ, stack=stack)
+    report.not_deleted += _unknown_workers(own, stack)
+    nested = [] if stack is None else inventory.nested_stacks(stack)
+    report.not_reached += [f"nested stack {name}. Fix: run this command again with --stack {name}" for name in nested]
+    others = _left_out(own, stack)
+    if unprotected := unreadable(others or ()):
+        inventory.report_left_out(
+            f"Warning: Payloads that stack {stack} shares with an unreadable function aren't protected, so --go can "
+            f"delete some that it still needs. {why_unreadable(*unprotected)}"
+        )
+    try:
+        return Erasure(report, ids, own, other_functions=others)
+    except NoDeployment:
+        if not nested:
+            raise
+        raise NoDeployment(
+            f"Stack {stack} has no consumer. Fix: pass one of its nested stacks as --stack: {', '.join(nested)}"
+        ) from None
 
 
 def _warn_of_unknown_ids(ids: list[str]) -> None:

@@ -31,7 +31,7 @@ from claim_check_ops.erase.report import ErasureReport
 from claim_check_ops.erase.senders import note_payload, senders_locations
 from claim_check_ops.events.lookup import EventIds, idempotency_keys
 from claim_check_ops.events.originals import object_of_row
-from claim_check_ops.inventory import Deployment, NoDeployment
+from claim_check_ops.inventory import Deployment, NoDeployment, unreadable, why_unreadable
 from claim_check_ops.selection import Selection
 
 _BATCH: Final = 100
@@ -65,7 +65,7 @@ class Erasure:
         ``other_functions`` are the known functions that the operator left out, or None if all are selected.
 
         Raises:
-            NoDeployment: None of the functions is a consumer.
+            NoDeployment: None of the functions is a consumer, or is `unreadable` and so might be one.
         """
         self._report = report
         self._functions = functions
@@ -73,19 +73,22 @@ class Erasure:
         self._ids = {identity: [identity] for identity in ids}  # `_webhooks` adds the IDs of each event's deliveries
         self._found_hashes: set[str] = set()
         self._consumers = settings_of(ConsumerSettings, functions)
-        if not self._consumers:
+        if not self._consumers and not unreadable(functions):
             raise NoDeployment(f"No consumer is deployed in {aws.location()}. Fix: {CHECK_ACCOUNT}")
         self._owners = owners_of(functions)
         self._others = owners_of(other_functions or ())
         for owner in self._owners:
             self._others.pop(owner, None)
         self._left_to_others = report.not_deleted if other_functions is None else report.not_reached
+        report.not_deleted += [f"any data of {one.name}. {why_unreadable(one)}" for one in unreadable(functions)]
         report.not_reached += senders_locations(self._consumers, report.tenant_id)
 
     def stores(self) -> Iterator[Store]:
         """Yield the stores that the functions use, in the order in which their data must be deleted."""
         yield from self._webhooks()
         self._report.event_hashes = sorted(self._selection.event_ids.hashes)
+        if not self._consumers:  # a producer's or an outbox's data is erased only together with a consumer's
+            return
         if not self._selection.ids:
             self._announce_scans()
         for table in self._tables("outbox"):

@@ -26,7 +26,7 @@ from claim_check_ops.find.outboxes import search_outbox
 from claim_check_ops.find.reading import Reading
 from claim_check_ops.find.results import FoundEvent, Gap, SearchResult
 from claim_check_ops.find.strays import stray_files
-from claim_check_ops.inventory import Inventory, WorkersUnknown
+from claim_check_ops.inventory import Inventory, WorkersUnknown, unreadable, why_unreadable
 from claim_check_ops.selection import Selection
 
 MAX_ROWS: Final = 200_000
@@ -90,7 +90,7 @@ def search(
         elif kind is IngestSettings:
             reading.gaps.append(_ingest_gap(IngestSettings.from_environment(deployed.variables), option))
     if consumer is None and function is None and ConsumerSettings.variable("consumer") not in environment:
-        _check_workers(reading, inventory)
+        _check_inventory(reading, inventory)
     events += _search_consumers(reading, consumers, inventory, {} if function else environment)
     events += stray_files(reading, consumers, _possible_names(ids, events))
     return SearchResult(
@@ -117,7 +117,9 @@ def _ingest_gap(settings: IngestSettings, option: str) -> Gap:
     return Gap(kind="elsewhere", place=settings.service or settings.name, text=text, command=command, hint="ingest")
 
 
-def _check_workers(reading: Reading, inventory: Inventory) -> None:
+def _check_inventory(reading: Reading, inventory: Inventory) -> None:
+    if functions := unreadable(inventory.functions):
+        reading.gaps.append(Gap(kind="failed", place="", text=f"{why_unreadable(*functions)}."))
     try:
         inventory.workers()
     except WorkersUnknown as error:

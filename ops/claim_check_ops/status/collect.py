@@ -41,7 +41,7 @@ from claim_check_ops.dlq.announcement import Running, running
 from claim_check_ops.events import lookup
 from claim_check_ops.events.completed_rows import some_completed_rows
 from claim_check_ops.file_routes import RouteFault, route_faults
-from claim_check_ops.inventory import Deployment, Inventory, current_inventory
+from claim_check_ops.inventory import Deployment, Inventory, current_inventory, unreadable, why_unreadable
 from claim_check_ops.status import checks
 from claim_check_ops.status.facts import (
     MAX_ROWS,
@@ -55,7 +55,8 @@ from claim_check_ops.status.facts import (
 from claim_check_ops.status.lock_holders import read_lock_holders
 from claim_check_ops.status.metrics import read_metrics
 from claim_check_ops.status.migrations import pending_migrations
-from claim_check_ops.status.model import Component, Status
+from claim_check_ops.status.minute_cache import once_a_minute
+from claim_check_ops.status.model import Component, Finding, Status
 from claim_check_ops.status.parallel import ParallelReads
 from claim_check_ops.terminal import iso
 
@@ -106,6 +107,7 @@ def collect_status(*, consumer: str | None, function: str | None, stuck_after: f
     deployments = deployed(inventory, os.environ, function=function, consumer=consumer)
     are_deployed = all(functions[0].deployed_name for _, functions in deployments)
     whole_account = consumer is None and function is None and are_deployed
+    unread = unreadable(inventory.functions) if whole_account else []
     cloudwatch = aws.client("cloudwatch")
     sqs = aws.client("sqs")
 
@@ -125,9 +127,10 @@ def collect_status(*, consumer: str | None, function: str | None, stuck_after: f
 
     with ParallelReads() as component_reads:
         started = _start_components(component_reads, deployments, region)
-        if whole_account:
+        if whole_account and not unread:  # an unread function's queues and rows would look like leftovers
             started += _start_leftovers(component_reads, deployments, region)
     components = [component for read in started for component in read.result() or ()]
+    components += map(_unread_function, unread)
 
     if local:
         emulator = sqs.meta.endpoint_url, sqs.meta.region_name
@@ -140,6 +143,11 @@ def collect_status(*, consumer: str | None, function: str | None, stuck_after: f
         components.append(Component(kind="account", name=account, findings=list(checks.unknown(failed_reads))))
     components.sort(key=attrgetter("rank"))
     return Status(account=account, region=sqs.meta.region_name, at=iso(time.time()), components=components)
+
+
+def _unread_function(function: Deployment) -> Component:
+    finding = Finding(why_unreadable(function), severity="unknown")
+    return Component(kind="function", name=str(function.name), function=function.name, findings=[finding])
 
 
 def _start_components(
@@ -382,7 +390,10 @@ def _read_scheduled_functions(functions: Sequence[str], region: Region) -> Funct
 
 
 def _read_endpoints(settings: WebhookSettings, function: str | None, option: str) -> list[Component]:
-    endpoints = DynamoDbEndpoints(aws.client("dynamodb"), settings.table).every()
+    table = DynamoDbEndpoints(aws.client("dynamodb"), settings.table)
+    endpoints = once_a_minute(
+        settings.table, lambda: heapq.nlargest(MAX_ENDPOINTS, table.every(), key=attrgetter("failures"))
+    )
     return [
         Component(
             kind="webhook",
@@ -390,7 +401,7 @@ def _read_endpoints(settings: WebhookSettings, function: str | None, option: str
             function=function,
             findings=list(checks.failing_endpoint(endpoint, option)),
         )
-        for endpoint in heapq.nlargest(MAX_ENDPOINTS, endpoints, key=attrgetter("failures"))
+        for endpoint in endpoints
     ]
 
 

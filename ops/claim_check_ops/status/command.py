@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
+from contextlib import suppress
 from typing import Annotated, Final
 
 import typer
@@ -13,7 +14,8 @@ from claim_check_ops import terminal
 from claim_check_ops.inventory import new_inventory
 from claim_check_ops.options import parse_stuck_after
 from claim_check_ops.status.collect import collect_status
-from claim_check_ops.status.model import Status
+from claim_check_ops.status.minute_cache import MinuteCache
+from claim_check_ops.status.model import State, Status
 from claim_check_ops.terminal import AsJson, counted, wrapped, wrapped_command
 
 _WATCH_SECONDS: Final = 5
@@ -64,6 +66,13 @@ def status(
     For `load_from`, the bucket's notifications and its EventBridge rules are checked. If you aren't allowed to read
     those settings, the command only prints a note.
 
+    If you can't decrypt the environment variables of one of the library's functions, it's listed as unknown. The
+    command then doesn't look for the queues and rows of removed pipelines, because they could be that function's.
+
+    With --watch, CloudWatch metrics and webhook endpoints are read only once a minute, except on the emulator. If a
+    refresh fails after the first has succeeded, the command prints the error and keeps watching. The exit code comes
+    from the last refresh, and is 2 if it failed.
+
     Notes, such as "2 messages failed and will be retried", don't affect the exit code. If events are being retried but
     everything is otherwise healthy, the first line says both.
 
@@ -75,21 +84,34 @@ def status(
     is in ALARM. Exits with 2 if nothing is known to be wrong but something couldn't be read, or on a usage error.
     """
     local = bool(context.find_root().params.get("local"))
-    while True:
-        with new_inventory():
+    cache = MinuteCache(local=local)
+
+    def refresh() -> State:
+        with new_inventory(), cache.in_use():
             with terminal.exit_codes(failed=terminal.WRONG_USE):
                 result = collect_status(consumer=consumer, function=function, stuck_after=stuck_after, local=local)
             terminal.show(result.document(), *_lines(result), as_json=as_json, in_place=watch)
-        if not watch:
-            break
-        try:
-            time.sleep(_WATCH_SECONDS)
-        except KeyboardInterrupt:
-            break
-    if result.state == "unhealthy":
+        return result.state
+
+    state = _watch(refresh) if watch else refresh()
+    if state == "unhealthy":
         raise typer.Exit(terminal.FAILED)
-    if result.state == "unknown":
+    if state == "unknown":
         raise typer.Exit(terminal.WRONG_USE)
+
+
+def _watch(refresh: Callable[[], State]) -> State:
+    """Refresh until Ctrl-C, and return the last state. Only a failure of the first refresh ends the command."""
+    state = refresh()
+    with suppress(KeyboardInterrupt):
+        while True:
+            time.sleep(_WATCH_SECONDS)
+            try:
+                state = refresh()
+            except typer.Exit:  # the error has been printed
+                state = "unknown"
+                terminal.echo(f"The last status is out of date. Trying again in {_WATCH_SECONDS} seconds.", err=True)
+    return state
 
 
 def headline(result: Status) -> str:

@@ -7,8 +7,10 @@ from collections.abc import Mapping, Sequence
 from datetime import UTC, datetime, timedelta
 from typing import TYPE_CHECKING, Literal, NamedTuple
 
+from claim_check.errors import Unavailable
 from claim_check.metrics import METRIC_DIMENSION, METRIC_NAMESPACE, Metric
 from claim_check_ops.status.facts import WINDOW, Metrics
+from claim_check_ops.status.minute_cache import once_a_minute
 
 if TYPE_CHECKING:
     from mypy_boto3_cloudwatch import CloudWatchClient
@@ -34,7 +36,7 @@ def read_metrics(
         "deleted": _queue_query("NumberOfMessagesDeleted", "Sum", queue),
         "received": _queue_query("NumberOfMessagesReceived", "Sum", queue),
         "empty_receives": _queue_query("NumberOfEmptyReceives", "Sum", queue),
-        "oldest_age": _queue_query("ApproximateAgeOfOldestMessage", "Maximum", queue),
+        "oldest_age": _age_query(queue),
         "visible": _queue_query("ApproximateNumberOfMessagesVisible", "Maximum", queue),
         "in_flight": _queue_query("ApproximateNumberOfMessagesNotVisible", "Maximum", queue),
         "dead": _queue_query("ApproximateNumberOfMessagesVisible", "Maximum", dlq),
@@ -50,6 +52,16 @@ def read_metrics(
     )
 
 
+def read_oldest_ages(cloudwatch: CloudWatchClient, queue: str) -> Sequence[float]:
+    """Read only a queue's `Metrics.oldest_age`, since CloudWatch charges for each metric."""
+    query = _age_query(queue)
+    return _read(cloudwatch, [query])[query]
+
+
+def _age_query(queue: str) -> _Query:
+    return _queue_query("ApproximateAgeOfOldestMessage", "Maximum", queue)
+
+
 def _function_query(metric: str, function: str) -> _Query:
     return _Query("AWS/Lambda", metric, "Sum", "FunctionName", function)
 
@@ -59,6 +71,10 @@ def _queue_query(metric: str, statistic: Literal["Sum", "Maximum"], queue: str) 
 
 
 def _read(cloudwatch: CloudWatchClient, queries: Sequence[_Query]) -> dict[_Query, list[float]]:
+    return once_a_minute(tuple(queries), lambda: _fetch(cloudwatch, queries))
+
+
+def _fetch(cloudwatch: CloudWatchClient, queries: Sequence[_Query]) -> dict[_Query, list[float]]:
     """Return each query's per-minute values, from the start of the `WINDOW` to the last minute with data."""
     by_id = {f"m{index}": query for index, query in enumerate(queries)}
     now = datetime.now(UTC)
@@ -72,6 +88,8 @@ def _read(cloudwatch: CloudWatchClient, queries: Sequence[_Query]) -> dict[_Quer
     by_minute = defaultdict[str, dict[int, float]](dict)
     for page in pages:
         for result in page["MetricDataResults"]:
+            if (code := result.get("StatusCode")) in {"InternalError", "Forbidden"}:
+                raise Unavailable(f"CloudWatch could not return {by_id[result['Id']].metric}: {code}")
             for at, value in zip(result["Timestamps"], result["Values"], strict=True):
                 minute = (at - start) // timedelta(minutes=1)
                 by_minute[result["Id"]][minute] = value

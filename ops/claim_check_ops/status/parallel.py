@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from concurrent.futures import Future, ThreadPoolExecutor
+from contextvars import copy_context
 from typing import Final, ParamSpec, Self, TypeVar
 
 from botocore.exceptions import BotoCoreError, ClientError
@@ -49,7 +50,7 @@ class ParallelReads:
                 return None
 
         self._started.append(what)
-        return self._pool.submit(run)
+        return self._pool.submit(copy_context().run, run)  # the context holds the caller's `MinuteCache`
 
     @property
     def failed(self) -> list[FailedRead]:

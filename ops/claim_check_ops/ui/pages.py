@@ -13,6 +13,7 @@ from claim_check.errors import ClaimCheckError
 from claim_check_ops.aws import expiry_as_aws_error
 from claim_check_ops.dlq import views
 from claim_check_ops.inventory import new_inventory
+from claim_check_ops.status.minute_cache import MinuteCache
 from claim_check_ops.ui import formats
 from claim_check_ops.ui.addresses import link
 from claim_check_ops.ui.dead_letter_pages import DeadLetterPages
@@ -45,8 +46,9 @@ class Pages:
         messages = MessagePages(self._receiver)
         redrives = RedrivePages(self._receiver)
         outboxes = OutboxPages(local=local)
+        cached = MinuteCache(local=local).in_use()
 
-        _add(app, "GET", status.overview, path="/")
+        _add(app, "GET", cached(status.overview), path="/")
         for page in (
             status.consumer,
             dead_letters.dead_letters,
@@ -57,7 +59,7 @@ class Pages:
             outboxes.outbox,
             outboxes.confirm_discard,
         ):
-            _add(app, "GET", page)
+            _add(app, "GET", cached(page))
         for action in (
             redrives.redrive,
             redrives.stop,

@@ -17,7 +17,7 @@ from claim_check.errors import ErrorCode
 from claim_check.settings import ConsumerSettings, IngestSettings, RelaySettings
 from claim_check_ops import terminal
 from claim_check_ops.deployments import deployed_in
-from claim_check_ops.inventory import DeploymentNotFound, current_inventory
+from claim_check_ops.inventory import Deployment, DeploymentNotFound, current_inventory, why_unreadable
 from claim_check_ops.options import parse_duration
 from claim_check_ops.signals import exit_on_sigterm
 from claim_check_ops.start_check import reading_settings_of
@@ -64,6 +64,9 @@ def verify(
     if the bucket sends no events to EventBridge, or if the EventBridge rule is disabled or missing. If you aren't
     allowed to read those settings, the command says so, and the exit code isn't affected.
 
+    Nested stacks are named but not tested, so run the command for each of them. A check fails for each of the library's
+    functions in the stack whose environment variables you can't decrypt.
+
     The output contains no account IDs, object keys, or payloads, so it's safe to share.
 
     Exits with 0 if every check passes, 1 if any fails, and 2 on a usage error.
@@ -98,6 +101,9 @@ class _Plan:
         self.tests.append(test)
         self.checks.extend(test.checks())
 
+    def add_unreadable(self, function: Deployment) -> None:
+        self.checks.append(Check(str(function.name), "nothing", "completed", iter([why_unreadable(function)])))
+
     def add_if_possible(self, name: str, create: Callable[[], Test]) -> None:
         """Add a test, or record why it can't run. If AWS can't be read, add a failing check instead."""
         try:
@@ -110,7 +116,8 @@ class _Plan:
 
 def _plan(stack: str, routes: Routes) -> _Plan:
     plan = _Plan()
-    for kind, function in deployed_in(current_inventory(), stack):
+    nested: list[str] = []
+    for kind, function in deployed_in(current_inventory(), stack, plan.add_unreadable, nested.append):
         with reading_settings_of(str(function.deployed_name)):
             if kind is ConsumerSettings:
                 plan.add(ConsumerTest(function))
@@ -127,7 +134,9 @@ def _plan(stack: str, routes: Routes) -> _Plan:
     for subscription in subscriptions_in(stack):
         plan.add_if_possible(subscription.logical_id, partial(TopicTest, subscription, routes))
     if not plan.checks and not plan.not_tested:
-        raise DeploymentNotFound(f"Stack {stack} has no consumer, outbox or ingest. Fix: name another stack")
+        fix = f"name one of its nested stacks: {', '.join(nested)}" if nested else "name another stack"
+        raise DeploymentNotFound(f"Stack {stack} has no consumer, outbox or ingest. Fix: {fix}")
+    plan.not_tested += [f"nested stack {name}. Fix: run this command for that stack too" for name in nested]
     return plan
 
 

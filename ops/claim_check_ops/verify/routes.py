@@ -12,7 +12,7 @@ from claim_check.errors import InvalidEvent
 from claim_check.messages.event import Event
 from claim_check.settings import ConsumerSettings
 from claim_check_ops.deployments import deployed
-from claim_check_ops.inventory import Deployment, current_inventory
+from claim_check_ops.inventory import Deployment, current_inventory, unreadable, why_unreadable
 from claim_check_ops.verify.checks import NotTested
 from claim_check_ops.verify.consumers import ConsumerTest
 from claim_check_ops.verify.events import accepted_event, fields_matching
@@ -96,6 +96,8 @@ class Routes:
     def _consumer_of(self, queue: str) -> ConsumerTest:
         function = self._consumers.get(_queue_id(queue))
         if function is None:
+            if functions := unreadable(current_inventory().functions):
+                raise NotTested(f"the consumer of its queue was not found. {why_unreadable(*functions)}")
             raise NotTested("no Lambda function or worker in this account and Region consumes its queue")
         return ConsumerTest(function)
 

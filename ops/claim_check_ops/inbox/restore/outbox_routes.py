@@ -52,9 +52,13 @@ class Route(NamedTuple):
 
 def routes_to(consumer: ConsumerSettings) -> set[Route]:
     """Find the outboxes whose relays are in this account and Region."""
+    inventory = current_inventory()
+    inventory.report_unreadable(
+        "An event that an outbox has staged again may be applied twice", ("claim_check.handlers.outbox",)
+    )
     return {
         Route(relay.table, name)
-        for relay in settings_of(RelaySettings, every_function(current_inventory(), {}))
+        for relay in settings_of(RelaySettings, every_function(inventory, {}))
         for name, destination in relay.destinations.items()
         if _reaches(destination.producer, consumer)
     }

@@ -1,0 +1,60 @@
+"""Lets ``status --watch`` and the console make their costly reads once a minute, instead of on every refresh.
+
+Results expire when the clock's minute changes, rather than after 60 seconds, because the checks work out which minute
+a metric's value belongs to from the current time.
+"""
+
+from __future__ import annotations
+
+import os
+import threading
+import time
+from collections import defaultdict
+from collections.abc import Callable, Hashable, Iterator
+from contextlib import contextmanager
+from contextvars import ContextVar
+from typing import Final, TypeVar, cast
+from urllib.parse import urlsplit
+
+_Value = TypeVar("_Value")
+
+_current: Final[ContextVar[MinuteCache | None]] = ContextVar("minute_cache", default=None)
+
+
+class MinuteCache:
+    """The results of the current minute's successful reads. Threads can share it."""
+
+    def __init__(self, *, local: bool) -> None:
+        """Cache nothing on the emulator, which a shell selects with either ``--local`` or ``AWS_ENDPOINT_URL``."""
+        host = urlsplit(os.environ.get("AWS_ENDPOINT_URL", "")).hostname
+        self._is_emulator = local or host in {"127.0.0.1", "localhost"}
+        self._lock = threading.Lock()
+        self._key_locks = defaultdict[Hashable, threading.Lock](threading.Lock)
+        self._results: dict[Hashable, tuple[float, object]] = {}
+
+    @contextmanager
+    def in_use(self) -> Iterator[None]:
+        """Make `once_a_minute` use this cache inside a ``with`` block."""
+        token = _current.set(None if self._is_emulator else self)
+        try:
+            yield
+        finally:
+            _current.reset(token)
+
+    def get(self, key: Hashable, read: Callable[[], _Value]) -> _Value:
+        """Return this minute's result for ``key``, calling ``read`` if there is none yet."""
+        with self._lock:
+            key_lock = self._key_locks[key]
+        with key_lock:
+            minute = time.time() // 60
+            read_in, result = self._results.get(key, (None, None))
+            if read_in != minute:
+                result = read()
+                self._results[key] = minute, result
+            return cast("_Value", result)
+
+
+def once_a_minute(key: Hashable, read: Callable[[], _Value]) -> _Value:
+    """Call ``read`` through the `MinuteCache` that is in use, if any. The result is shared, so don't modify it."""
+    cache = _current.get()
+    return read() if cache is None else cache.get(key, read)
