@@ -16,6 +16,9 @@ event can have a later sequencer than the event of the current version. This has
 - The modification times of the versions are compared too (see `is_certainly_newer`).
 - An event that looks stale may be for the current version. So the bucket is checked before the event is dropped (see
   `Verdict.PROBABLY_STALE`).
+
+In any bucket, S3 can backdate the sequencer of a lifecycle expiry, as far as the object's upload. So the bucket is also
+checked before a deletion is dropped, unless the row already says "deleted".
 """
 
 from __future__ import annotations
@@ -148,7 +151,7 @@ class Verdict(Enum):
     DUPLICATE = "duplicate"
     STALE = "stale"
     PROBABLY_STALE = "probably stale"
-    """Treat the event as stale unless the bucket matches it. The row's version may not have been the current one."""
+    """Treat the event as stale unless the bucket matches it. The sequencers may not show the true order."""
 
     OUTDATED = "outdated"
     """Drop this reconciliation event, because the ledger row has changed since the event was queued."""
@@ -174,6 +177,8 @@ def judge(row: LedgerRow | None, event: ObjectEvent, *, now: float, tombstone_se
         same = event.seen.revision == (None if row is None else row.revision)
         return Verdict.READ_BUCKET if same else Verdict.OUTDATED
     comparison = None if row is None else order(event.sequencer, row.sequencer)
+    if comparison in {0, -1} and row is not None and row.state == "PRESENT" and _may_be_expiry(event):
+        return Verdict.PROBABLY_STALE
     if comparison == 0:
         return Verdict.DUPLICATE
     if row is not None and comparison is not None and comparison < 0:
@@ -189,6 +194,14 @@ def judge(row: LedgerRow | None, event: ObjectEvent, *, now: float, tombstone_se
         known = event.occurred_at is not None and now - event.occurred_at <= tombstone_seconds
         return Verdict.APPLY if known else Verdict.READ_BUCKET
     return Verdict.APPLY if row.exact and row.sequencer is not None else Verdict.READ_BUCKET
+
+
+def _may_be_expiry(event: ObjectEvent) -> bool:
+    """Return whether an event could report that a lifecycle rule removed the current object.
+
+    A rule removes a version that has an ID only if it's noncurrent. Removing the ``null`` version is a ``look``.
+    """
+    return event.action == "delete" or (event.action == "look" and event.version_id is None)
 
 
 def is_certainly_newer(row: LedgerRow | None, state: ObjectState, *, now: float, tombstone_seconds: int) -> bool:
