@@ -46,6 +46,8 @@ _FIXES: Final[Mapping[object, str]] = {
 ONE_STRING: Final = "pass a single string"
 """The fix for a list that was passed as a string. ``str(…)`` would be accepted, but would match nothing."""
 
+THAT_TYPE: Final = "pass a value of that type"
+
 _WRAPPERS: Final = (
     ("PipelineQueue", "queue_arn", "MessageQueue(scope, id, queue=…)"),
     ("PipelineBucket", "bucket_arn", "PayloadBucket(scope, id, bucket=…)"),
@@ -275,4 +277,4 @@ def _fix(value: object, kinds: list[Any]) -> str:
     if get_origin(kinds[0]) not in {None, Literal, Mapping}:
         return "wrap it in a list"
     is_several_strings = kinds[0] is str and isinstance(value, list | tuple | set | frozenset)
-    return ONE_STRING if is_several_strings else _FIXES.get(kinds[0], "pass a value of that type")
+    return ONE_STRING if is_several_strings else _FIXES.get(kinds[0], THAT_TYPE)

@@ -17,7 +17,7 @@ from typing import Any, TypeVar, Unpack, get_args, get_origin, get_type_hints
 
 from constructs import Construct
 
-from claim_check_cdk.base.argument_types import ONE_STRING, Refused, accept
+from claim_check_cdk.base.argument_types import ONE_STRING, THAT_TYPE, Refused, accept
 from claim_check_cdk.base.familiar_arguments import advice_for
 from claim_check_cdk.base.validation import InvalidSettingsError, Mistake, describe
 
@@ -71,7 +71,8 @@ def _checked(method: Callable[..., Any], annotated: object, token_units: Mapping
                     if arguments[name] is None and _is_optional(signature, name):
                         del arguments[name]
                     else:
-                        mistakes.append(Mistake(name, refused.value, refused.limit, _fix_for(name, refused)))
+                        fix = _fix_for(name, arguments[name], refused)
+                        mistakes.append(Mistake(name, refused.value, refused.limit, fix))
         if mistakes:
             raise InvalidSettingsError(_caller(method.__name__, call.arguments), mistakes)
         return method(*call.args, **call.kwargs)
@@ -79,9 +80,18 @@ def _checked(method: Callable[..., Any], annotated: object, token_units: Mapping
     return check_and_call
 
 
-def _fix_for(argument: str, refused: Refused) -> str:
+def _fix_for(argument: str, value: object, refused: Refused) -> str:
     if refused.fix == ONE_STRING and argument in {"prefix", "suffix"}:
         return f"{ONE_STRING}, and use one call or filter for each {argument}"
+    if refused.fix == THAT_TYPE and argument == "fifo":
+        return (
+            "pass FifoOptions(on_poison='dead-letter') or FifoOptions(on_poison='block'), or leave it out for a "
+            "standard queue"
+        )
+    if refused.fix == THAT_TYPE and argument == "event_types":
+        names = value if isinstance(value, list | tuple | set | frozenset) else [value]
+        example = next((name for name in names if isinstance(name, str)), "OrderPlaced")
+        return f"give each event type its accepted versions, as in {{{example!r}: [1]}}"
     return refused.fix
 
 

@@ -76,7 +76,10 @@ def _instead_of(name: str, parameters: Collection[str], optional: Collection[str
     if "function_options" in parameters and name not in _OWN_OPTIONS and _takes(lambda_.Function, name):
         return f"pass function_options={{{name!r}: …}}"
     if part := _part_with(name, optional):
-        return f"pass {part}, which replaces a deployed one and needs its own encryption_key, if you use one"
+        advice = f"pass {part}, which replaces a deployed one and needs its own encryption_key, if you use one"
+        if name == "max_receive_count" and "max_attempts" in parameters:
+            advice = f"pass max_attempts to limit retries. To allow more receives instead, {advice}"
+        return advice
     return _advise_own_resource(name, optional) or _advise_similar_name(name, parameters)
 
 

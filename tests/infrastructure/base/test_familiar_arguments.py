@@ -32,6 +32,8 @@ from tests.support.templates import new_stack, pipeline, rules_of
         (ClaimCheckPipeline, "versioned", "pass bucket=PayloadBucket(scope, 'Payloads', versioned=…"),
         (ClaimCheckPipeline, "table_name", "pass inbox=dynamodb.TableV2("),
         (ClaimCheckPipeline, "max_atempts", "pass max_attempts"),
+        (ClaimCheckPipeline, "max_receive_count", "pass max_attempts"),
+        (S3Ingest, "max_receive_count", "pass max_attempts"),
         (PayloadBucket, "bucket_name", "pass bucket=s3.Bucket(scope, 'Bucket', bucket_name=…"),
         (MessageQueue, "retention_period", "pass retention instead"),
         (AlarmTopic, "removal_policy", "call RemovalPolicies.of("),
@@ -41,6 +43,24 @@ def test_an_unsupported_cdk_argument_raises_a_type_error_with_the_alternative(co
     with pytest.raises(TypeError, match=f"{construct.__name__}.* unexpected keyword argument '{argument}'") as caught:
         construct(new_stack(), "Tested", **{argument: "value"})
     assert f"Fix: {fix}" in str(caught.value)
+
+
+@pytest.mark.parametrize(
+    "argument, guess, fix, corrected",
+    [
+        ("fifo", True, "FifoOptions(on_poison='dead-letter')", FifoOptions(on_poison="dead-letter")),
+        ("fifo", False, "leave it out", None),
+        ("event_types", ["A"], "{'A': [1]}", {"A": [1]}),
+        ("event_types", {"A"}, "{'A': [1]}", {"A": [1]}),
+        ("event_types", "Placed", "{'Placed': [1]}", {"Placed": [1]}),
+        ("event_types", [], "{'OrderPlaced': [1]}", {"OrderPlaced": [1]}),
+    ],
+)
+def test_a_likely_guess_raises_an_error_that_names_a_value_that_works(argument, guess, fix, corrected):
+    with pytest.raises(InvalidSettingsError) as caught:
+        pipeline(new_stack(), **{argument: guess})
+    assert fix in str(caught.value)
+    pipeline(new_stack(), **{argument: corrected})
 
 
 def test_a_missing_on_poison_raises_an_error_that_lists_the_choices():
