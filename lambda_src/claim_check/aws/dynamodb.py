@@ -57,7 +57,7 @@ _KEY_MISMATCH: Final = re.compile(
 """Matches validation errors about the table's primary key. Only the message distinguishes them from an invalid item."""
 
 _NOT_ALLOWED: Final = {
-    "AccessDeniedException": "grant each action with grant_handler_table()",
+    "AccessDeniedException": "list all of a table's actions in one grant_handler_table() call",
     "ResourceNotFoundException": "check that each table exists in this account and Region",
 }
 _GRANTED_AS: Final = {"Put": "put", "Update": "update", "Delete": "delete", "ConditionCheck": "check"}
@@ -415,7 +415,10 @@ class DynamoDbItems:
         try:
             return get_item(self._client, table, key)
         except ReadRefused as error:
-            fix = 'check its name and the types of its key, and grant "get" on it with grant_handler_table()'
+            fix = (
+                'check its name and the types of its key, and add "get" to the list in its existing '
+                "grant_handler_table() call. Add a call only if the table has none"
+            )
             failure = CommitFailed(f"tx.get() on table {table}: {error}. Fix: {fix}")
             raise failure._with_aws_code(error._aws_code) from None  # noqa: SLF001 - not public API
 

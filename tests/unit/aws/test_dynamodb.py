@@ -14,7 +14,7 @@ from botocore.exceptions import ConnectTimeoutError, EndpointConnectionError, No
 from botocore.stub import ANY, Stubber
 from urllib3 import HTTPResponse
 
-from claim_check.aws.dynamodb import get_item, get_items, query, to_dynamodb, update
+from claim_check.aws.dynamodb import DynamoDbItems, get_item, get_items, query, to_dynamodb, transact, update
 from claim_check.aws.inbox_table import DynamoDbInbox, inbox_item
 from claim_check.aws.session import config_for
 from claim_check.consume.commit import commit
@@ -299,3 +299,13 @@ def test_a_truncated_response_raises_unavailable(call: Callable[[Any], object]) 
     client.meta.events.register("before-send.dynamodb", answer)
     with pytest.raises(Unavailable, match="cut off"):
         call(client)
+
+
+def test_a_denied_call_advises_extending_the_existing_grant(client: Any, stub: Stubber) -> None:
+    """Separate grants of "get" and "put" don't allow the update that a put after a get becomes."""
+    stub.add_client_error("get_item", "AccessDeniedException")
+    with pytest.raises(CommitFailed, match='add "get" to the list in its existing grant_handler_table'):
+        DynamoDbItems(client).get("documents", {"pk": "a"})
+    stub.add_client_error("transact_write_items", "AccessDeniedException")
+    with pytest.raises(CommitFailed, match="in one grant_handler_table"):
+        transact(client, WRITES, token=ROW.key)
