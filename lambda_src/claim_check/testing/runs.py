@@ -135,7 +135,8 @@ def run_batch(
             redelivered each time.
         interruptions: The maximum number of times to interrupt ``tx.load``. A load is interrupted after items 1, 2, 4,
             8, and so on, and at the end. The handler then runs again, and the load's next batch of items is rolled back
-            and repeated. This exposes handlers that rely on state kept in variables.
+            and repeated. This exposes handlers that rely on state kept in variables. It also keeps the first four
+            items in separate batches, so test with 0 as well.
         database: The URL of a test database, for a handler that writes to PostgreSQL. The library creates its own
             tables there. The handler's writes are committed to the database and aren't listed in the result.
         dynamodb: A DynamoDB client for moto or the emulator, with your tables already created. The handler reads and
@@ -260,13 +261,15 @@ def run_ingest(
             event_name = "ObjectCreated:Put"
             data = content.read_bytes() if isinstance(content, Path) else content
             objects._write(BUCKET, key, data, guess_content_type(Path(key)), {})  # noqa: SLF001 - an unconditional PUT
+        stored = objects.head(bucket=BUCKET, key=key)
+        details = {} if stored is None else {"eTag": stored.etag, "size": stored.content_length}
         record = {
             "eventSource": "aws:s3",
             "eventName": event_name,
             "eventTime": format_time(datetime.fromtimestamp(world.clock.now(), UTC)),
             "s3": {
                 "bucket": {"name": BUCKET},
-                "object": {"key": quote_plus(key, safe="/"), "sequencer": f"{number:018X}"},
+                "object": {"key": quote_plus(key, safe="/"), "sequencer": f"{number:018X}", **details},
             },
         }
         message = OutgoingMessage(body=json.dumps({"Records": [record]}), attributes={})

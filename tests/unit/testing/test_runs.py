@@ -117,6 +117,17 @@ def test_an_s3_notification_is_dead_lettered_when_the_s3_ingest_handler_raises()
     assert (result.attempts, result.dead_letters) == (2, {"in/a b.csv": "EmptyDocument"})
 
 
+@pytest.mark.parametrize("one_message", [False, True])
+def test_run_ingest_calls_a_handler_for_every_change_even_if_it_repeats_the_last_one(one_message) -> None:
+    sizes = []
+
+    def record(change, *_):
+        sizes.append(change.size)
+
+    run_ingest(record, record, ("a", b"same"), ("a", b"same"), ("a", None), ("a", None), one_message=one_message)
+    assert sizes == [4, 4, None, None]
+
+
 def test_staging_the_same_event_twice_raises_already_staged() -> None:
     outbox, (event,) = InMemoryOutbox(), saved(b"x", group=None)
 
