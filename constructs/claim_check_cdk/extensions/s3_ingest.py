@@ -188,7 +188,8 @@ class S3Ingest(Construct):
             scope: The parent construct, usually your stack.
             construct_id: An ID that is unique within ``scope``.
             apply_put: The function to call when an object is created or overwritten, as ``package.module:function``.
-            apply_delete: The function to call when an object is deleted, as ``package.module:function``.
+            apply_delete: The function to call when an object is deleted, as ``package.module:function``. It can be
+                called twice for one object, or for an object that ``apply_put`` never saw.
             handler_package: The folder with your handlers' code: either a Python package, or a folder that you would
                 pass to ``Code.from_asset``. Required unless ``requirements_lock`` installs the handlers.
             handler_environment: Environment variables for your handlers. Names that begin with ``CLAIM_CHECK_`` are
@@ -205,7 +206,8 @@ class S3Ingest(Construct):
             versioned: Whether to turn on versioning for a new bucket. An existing bucket works with or without
                 versioning, whatever you pass.
             filters: The keys to ingest, selected by prefix and suffix. Filters must not overlap. By default, all keys
-                are ingested.
+                are ingested. If you route notifications to the queue yourself, as through SNS, you must filter them
+                too.
             through: How events reach the queue. With ``notification``, S3 sends them directly. With ``eventbridge``,
                 they go through an EventBridge rule, which you need for a FIFO queue or when several consumers watch the
                 same objects.
@@ -230,7 +232,8 @@ class S3Ingest(Construct):
                 up space. ``memory`` reserves enough memory for the worst case, in which all concurrent notifications
                 are for objects of size ``max_object``. ``file`` reserves temporary storage in the same way. With
                 ``none``, the handler gets no object contents, but the function keeps its permission to read them.
-            max_object: The size of the largest object to accept. Defaults to 512 MiB.
+            max_object: The size of the largest object to accept, even if ``payload_access`` is ``none``. Defaults to
+                512 MiB.
             expansion_factor: The space that an object takes up in your handler, as a multiple of the object's size.
                 Used to size the function when ``payload_access`` is ``memory`` or ``file``.
             concurrent_records: How many notifications one invocation processes at the same time. Defaults to the batch

@@ -145,8 +145,8 @@ class ObjectChange:
         metadata: The object's user-defined metadata.
         sequencer: The S3 event's sequencer, or None if the state was read directly from the bucket.
         occurred_at: When the change happened, in epoch seconds, if known.
-        effect_token: A token that stays the same each time this change is applied. Pass it to external systems as an
-            idempotency key.
+        effect_token: An idempotency key for external systems, which stays the same when a notification is retried. If
+            the reconciliation or another notification finds the same change, the token is different.
     """
 
     bucket: str

@@ -243,6 +243,23 @@ def test_an_old_version_with_a_later_sequencer_never_replaces_a_newer_state() ->
     _run_with_old_versions()
 
 
+class HistoryWithBackdatedExpiries(History):
+    """A bucket whose lifecycle events have any earlier sequencer."""
+
+    def change(self) -> None:
+        super().change()
+        if self.random.random() < 0.4:
+            record = self.world.bucket.delete(self.random.choice(KEYS), family="LifecycleExpiration")
+            fields = record["s3"]["object"]
+            fields["sequencer"] = f"{self.random.randrange(int(fields['sequencer'], 16)):018X}"
+            self.on_their_way += [json.dumps({"Records": [record]})] * 2
+
+
+def test_a_backdated_expiry_never_replaces_a_newer_state() -> None:
+    for seed in range(effort(HISTORIES // 2, sample=120)):
+        HistoryWithBackdatedExpiries(seed).run()
+
+
 # --- Rules broken on purpose ----------------------------------------------------------------------------------------
 
 

@@ -1,0 +1,48 @@
+"""Follow one folder of a bucket that sends all its notifications to an SNS topic."""
+
+from pathlib import Path
+from urllib.parse import quote_plus
+
+import aws_cdk as cdk
+from aws_cdk import aws_s3 as s3
+from aws_cdk import aws_sns as sns
+from aws_cdk import aws_sqs as sqs
+from aws_cdk.aws_sns_subscriptions import SqsSubscription
+
+from claim_check_cdk import DomainTable, KeyFilter, RetentionTerms, S3Ingest
+
+PREFIX = "daily reports/region=eu/"
+
+app = cdk.App(context={"claim-check:one-message": True})
+stack = cdk.Stack(app, "Reports")
+bucket = s3.Bucket.from_bucket_name(stack, "Bucket", "shared-reports")
+topic = sns.Topic.from_topic_arn(stack, "Topic", stack.format_arn(service="sns", resource="bucket-events"))
+table = DomainTable(stack, "Rows", partition_key="key").table
+ingest = S3Ingest(
+    stack,
+    "Reports",
+    apply_put="catalogue.handlers:add",
+    apply_delete="catalogue.handlers:remove",
+    handler_package=Path(__file__).parent / "catalogue",
+    handler_environment={"CATALOGUE_TABLE": table.table_name},
+    bucket=bucket,
+    filters=[KeyFilter(prefix=PREFIX)],
+    manage_notifications=False,
+    retention_terms=RetentionTerms(delivery=cdk.Duration.days(23)),
+)
+ingest.grant_handler_table(table, ["put", "delete"])
+undelivered = sqs.Queue(stack, "Undelivered", enforce_ssl=True, retention_period=cdk.Duration.days(14))
+
+subscription = topic.add_subscription(SqsSubscription(ingest.queue.queue, dead_letter_queue=undelivered))
+resource = subscription.node.default_child
+assert isinstance(resource, sns.CfnSubscription)
+resource.filter_policy_scope = "MessageBody"
+resource.filter_policy = {
+    "Records": {
+        "s3": {
+            "bucket": {"name": [bucket.bucket_name]},
+            "object": {"key": [{"prefix": quote_plus(PREFIX, safe="/")}]},  # daily+reports/region%3Deu/
+        }
+    }
+}
+app.synth()
