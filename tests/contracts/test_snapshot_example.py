@@ -111,3 +111,8 @@ def test_snapshots_with_one_message_id_are_distinguished_by_idempotency_key(data
     for day in (1, 2):
         load(url, replace(snapshot(day, "prices"), idempotency_key=f"day-{day}"))
     assert visible(database) == prices(2)
+
+
+def test_a_snapshot_is_complete_when_its_first_rows_share_a_batch(database, url):
+    assert run_batch(EXAMPLE["handle"], [snapshot(1)], database=url, interruptions=0).error is None
+    assert visible(database) == prices(1)

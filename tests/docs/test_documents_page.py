@@ -220,6 +220,7 @@ def test_an_interrupted_load_resumes_and_writes_each_order_once(example, good, e
     assert len(calls) > 1
     assert result.dead_lettered is None
     assert [write.item for write in result.writes] == ITEMS
+    assert run(example.router, good[event_type], event_type=event_type, interruptions=0).rows("orders") == ITEMS
 
 
 @pytest.mark.parametrize("event_type", WRITERS)

@@ -28,5 +28,7 @@ def handle(message: Message, tx: Transaction) -> None:
 
 
 def test_an_empty_cell_is_left_out() -> None:
-    result = run(handle, b"id,email\nc-1,\n,bo@example.com\n")
-    assert result.rows("customers") == [{"id": "c-1"}]
+    content = b"id,email\nc-1,\n,bo@example.com\nc-2,\nc-3,cy@example.com\n"
+    for interruptions in (20, 0):  # only with 0 do the first items share a batch, as in production
+        result = run(handle, content, interruptions=interruptions)
+        assert result.rows("customers") == [{"id": "c-1"}, {"id": "c-2"}, {"id": "c-3", "email": "cy@example.com"}]

@@ -26,5 +26,6 @@ def handle(message: Message, tx: Transaction) -> None:
 
 
 def test_each_order_has_all_its_lines() -> None:
-    result = run(handle, b"order_id,cents\nA,1\nA,2\nB,5\n", tenant_id="acme")
-    assert result.rows("orders") == [{"id": "acme#A", "cents": 3}, {"id": "acme#B", "cents": 5}]
+    for interruptions in (20, 0):  # only with 0 do the first items share a batch, as in production
+        result = run(handle, b"order_id,cents\nA,1\nA,2\nB,5\nC,7\n", tenant_id="acme", interruptions=interruptions)
+        assert {row["id"]: row["cents"] for row in result.rows("orders")} == {"acme#A": 3, "acme#B": 5, "acme#C": 7}

@@ -35,8 +35,9 @@ def handle(message: Message, tx: Transaction) -> None:
 def test_each_order_is_counted_once() -> None:
     count = 1000
     lines = ["id,cents", *(f"order-{number},5" for number in range(count)), "bad-order,free"]
-    result = run(handle, "\n".join(lines).encode())
-    *batches, end = (write.values for write in result.writes if write.table == "files")
-    assert len(result.rows("orders")) == count
-    assert sum(values[":cents"] for values in batches) == 5 * count
-    assert end == {":loaded": count, ":rejected": 1}
+    for interruptions in (20, 0):  # only with 0 do the first items share a batch, as in production
+        result = run(handle, "\n".join(lines).encode(), interruptions=interruptions)
+        *batches, end = (write.values for write in result.writes if write.table == "files")
+        assert len(result.rows("orders")) == count
+        assert sum(values[":cents"] for values in batches) == 5 * count
+        assert end == {":loaded": count, ":rejected": 1}

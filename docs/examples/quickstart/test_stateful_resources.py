@@ -1,4 +1,4 @@
-"""Fail if a change would replace a resource that holds messages, payloads or inbox rows."""
+"""Fail if a change would replace a resource that holds messages, payloads or inbox rows, or rename the consumer."""
 
 import aws_cdk as cdk
 from aws_cdk.assertions import Template
@@ -10,7 +10,8 @@ NAME_PROPERTIES = {"AWS::SQS::Queue": "QueueName", "AWS::S3::Bucket": "BucketNam
 
 def test_stateful_resources_keep_their_logical_ids_and_names() -> None:
     stack = cdk.Stack(cdk.App(), "Invoices")
-    ClaimCheckPipeline(stack, "Pipeline")
+    pipeline = ClaimCheckPipeline(stack, "Pipeline")
+    assert pipeline.consumer_name == "Pipeline"  # completed events are recorded under this name
     template = Template.from_stack(stack)
     names = {
         logical_id: resource["Properties"].get(name_property)

@@ -10,4 +10,5 @@ jobs:
           python-version: "3.14"
       - run: pip install -r requirements.txt
       - run: pytest
-      - run: npx --yes aws-cdk@2 synth --quiet
+      # Without "**", the CDK doesn't report on stacks in a Stage.
+      - run: npx --yes aws-cdk@2 synth "**" --quiet

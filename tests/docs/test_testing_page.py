@@ -1,0 +1,78 @@
+"""The checks that the guide to testing recommends catch the mistakes that it names."""
+
+import os
+import re
+import shlex
+import subprocess
+import sys
+
+import pytest
+from constructs import Construct
+
+from claim_check import Table
+from claim_check.testing import run
+from claim_check_cdk import ClaimCheckPipeline
+from claim_check_ops.init import PROJECT
+from tests.support.examples import load
+from tests.support.pages import ROOT
+
+APP_WITH_A_STAGE = """
+import aws_cdk as cdk
+from cdk_nag import AwsSolutionsChecks
+
+app = cdk.App()
+cdk.Stack(app, "Tools")
+stack = cdk.Stack(cdk.Stage(app, "Production"), "Invoices")
+cdk.Annotations.of(cdk.aws_s3.Bucket(stack, "Bucket")).add_warning_v2("planted", "a planted warning")
+cdk.Validations.of(app).add_plugins(AwsSolutionsChecks(app))
+app.synth()
+"""
+
+
+def test_a_new_projects_workflow_reports_the_findings_of_a_stack_in_a_stage(tmp_path, embedded_aws):
+    (arguments,) = re.findall(r"aws-cdk@2 (.+)", (PROJECT / ".github" / "workflows" / "test.yml").read_text())
+    (tmp_path / "app.py").write_text(APP_WITH_A_STAGE)
+    app = shlex.join([sys.executable, "app.py"])
+    command = [ROOT / "node_modules" / ".bin" / "cdk", *shlex.split(arguments), "--app", app, "--no-notices"]
+    offline = {"CDK_DISABLE_CLI_TELEMETRY": "true", "AWS_EC2_METADATA_DISABLED": "true"}
+    variables = os.environ | embedded_aws.environment() | offline
+    done = subprocess.run(command, cwd=tmp_path, env=variables, capture_output=True, text=True, check=False)  # noqa: S603 - ours
+    assert "a planted warning" in done.stdout + done.stderr
+    assert "AwsSolutions-S1" in done.stdout + done.stderr
+    assert done.returncode == 1
+
+
+def check_pins_of_wrapped_pipeline(**options):
+    example = load("quickstart/test_stateful_resources.py")
+    example.ClaimCheckPipeline = lambda scope, name: ClaimCheckPipeline(Construct(scope, name), "Default", **options)
+    example.test_stateful_resources_keep_their_logical_ids_and_names()
+
+
+def test_a_wrapped_pipeline_passes_the_pinning_test_only_with_its_old_consumer_name():
+    with pytest.raises(AssertionError):
+        check_pins_of_wrapped_pipeline()
+    check_pins_of_wrapped_pipeline(consumer_name="Pipeline")
+
+
+def test_only_an_uninterrupted_load_of_four_items_reveals_an_early_return():
+    def save(keys, tx):
+        for key in keys:
+            if key == "skipped":
+                return
+            tx.put(Table("rows", "id"), {"id": key})
+
+    def handle(_message, tx):
+        tx.load(["a", "skipped", "c", "d"], save)
+
+    assert len(run(handle).rows("rows")) == 3
+    assert len(run(handle, interruptions=0).rows("rows")) == 1
+
+
+@pytest.mark.parametrize("name", ["customers", "groups"])
+def test_a_small_load_examples_test_fails_if_the_rest_of_a_batch_is_dropped(name):
+    example = load(f"loads/test_load_{name}.py")
+    save = example.save
+    example.save = lambda items, tx: save(items[:1], tx)
+    (test,) = [function for key, function in vars(example).items() if key.startswith("test_")]
+    with pytest.raises(AssertionError):
+        test()
