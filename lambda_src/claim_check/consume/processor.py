@@ -43,6 +43,7 @@ from claim_check.consume.failures import (
 )
 from claim_check.consume.inbox import HeldLease, Lease, NotTaken, Verdict, last_reason
 from claim_check.consume.inbox.rows import storable_text
+from claim_check.consume.leased_deadline import LeasedDeadline
 from claim_check.consume.message_log import MessageLog, Reason
 from claim_check.consume.outcomes import Outcome, Reading
 from claim_check.consume.own_failures import OwnFailures
@@ -232,12 +233,24 @@ class Processor:
                 text = "idempotencyKey: already used with different content, event type, or event version"
                 return self._reject(task, envelope, errors.Conflict(text))
             case Verdict.WAIT:
-                return Outcome(Metric.DEFERRED, hide_seconds=self._seconds_until(row.lease_until))
+                return Outcome(Metric.DEFERRED, hide_seconds=self._seconds_to_wait(row, task))
             case Verdict.FINISH_DEAD_LETTERING if self._dead_lettering is None:
                 return self._reopen(row, task)
             case Verdict.FINISH_DEAD_LETTERING | Verdict.EXHAUSTED:
                 reason = Reason(*last_reason(row))
                 return self._give_up(task, reason, row)
+
+    def _seconds_to_wait(self, row: InboxRow, task: _Task) -> int:
+        """Return how long to hide a message while another delivery holds its lease.
+
+        A worker renews a short lease for hours, so a duplicate backs off, or it would use up its receives. The leased
+        message itself doesn't, because its worker may have crashed.
+        """
+        seconds = self._seconds_until(row.lease_until)
+        is_duplicate = row.state == "IN_PROGRESS" and row.sqs_message_id != task.delivery.sqs_message_id
+        if is_duplicate and isinstance(task.deadline, LeasedDeadline):
+            return max(seconds, DEFAULT_BACKOFF.delay(self._own_failures.count(task.delivery), self._runtime.random()))
+        return seconds
 
     def _reopen(self, row: InboxRow, task: _Task) -> Outcome:
         """Change an inbox row from ``DEAD_LETTERING`` back to ``FAILED``, so that the next delivery is processed.
