@@ -5,9 +5,18 @@ from __future__ import annotations
 import multiprocessing
 import os
 import signal
+import weakref
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import AbstractContextManager, contextmanager
+from functools import partial
+from multiprocessing.process import BaseProcess
 from types import FrameType
+from typing import TYPE_CHECKING, Any, Final
+
+if TYPE_CHECKING:
+    from multiprocessing.context import DefaultContext
+
+_TERMINATE_SECONDS: Final = 0.1
 
 
 def exit_on_sigterm() -> AbstractContextManager[None]:
@@ -44,6 +53,37 @@ def stopped_by_signals(stop: Callable[[], object]) -> Iterator[None]:
     finally:
         for number, handler in before.items():
             signal.signal(number, handler)
+
+
+@contextmanager
+def terminable_pools() -> Iterator[None]:
+    """Let a `multiprocessing.Pool` end its forked processes, which survive SIGTERM under `stopped_by_signals`.
+
+    Don't restore SIGTERM's default in forked children instead. A signal to the whole process group, as systemd sends,
+    would then end them during the grace period, and their handler could commit a partial result.
+    """
+    from multiprocessing.pool import Pool  # only a worker needs it
+
+    before = vars(Pool)["Process"]
+    Pool.Process = staticmethod(_pool_process)  # type: ignore[method-assign]
+    try:
+        yield
+    finally:
+        Pool.Process = before  # type: ignore[method-assign]
+
+
+def _pool_process(context: DefaultContext, *arguments: Any, **options: Any) -> BaseProcess:
+    process = context.Process(*arguments, **options)
+    if context.get_start_method() == "fork":
+        # A reference cycle would keep the process's pipes open until the next garbage collection.
+        vars(process)["terminate"] = partial(_terminate_or_kill, weakref.proxy(process))
+    return process
+
+
+def _terminate_or_kill(process: BaseProcess) -> None:
+    process.__class__.terminate(process)
+    process.join(_TERMINATE_SECONDS)
+    process.kill()
 
 
 def _existing_signals(*names: str) -> list[int]:

@@ -3,6 +3,7 @@
 import io
 import os
 import sys
+import time
 from functools import partial
 from pathlib import Path
 from typing import Annotated, Final
@@ -15,9 +16,11 @@ from claim_check_ops.deployments import consumer_function
 from claim_check_ops.inventory import Deployment, current_inventory
 from claim_check_ops.options import parse_seconds, parse_whole_seconds
 from claim_check_ops.process import health, in_processes, run_until_stopped
-from claim_check_ops.terminal import exit_codes
+from claim_check_ops.signals import terminable_pools
+from claim_check_ops.terminal import echo, exit_codes
 
 _MACHINE_PREFIXES: Final = ("AWS_", "PYTHON", "LD_")
+_PROXY_VARIABLES: Final = ("HTTP_PROXY", "HTTPS_PROXY", "ALL_PROXY", "NO_PROXY")
 _LAMBDA_FOLDERS: Final = ("/var/task/", "/opt/")
 
 
@@ -80,8 +83,9 @@ def worker(
     printed as JSON lines.
 
     If --consumer names a pipeline that has a Lambda function, your handler also gets that function's environment
-    variables, unless your shell sets them. `AWS_*`, `PYTHON*`, `LD_*`, and `TMPDIR` are never copied, and neither is a
-    path under `/var/task` or `/opt` that doesn't exist on this machine.
+    variables, unless your shell sets them. `AWS_*`, `PYTHON*`, `LD_*`, and `TMPDIR` are never copied. Neither are
+    `HTTP_PROXY`, `HTTPS_PROXY`, `ALL_PROXY`, and `NO_PROXY`, in uppercase or lowercase, or a path under `/var/task` or
+    `/opt` that doesn't exist on this machine. The copied and skipped names are printed to standard error.
 
     Exits with 0 after a signal, 1 if SQS rejects its requests or the process can't continue, and 2 if a setting is
     invalid.
@@ -95,7 +99,7 @@ def worker(
         # Write JSON as UTF-8 in any locale. Flush each line, or buffered metrics would reach alarms late or never.
         sys.stdout.reconfigure(encoding="utf-8", errors="backslashreplace", line_buffering=True)
     sys.path.insert(0, str(Path.cwd()))
-    with exit_codes(), health(health_file) as alive:
+    with exit_codes(), health(health_file) as alive, terminable_pools():
         from claim_check.aws import wiring  # slow to import, and other commands may not need it
 
         deployed = None if consumer is None else consumer_function(current_inventory(), os.environ, None, consumer)
@@ -128,9 +132,23 @@ def _variables_of(consumer: Deployment | None) -> dict[str, str]:
 
 def _inherit_variables(function: Deployment) -> None:
     """Add the variables that the handler has in Lambda to this process, except those that describe Lambda's machine."""
-    for name, value in function.variables.items():
-        configures_machine = name.startswith(_MACHINE_PREFIXES) or name == "TMPDIR"
-        # A certificate bundle that's missing here, for example, would break connections that work without it.
-        is_only_in_lambda = value.startswith(_LAMBDA_FOLDERS) and not os.path.lexists(value)
-        if not (configures_machine or is_only_in_lambda):
-            os.environ.setdefault(name, value)
+    copied = {
+        name: value
+        for name, value in function.variables.items()
+        if name not in os.environ and not _describes_lambda(name, value)
+    }
+    os.environ.update(copied)
+    if hasattr(time, "tzset"):  # otherwise, a copied TZ would take effect in the middle of a handler
+        time.tzset()
+    if copied:
+        echo(f"Copied from the function's environment: {', '.join(sorted(copied))}", err=True)
+    if skipped := function.variables.keys() - copied.keys():
+        echo(f"Skipped as already set or specific to Lambda: {', '.join(sorted(skipped))}", err=True)
+
+
+def _describes_lambda(name: str, value: str) -> bool:
+    configures_machine = name.startswith(_MACHINE_PREFIXES) or name == "TMPDIR"
+    configures_network = name.upper() in _PROXY_VARIABLES
+    # A certificate bundle that's missing here, for example, would break connections that work without it.
+    is_only_in_lambda = value.startswith(_LAMBDA_FOLDERS) and not os.path.lexists(value)
+    return configures_machine or configures_network or is_only_in_lambda

@@ -6,6 +6,7 @@ import os
 import signal
 import subprocess
 import sys
+import time
 import urllib.request
 from collections.abc import Callable
 from pathlib import Path
@@ -155,6 +156,40 @@ def test_the_handler_gets_the_variables_of_the_consumers_function_that_the_shell
     assert code == 0, printed
     assert {name: seen[name] for name in for_handler | for_lambda if name in seen} == (for_handler if function else {})
     assert (seen["COLOR"], fake.made["settings"].consumer) == ("shell", "deployed")
+
+
+def inherit(monkeypatch, variables, observe):
+    """Run a worker for a function with these variables. Return the result, and what the handler's import observes."""
+    function = Deployment("scans-function", ENVIRONMENT | variables)
+    monkeypatch.setattr("claim_check_ops.worker.consumer_function", lambda *_: function)
+    seen = []
+    monkeypatch.setattr("claim_check.aws.wiring.worker", lambda *_, **__: seen.append(observe()) or Fake(id))
+    with patch.dict(os.environ, {"COLOR": "shell", "AWS_DEFAULT_REGION": "us-east-1"}, clear=True):
+        result = CliRunner().invoke(app, ["worker", *HANDLER, "--consumer", "Shop/scans"])
+    time.tzset()
+    assert result.exit_code == 0, result.output
+    return result, seen[0]
+
+
+def test_the_functions_proxies_are_not_copied(monkeypatch):
+    proxies = ["HTTP_PROXY", "HTTPS_PROXY", "ALL_PROXY", "NO_PROXY"]
+    others = {"RDS_PROXY", "HTTP_PROXY_USER"}
+    variables = dict.fromkeys([*proxies, *map(str.lower, proxies), *others], "deployed")
+    _, names = inherit(monkeypatch, variables, lambda: set(os.environ))
+    assert names & set(variables) == others
+
+
+def test_the_functions_time_zone_applies_before_the_handler_is_imported(monkeypatch):
+    _, offset = inherit(monkeypatch, {"TZ": "ABC-9:10"}, lambda: time.timezone)
+    assert offset == -(9 * 3600 + 600)
+
+
+def test_copied_and_skipped_names_go_to_standard_error_without_values(monkeypatch):
+    result, _ = inherit(monkeypatch, dict.fromkeys(["STAGE", "COLOR", "no_proxy"], "secret"), lambda: None)
+    copied, skipped = (line.split(": ")[1].split(", ") for line in result.stderr.splitlines())
+    assert [name for name in copied if not name.startswith("CLAIM_CHECK_")] == ["STAGE"]
+    assert skipped == ["AWS_DEFAULT_REGION", "COLOR", "no_proxy"]
+    assert (result.stdout, "secret" in result.stderr) == ("", False)
 
 
 def test_duration_options_accept_a_unit(monkeypatch: pytest.MonkeyPatch) -> None:
