@@ -37,7 +37,7 @@ _ABOUT_TO_TIME_OUT: Final = (
 
 
 class TimedOut(DeadlineExceeded):
-    """The handler was still running at the function's timeout. The traceback shows where."""
+    """The handler was still running at the function's timeout or the worker's time limit. The traceback shows where."""
 
 
 class WatchedDeadline(Deadline):
@@ -79,7 +79,7 @@ class WatchedDeadline(Deadline):
 
     def _report(self) -> Outcome:
         self.close()
-        error = (self.excuse() or TimedOut()).with_traceback(_stack_of(self._thread))
+        error = (self.excuse() or TimedOut()).with_traceback(stack_of(self._thread))
         telemetry = self._runtime.telemetry
         fields = MessageLog(telemetry, self._delivery, None).fields
         telemetry.log("error", _ABOUT_TO_TIME_OUT, errorCode=error.code, frames=frames_of(error), **fields)
@@ -151,8 +151,11 @@ def abandon(deadlines: Iterable[WatchedDeadline]) -> None:
     refunding.join(STOP_SECONDS / 4)
 
 
-def _stack_of(thread: int) -> TracebackType | None:
-    innermost = sys._current_frames()[thread]  # noqa: SLF001 - documented, and the only way to see another thread
+def stack_of(thread: int) -> TracebackType | None:
+    """Return where a thread is now, or None if it isn't running."""
+    innermost = sys._current_frames().get(thread)  # noqa: SLF001 - documented, and the only way to see another thread
+    if innermost is None:
+        return None
     stack = None
     for frame, line in traceback.walk_stack(innermost):
         stack = TracebackType(stack, frame, frame.f_lasti, line or frame.f_code.co_firstlineno)

@@ -19,8 +19,10 @@ from typing import TYPE_CHECKING, Final
 from claim_check._former import former
 from claim_check.consume.batch import BESIDE_OVERDUE, deferred_after
 from claim_check.consume.contexts import context_for_thread
+from claim_check.consume.frames import frames_of
 from claim_check.consume.leased_deadline import LeasedDeadline
 from claim_check.consume.outcomes import Outcome, takes_one_message
+from claim_check.consume.timeouts import TimedOut, stack_of
 from claim_check.errors import DeadlineExceeded, ErrorCode, InvalidSetting, LostLease, Unavailable, WorkerStopped
 from claim_check.limits import (
     SQS_MAX_VISIBILITY_SECONDS,
@@ -69,6 +71,16 @@ POLL_SECONDS: Final = 1.0
 
 SETTLE_SECONDS: Final = 1.0
 """How long to wait for the final deletes and visibility changes. All four waits add up to less than five seconds."""
+
+_LATE_HEARTBEAT: Final = (
+    "the heartbeat was late, so other workers may take over this worker's messages. Likely causes are a long call that "
+    "holds the GIL, a suspended or overloaded machine, and slow responses from SQS or the inbox. Fix: if the handler "
+    "makes such a call, move it to a child process"
+)
+_INTERRUPTED: Final = (
+    "the grace period ended after this message had run for {:.0f} seconds, so its uncommitted work will be repeated. "
+    "Fix: on ECS, use task protection for long jobs; elsewhere, raise --grace and the stop timeout"
+)
 
 _RELEASED: Final = Outcome(Metric.DEFERRED, hide_seconds=0)
 _UNEXPECTED: Final = Outcome(Metric.RETRIED)
@@ -247,7 +259,13 @@ class Worker:
         self._start(f"handler-{next(self._thread_numbers)}", work)
 
     def _beat(self) -> None:
-        while not self._ended.wait(self._heartbeat.received_seconds / BEATS / 2):
+        interval = self._heartbeat.received_seconds / BEATS / 2
+        due_at = time.monotonic() + interval
+        while not self._ended.wait(interval):
+            now = time.monotonic()
+            if now - due_at > self._visibility / 2:  # a lease can have as little as half of its time left
+                self._telemetry.log("warning", _LATE_HEARTBEAT, delaySeconds=round(now - due_at))
+            due_at = now + interval
             try:
                 self.beat()
             except Exception as error:  # noqa: BLE001 - the next beat tries again
@@ -258,13 +276,16 @@ class Worker:
     def _replace_overdue_handlers(self) -> None:
         given_up = self._schedule.give_up_overdue()
         for record, followers in given_up:
+            frames = frames_of(TimedOut().with_traceback(stack_of(record.thread)))
             text = "the handler has not returned in time"
             if self._one_message:
                 self._start("overdue", partial(self._stop_if_stuck, record))
             else:
                 text += "; another thread takes its place"
                 self._start_handler_thread(partial(self._take_over, record))
-            self._telemetry.log("error", text, errorCode=ErrorCode.DEADLINE_EXCEEDED, **record.log_fields)
+            self._telemetry.log(
+                "error", text, errorCode=ErrorCode.DEADLINE_EXCEEDED, frames=frames, **record.log_fields
+            )
             self._telemetry.count(ErrorCode.DEADLINE_EXCEEDED)
             self._settle(followers, _RELEASED)
         if given_up and (overdue := self._schedule.overdue) >= MAX_OVERDUE_HANDLERS:
@@ -354,7 +375,9 @@ class Worker:
 
     def _process(self, record: Record, *, alone: bool) -> Outcome:
         record.deadline.shorten(self._time_limit)
-        record.reports_at = self._runtime.monotonic() + REPORT_SECONDS
+        record.thread = threading.get_ident()
+        record.started_at = self._runtime.monotonic()
+        record.reports_at = record.started_at + REPORT_SECONDS
         try:
             with span("process", received=record.reading.delivery):
                 return self._consumer.processor.process(
@@ -395,8 +418,7 @@ class Worker:
         self._settle(not_started, _RELEASED)
         self._schedule.wait_until_idle(until - time.monotonic())
         _join(receivers, until)  # lets the receivers release the messages from their last poll
-        for record in self._schedule.at_work():
-            record.deadline.stop()
+        self._interrupt(self._schedule.at_work())
         if not self._schedule.wait_until_idle(HANDLER_STOP_SECONDS):
             self._ended.set()
             releases = [self._start("release", partial(self._release, record)) for record in self._schedule.at_work()]
@@ -404,6 +426,13 @@ class Worker:
         _join(receivers, time.monotonic() + POLL_SECONDS)
         self._updates.close()
         _join(updaters, time.monotonic() + SETTLE_SECONDS)
+
+    def _interrupt(self, records: Sequence[Record]) -> None:
+        for record in records:
+            record.deadline.stop()
+        for record in records:
+            seconds = max(0.0, self._runtime.monotonic() - record.started_at)
+            self._telemetry.log("warning", _INTERRUPTED.format(seconds), **record.log_fields)
 
     def _release(self, record: Record) -> None:
         """Give up a message whose handler is still running, so that the handler can no longer commit.

@@ -48,6 +48,8 @@ class Record:
         beats_at: When the next heartbeat is due, on the monotonic clock.
         extending: Whether a request to extend the lease is in progress.
         reports_at: When to next log that the message is still being processed, on the monotonic clock.
+        started_at: When a thread picked up the message, on the monotonic clock.
+        thread: That thread's ID.
     """
 
     def __init__(self, reading: Reading[Any], deadline: LeasedDeadline, batch: Batch) -> None:
@@ -58,6 +60,8 @@ class Record:
         self.beats_at = 0.0
         self.extending = False
         self.reports_at = math.inf
+        self.started_at = math.inf
+        self.thread = 0
         self._settled = False
         self._lock = threading.Lock()
 

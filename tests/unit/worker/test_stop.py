@@ -51,8 +51,10 @@ def test_error_from_a_stopped_handler_is_not_reported_as_a_failure(error, monkey
 
     started = make_worker(world, handle, ends=False, grace_seconds=0).start()
     gate.reached()
+    world.clock.advance(5)
     started.worker.stop()
     started.join()
+    assert sum("had run for 5 seconds" in text for text in world.telemetry.events("warning")) == 1
     row = world.row(sent)
     assert (row.state, row.attempts, row.last_code) == ("FAILED", 0, "WorkerStopped")
     assert world.hidden(sent.sqs_message_id) <= 0
