@@ -100,6 +100,16 @@ def printed(aws, *arguments, code=0):
     return done.stdout
 
 
+def test_the_example_has_an_s3_endpoint_task_protection_and_an_alarm_for_a_worker_that_never_starts(assembly):
+    template = Template.from_string((assembly / "Worker.template.json").read_text())
+    endpoint = only(template, "AWS::EC2::VPCEndpoint")
+    assert (endpoint["VpcEndpointType"], endpoint["ServiceName"]["Fn::Join"][1][-1]) == ("Gateway", ".s3")
+    role, _ = only(template, "AWS::ECS::TaskDefinition")["TaskRoleArn"]["Fn::GetAtt"]
+    policies = template.find_resources("AWS::IAM::Policy", {"Properties": {"Roles": [{"Ref": role}]}})
+    assert "ecs:UpdateTaskProtection" in json.dumps(policies)
+    assert any("ConsumerStopped" in name for name in template.find_resources("AWS::CloudWatch::Alarm"))
+
+
 @pytest.mark.usefixtures("as_user")
 def test_the_container_processes_messages_reports_metrics_and_stops(embedded_aws, container, tmp_path):
     program, *arguments = (

@@ -6,7 +6,9 @@ import importlib.util
 import json
 import os
 import re
+import shutil
 import subprocess
+import sys
 import time
 import tomllib
 from typing import Any
@@ -19,6 +21,7 @@ from claim_check.worker import loop as worker
 from claim_check.worker import queue
 from claim_check_cdk.consumers import fargate_worker, worker_scaling, worker_size
 from claim_check_ops.cli import app
+from docs.examples.worker import child_process
 from tests.support.harness import Fakes
 from tests.support.pages import DOCS, ROOT
 from tests.support.worker_world import make_worker
@@ -46,6 +49,12 @@ def test_the_container_entrypoint_is_a_valid_worker_command() -> None:
     assert INSTRUCTIONS["HEALTHCHECK"].partition("CMD ")[2] == fargate_worker.HEALTH_CHECK
 
 
+def test_the_image_has_every_file_that_the_handler_imports(tmp_path):
+    for name in INSTRUCTIONS["COPY"].split()[:-1]:
+        shutil.copy(EXAMPLE / name, tmp_path)
+    assert subprocess.run([sys.executable, "-c", "import scans"], cwd=tmp_path, check=False).returncode == 0
+
+
 def test_the_worker_command_on_the_page_parses() -> None:
     (line,) = re.findall(r"^claim-check worker (.*)$", PAGE, re.MULTILINE)
     found = parsed(line.split())
@@ -70,7 +79,15 @@ def test_the_health_check_fails_if_the_health_file_is_missing_or_old(tmp_path, a
     assert (done.returncode == 0) == healthy
 
 
-def test_the_handler_runs_in_a_worker(capsys: pytest.CaptureFixture[str]) -> None:
+def test_the_handler_with_a_child_process_runs_in_a_worker(capsys):
+    world = Fakes()
+    sent = world.send(world.envelope(b'{"pages": [1, 2]}'))
+    make_worker(world, child_process.handle).run()
+    assert capsys.readouterr().out == f"{sent.envelope.message_id}: 2 pages\n"
+
+
+def test_the_handler_runs_in_a_worker(capsys, monkeypatch):
+    monkeypatch.syspath_prepend(EXAMPLE)
     spec = importlib.util.spec_from_file_location("scans", EXAMPLE / "scans.py")
     assert spec is not None
     assert spec.loader is not None

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import os
+import signal
 import subprocess
 import sys
 import uuid
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
@@ -77,6 +79,7 @@ class Place:
     clients: Clients
     folder: Path
     fifo: bool = False
+    own_process_group: bool = False
     name: str = field(default_factory=lambda: f"worker-{uuid.uuid4().hex[:12]}")
 
     def __post_init__(self) -> None:
@@ -131,12 +134,21 @@ class Place:
         }
         command = [sys.executable, "-c", PATIENT, "worker", "--handler", f"handlers_of_test:{handler}", *options]
         with subprocess.Popen(  # noqa: S603 - our own command
-            command, cwd=self.folder, env=variables, text=True, stdout=subprocess.PIPE, stderr=subprocess.STDOUT
+            command,
+            cwd=self.folder,
+            env=variables,
+            text=True,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.STDOUT,
+            start_new_session=self.own_process_group,
         ) as process:
             try:
                 yield process
             finally:
-                if process.poll() is None:
+                if self.own_process_group:
+                    with suppress(ProcessLookupError):
+                        os.killpg(process.pid, signal.SIGKILL)
+                elif process.poll() is None:
                     process.kill()
 
     def go(self) -> None:

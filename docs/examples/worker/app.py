@@ -3,22 +3,26 @@
 from pathlib import Path
 
 import aws_cdk as cdk
+from aws_cdk import aws_ec2 as ec2
 from aws_cdk import aws_ecr_assets as assets
 from aws_cdk import aws_ecs as ecs
 
 from claim_check_cdk import ClaimCheckPipeline
 
-app = cdk.App(context={"claim-check:one-message": True})
+app = cdk.App(context={"claim-check:one-message": True, "claim-check:extended-alarms": True})
 stack = cdk.Stack(app, "Worker")
 pipeline = ClaimCheckPipeline(stack, "Scans", max_payload=cdk.Size.gibibytes(20), timeout=cdk.Duration.hours(6))
+cluster = ecs.Cluster(stack, "Cluster")
+cluster.vpc.add_gateway_endpoint("S3", service=ec2.GatewayVpcEndpointAwsService.S3)
 service = ecs.FargateService(
     stack,
     "Service",
-    cluster=ecs.Cluster(stack, "Cluster"),
+    cluster=cluster,
     task_definition=ecs.FargateTaskDefinition(stack, "Task", cpu=1024, memory_limit_mib=4096),
     circuit_breaker=ecs.DeploymentCircuitBreaker(rollback=True),
     min_healthy_percent=100,
 )
 image = ecs.ContainerImage.from_asset(str(Path(__file__).parent), platform=assets.Platform.LINUX_AMD64)
 pipeline.add_worker(service, image=image, handler="scans:handle")
+cluster.grant_task_protection(service.task_definition.task_role)
 app.synth()

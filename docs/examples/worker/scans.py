@@ -3,6 +3,8 @@
 import os
 import signal
 
+from protection import protected  # type: ignore[import-not-found]
+
 from claim_check import Message, Transaction
 from claim_check.aws.wiring import worker
 from claim_check.settings import ConsumerSettings
@@ -10,9 +12,10 @@ from claim_check.settings import ConsumerSettings
 
 def handle(message: Message, tx: Transaction) -> None:  # noqa: ARG001 - this one only looks
     """Count the bytes of a payload."""
-    size, stream = 0, message.open()
-    while chunk := stream.read(64 * 1024):
-        size += len(chunk)
+    with protected():
+        size, stream = 0, message.open()
+        while chunk := stream.read(64 * 1024):
+            size += len(chunk)
     print(f"{message.message_id}: {size} bytes", flush=True)
 
 
