@@ -65,7 +65,7 @@ def terminable_pools() -> Iterator[None]:
     from multiprocessing.pool import Pool  # only a worker needs it
 
     before = vars(Pool)["Process"]
-    Pool.Process = staticmethod(_pool_process)  # type: ignore[method-assign]
+    Pool.Process = staticmethod(_pool_process)  # type: ignore[assignment]
     try:
         yield
     finally:
