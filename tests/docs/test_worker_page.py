@@ -7,6 +7,7 @@ import json
 import os
 import re
 import shutil
+import signal
 import subprocess
 import sys
 import time
@@ -84,6 +85,17 @@ def test_the_handler_with_a_child_process_runs_in_a_worker(capsys):
     sent = world.send(world.envelope(b'{"pages": [1, 2]}'))
     make_worker(world, child_process.handle).run()
     assert capsys.readouterr().out == f"{sent.envelope.message_id}: 2 pages\n"
+
+
+def test_the_child_process_ignores_ctrl_c(capsys, monkeypatch):
+    submit = child_process.ProcessPoolExecutor.submit
+    monkeypatch.setattr(
+        child_process.ProcessPoolExecutor, "submit", lambda child, *_: submit(child, signal.getsignal, signal.SIGINT)
+    )
+    world = Fakes()
+    world.send(world.envelope(b"{}"))
+    make_worker(world, child_process.handle).run()
+    assert capsys.readouterr().out.endswith(f": {signal.SIG_IGN} pages\n")
 
 
 def test_the_handler_runs_in_a_worker(capsys, monkeypatch):

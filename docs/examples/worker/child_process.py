@@ -2,6 +2,7 @@
 
 import json
 import multiprocessing
+import signal
 from concurrent.futures import ProcessPoolExecutor
 from pathlib import Path
 from tempfile import TemporaryDirectory
@@ -17,7 +18,8 @@ def count_pages(path: Path) -> int:
 def handle(message: Message, tx: Transaction) -> None:  # noqa: ARG001 - this one only looks
     """Count the pages of a scan."""
     context = multiprocessing.get_context("forkserver")
-    with TemporaryDirectory() as folder, ProcessPoolExecutor(1, mp_context=context) as child:
+    child = ProcessPoolExecutor(1, context, initializer=signal.signal, initargs=(signal.SIGINT, signal.SIG_IGN))
+    with TemporaryDirectory() as folder, child:
         path = message.download(Path(folder) / "scan.json")
         pages = child.submit(count_pages, path).result()
     print(f"{message.message_id}: {pages} pages", flush=True)
