@@ -98,6 +98,12 @@ def test_erase_fails_until_every_function_of_ours_can_be_read(account, encrypted
     assert (account.run(*ERASE, "--go").returncode, account.with_payloads()) == (0, set())
 
 
+def test_erase_does_not_call_an_id_unknown_if_it_could_not_search_everywhere(account):
+    account.encrypted.add("shop")
+    result = account.run(*ERASE, "--id", "order-1")
+    assert (result.returncode, json.loads(result.stdout)["unmatchedIds"]) == (1, [])
+
+
 def test_erase_fails_for_an_unreadable_function_in_its_stack(account):
     account.encrypted.add("shop")
     result = account.run(*ERASE, "--stack", account.shop_stack, "--go")

@@ -99,6 +99,7 @@ class ObjectEvent:
         sequencer: The uppercase hexadecimal value that orders the events of this key, or None.
         version_id: The ID of the version that was written, or of the delete marker.
         seen: The state that a reconciliation observed, if this is a synthetic event.
+        by_lifecycle: Whether a lifecycle rule caused the event.
     """
 
     bucket: str
@@ -111,6 +112,7 @@ class ObjectEvent:
     size: int | None = None
     occurred_at: float | None = None
     seen: Seen | None = None
+    by_lifecycle: bool = False
 
     @property
     def state(self) -> ObjectState:

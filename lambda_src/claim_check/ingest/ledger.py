@@ -18,7 +18,8 @@ event can have a later sequencer than the event of the current version. This has
   `Verdict.PROBABLY_STALE`).
 
 In any bucket, S3 can backdate the sequencer of a lifecycle expiry, as far as the object's upload. So the bucket is also
-checked before a deletion is dropped, unless the row already says "deleted".
+checked before an expiry is dropped, unless the row already says "deleted". Other late deletions aren't checked for this
+reason, because one could then take the place of a newer deletion, and give the handler a time before the last upload.
 """
 
 from __future__ import annotations
@@ -201,7 +202,7 @@ def _may_be_expiry(event: ObjectEvent) -> bool:
 
     A rule removes a version that has an ID only if it's noncurrent. Removing the ``null`` version is a ``look``.
     """
-    return event.action == "delete" or (event.action == "look" and event.version_id is None)
+    return event.by_lifecycle and (event.action == "delete" or event.version_id is None)
 
 
 def is_certainly_newer(row: LedgerRow | None, state: ObjectState, *, now: float, tombstone_seconds: int) -> bool:

@@ -119,6 +119,7 @@ def _from_s3(record: Mapping[str, Any]) -> ObjectEvent | OtherEvent:
         etag=_etag(fields.get("eTag")),
         size=_size(fields.get("size")),
         occurred_at=_time(record.get("eventTime")),
+        by_lifecycle=name.startswith("LifecycleExpiration:"),
     )
 
 
@@ -164,6 +165,7 @@ def _from_event_bridge(document: Mapping[str, Any]) -> ObjectEvent | OtherEvent:
         etag=_etag(fields.get("etag")),
         size=_size(fields.get("size")),
         occurred_at=_time(document.get("time")),
+        by_lifecycle=detail.get("reason") == "Lifecycle Expiration",
     )
 
 

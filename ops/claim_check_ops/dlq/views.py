@@ -156,7 +156,7 @@ class Groups:
             deadline = self._next_deadline(group.deadline, *(step.deadline for step in planned))
             first = planned[0].message
             stay = {step.code for step in planned if step.action == "stay"}
-            can_be_sent_back = _can_be_sent_back(planned, has_obsolete=bool(group.obsolete_codes))
+            can_be_sent_back = _can_be_sent_back(planned)
             location = {"error": first.code_location} if first.code_location else {}
             selection = {"reason": first.reason, **location, "cause": first.cause}
             selected = [word for name, value in selection.items() for word in (f"--{name}", value)]
@@ -237,13 +237,11 @@ def suggests_replace(step: Planned) -> bool:
     return not step.is_about_uploads and (is_lost or may_need_another_file(message))
 
 
-def _can_be_sent_back(planned: Sequence[Planned], *, has_obsolete: bool) -> str:
-    actions = {step.action for step in planned}
-    if actions == {"done"}:  # a redrive is also the way to remove obsolete messages
-        return "yes"
-    if actions == {"stay"}:
+def _can_be_sent_back(planned: Sequence[Planned]) -> str:
+    staying = sum(step.action == "stay" for step in planned)
+    if staying == len(planned):
         return "no"
-    return "some" if has_obsolete or "stay" in actions else "yes"
+    return "some" if staying else "yes"
 
 
 def group_lines(document: Document) -> Iterator[str]:
@@ -312,6 +310,8 @@ def group_facts(document: Document) -> Iterator[str]:
         return
     verdict = {"yes": "Can be redriven", "some": "Some can be redriven", "no": "Cannot be redriven"}
     obstacles = set(document["why"]) - {ALREADY_COMPLETED, REPLACED}
+    if obstacles != set(document["why"]):  # the JSON says "yes" for scripts, because a redrive leaves none behind
+        verdict["yes"] = verdict["some"]
     if obstacles <= {NEWER_UPLOAD, LOAD_GIVEN_UP, ROW_EXPIRED}:  # the operator can name these
         verdict["no"] = "Held back"
     depends_on_settings = _DEPEND_ON_SETTINGS.intersection(document["why"])

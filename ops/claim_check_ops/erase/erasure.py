@@ -73,14 +73,15 @@ class Erasure:
         self._ids = {identity: [identity] for identity in ids}  # `_webhooks` adds the IDs of each event's deliveries
         self._found_hashes: set[str] = set()
         self._consumers = settings_of(ConsumerSettings, functions)
-        if not self._consumers and not unreadable(functions):
+        self._unreadable = unreadable(functions)
+        if not self._consumers and not self._unreadable:
             raise NoDeployment(f"No consumer is deployed in {aws.location()}. Fix: {CHECK_ACCOUNT}")
         self._owners = owners_of(functions)
         self._others = owners_of(other_functions or ())
         for owner in self._owners:
             self._others.pop(owner, None)
         self._left_to_others = report.not_deleted if other_functions is None else report.not_reached
-        report.not_deleted += [f"any data of {one.name}. {why_unreadable(one)}" for one in unreadable(functions)]
+        report.not_deleted += [f"any data of {one.name}. {why_unreadable(one)}" for one in self._unreadable]
         report.not_reached += senders_locations(self._consumers, report.tenant_id)
 
     def stores(self) -> Iterator[Store]:
@@ -106,6 +107,8 @@ class Erasure:
 
     def ids_not_found(self) -> list[str]:
         """Return the IDs that matched nothing in the stores that have been read."""
+        if self._unreadable:  # their stores may have any of the events
+            return []
         return [given for given, ids in self._ids.items() if EventIds(ids).hashes.isdisjoint(self._found_hashes)]
 
     def _note_row_key(self, key: str) -> None:

@@ -2,6 +2,8 @@
 
 import pytest
 
+from claim_check.ingest import notifications
+from claim_check.ingest.ledger import judge
 from claim_check.metrics import Metric
 from tests.support.fakes.ingest import BUCKET
 from tests.support.ingest_world import IngestWorld, apply_delete, apply_put
@@ -85,6 +87,33 @@ def test_a_late_expiry_does_not_delete_an_object_that_was_uploaded_again(world, 
     for record in (expiry, world.bucket.put(KEY, b"new"), expiry):
         world.handle(record)
     assert (actions(world), world.telemetry.counts[Metric.INGEST_STALE]) == (["Put", "Put"], 2)
+
+
+def test_a_late_ordinary_deletion_does_not_take_the_place_of_a_newer_one():
+    world, sequencers = IngestWorld(), []
+    ingester = world.ingester(apply_put, lambda change, _: sequencers.append(change.sequencer))
+    world.handle(world.bucket.put(KEY, b"old"))
+    late = world.bucket.delete(KEY)
+    world.handle(world.bucket.put(KEY, b"new"))
+    newer = world.bucket.delete(KEY)
+    for record in (late, newer):
+        world.handle(record, ingester=ingester)
+    assert sequencers == [sequencer_of(newer)]
+
+
+@pytest.mark.parametrize("reason, verdict", [("Lifecycle Expiration", "probably stale"), ("DeleteObject", "duplicate")])
+def test_an_expiry_from_eventbridge_is_recognized_by_its_reason(reason, verdict):
+    world = IngestWorld()
+    upload = world.bucket.put(KEY, b"old")
+    world.handle(upload)
+    detail = {
+        "bucket": {"name": BUCKET},
+        "object": {"key": KEY, "sequencer": sequencer_of(upload)},
+        "reason": reason,
+        "deletion-type": "Permanently Deleted",
+    }
+    event = notifications._from_event_bridge({"detail-type": "Object Deleted", "detail": detail})
+    assert judge(world.ledger.read(bucket=BUCKET, key=KEY), event, now=0, tombstone_seconds=60).value == verdict
 
 
 def test_an_upload_that_arrives_after_its_expiry_is_not_applied(world, expire):

@@ -44,3 +44,4 @@ def test_completed_events_do_not_hide_an_unfinished_one_with_the_same_cause(comm
     if is_lost:
         command.world.lose_payload(unfinished)
     assert verdict in command.run("list")
+    assert command.run("list", "--json")["groups"][0]["canBeSentBack"] == ("no" if is_lost else "yes")
