@@ -1,6 +1,7 @@
-"""The code of each earlier release, from git, refuses compressed payloads and reads all others."""
+"""Releases before 0.3 reject compressed payloads, and later ones read them, whichever library compressed them."""
 
 import json
+import zlib
 
 import pytest
 
@@ -19,6 +20,13 @@ result = []
 settings = ConsumerSettings.from_environment(os.environ)
 handle = lambda message, tx: result.append(message.content_length)
 consumer(settings, handler=handle).handle_lambda(given, remaining_seconds=120)
+"""
+
+PUBLISH = """
+from claim_check import Event, Producer
+
+event = Event("Placed", tenant_id="acme", message_id="doc-1", payload=given.encode())
+result = Producer.from_environment().publish(event).payload.to_json()
 """
 
 OPEN = """
@@ -66,3 +74,15 @@ def test_the_0_2_payload_store_rejects_a_compressed_claim(embedded_aws, releases
     pipeline = CompressedPipeline(embedded_aws)
     claims = [pipeline.publish().to_json(), pipeline.publish(b"short").to_json()]
     assert run_release(releases, "0.2", pipeline, OPEN, claims) == ["InvalidEnvelope", 5]
+
+
+def test_0_11_reads_and_reuses_an_object_from_isal(embedded_aws, releases):
+    pipeline = CompressedPipeline(embedded_aws)
+    claim = pipeline.publish()
+    sizes = pipeline.stored()
+    assert sizes != [len(zlib.compress(CONTENT, 3, wbits=31))]
+    assert run_release(releases, "0.11", pipeline, OPEN, [claim.to_json()]) == [len(CONTENT)]
+    assert run_release(releases, "0.11", pipeline, CONSUME, pipeline.take()) == [len(CONTENT)]
+    assert run_release(releases, "0.11", pipeline, PUBLISH, CONTENT.decode()) == claim.to_json()
+    assert pipeline.read_next() == []
+    assert pipeline.stored() == sizes

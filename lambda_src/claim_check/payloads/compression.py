@@ -2,6 +2,9 @@
 
 S3 needs a body's length and checksum before the upload starts, so the whole payload is compressed first. The result
 goes to a temporary file unless it's small, so memory use doesn't depend on the payload's size.
+
+The optional ``isal`` package compresses several times as fast as zlib. Both write standard gzip, but not the same
+bytes, so nothing that identifies an event may depend on the compressed form. Reading always uses zlib.
 """
 
 from __future__ import annotations
@@ -11,7 +14,9 @@ import tempfile
 import zlib
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
-from typing import IO, TYPE_CHECKING, BinaryIO, Final, cast
+from functools import cache
+from types import ModuleType
+from typing import IO, TYPE_CHECKING, Any, BinaryIO, Final, cast
 
 from claim_check.errors import PublishError
 from claim_check.limits import KIB, MAX_COMPRESSED_SHARE, MIB
@@ -25,6 +30,10 @@ if TYPE_CHECKING:
 
 _LEVEL: Final = 3
 """The highest level that uses zlib's fast algorithm. Level 6 takes twice as long."""
+
+_ISAL_LEVEL: Final = 2
+_OLDEST_ISAL: Final = (2, 32)
+"""Older versions of ISA-L, the C library in ``isal``, had bugs on some processors."""
 
 _IN_MEMORY_BYTES: Final = MIB
 _SAMPLES: Final = 8
@@ -61,6 +70,23 @@ def compressed(source: PayloadSource, *, part_size: PartSize, telemetry: Telemet
             file.close()
 
 
+@cache
+def _isal_zlib() -> ModuleType | None:
+    """Return isal's replacement for zlib, or None if it's missing, broken, or too old."""
+    with suppress(Exception):  # an optional speedup must never stop a publisher
+        from isal import ISAL_MAJOR_VERSION, ISAL_MINOR_VERSION, isal_zlib
+
+        if (ISAL_MAJOR_VERSION, ISAL_MINOR_VERSION) >= _OLDEST_ISAL:
+            return isal_zlib
+    return None
+
+
+def _new_compressor() -> Any:
+    if isal_zlib := _isal_zlib():
+        return isal_zlib.compressobj(_ISAL_LEVEL, wbits=GZIP_WINDOW_BITS)
+    return zlib.compressobj(_LEVEL, wbits=GZIP_WINDOW_BITS)
+
+
 def _may_shrink(source: PayloadSource) -> bool:
     """Estimate from samples whether a large payload is compressible, to avoid wasting time on images and archives."""
     length = source.content_length
@@ -68,12 +94,13 @@ def _may_shrink(source: PayloadSource) -> bool:
         return True
     starts = (number * (length - _SAMPLE_BYTES) // (_SAMPLES - 1) for number in range(_SAMPLES))
     samples = b"".join(source.read_at(start, _SAMPLE_BYTES) for start in starts)
-    return len(zlib.compress(samples, _LEVEL)) <= MAX_COMPRESSED_SHARE * len(samples)
+    compressor = _new_compressor()
+    return len(compressor.compress(samples) + compressor.flush()) <= MAX_COMPRESSED_SHARE * len(samples)
 
 
 def _compress(source: PayloadSource, file: IO[bytes]) -> bool:
     """Write the payload to a file as gzip. Stop and return False as soon as compression saves too little space."""
-    compressor = zlib.compressobj(_LEVEL, wbits=GZIP_WINDOW_BITS)
+    compressor = _new_compressor()
     max_bytes = MAX_COMPRESSED_SHARE * source.content_length
     for piece in _unchanged_pieces(source):
         _write(file, compressor.compress(piece))

@@ -7,6 +7,7 @@ import hashlib
 import io
 import json
 import os
+import random
 import tempfile
 import tracemalloc
 import zipfile
@@ -37,6 +38,7 @@ from claim_check.payloads.writer import PayloadWriter
 from claim_check.publish.producer import Producer
 from claim_check.settings import ForeignMessages
 from claim_check.testing import InMemoryObjects
+from tests.support.compressors import compressing_with
 from tests.support.fakes.webhooks import InMemoryEndpoints
 from tests.support.harness import BUCKET, EVENT_TYPE, TENANT, Fakes
 from tests.support.pages import DOCS
@@ -48,6 +50,14 @@ CONTENT = json.dumps(ROWS, ensure_ascii=False).encode()
 SHA256 = hashlib.sha256(CONTENT).hexdigest()
 VECTOR = json.loads((DOCS / "reference" / "message-vectors.json").read_text(encoding="utf-8"))["compressed"]
 IN_PARTS = {"multipart_threshold": 20_000, "part_bytes": 30_000}
+SHRINKS_ONLY_WITH_ZLIB = random.Random(0).randbytes(30_000) * 2  # noqa: S311 - test data
+"""isal doesn't find a repetition this far back."""
+
+
+@pytest.fixture(autouse=True, params=["isal", "zlib"])
+def compressor(request):
+    with compressing_with(request.param):
+        yield request.param
 
 
 def producer_of(world, setting="gzip", *, wire_format="claim-check", **options):
@@ -183,6 +193,23 @@ def test_republishing_an_event_with_different_compression_reuses_the_stored_payl
     assert claim.compression == first
     assert len(world.objects.keys(BUCKET)) == 1
     assert handled(world, lambda message: message.read()) == [CONTENT]
+    assert world.dead_lettered() == []
+
+
+@pytest.mark.parametrize("options", [{}, IN_PARTS], ids=["whole", "in parts"])
+@pytest.mark.parametrize("content", [CONTENT, SHRINKS_ONLY_WITH_ZLIB], ids=["both shrink it", "one shrinks it"])
+def test_an_event_that_is_republished_with_the_other_compressor_is_a_duplicate(compressor, content, options):
+    world = Fakes()
+    elsewhere = Fakes()
+    claim = producer_of(world, **options).publish(event(content)).payload
+    with compressing_with("zlib" if compressor == "isal" else "isal"):
+        assert producer_of(world, **options).publish(event(content)).payload == claim
+        other = producer_of(elsewhere, **options).publish(event(content)).payload
+    assert stored(elsewhere, other) != stored(world, claim)
+    assert {claim.compression, other.compression} == ({"gzip"} if content is CONTENT else {"gzip", None})
+    assert bool(world.calls("upload_part")) == bool(options)
+    assert len(world.objects.keys(BUCKET)) == 1
+    assert handled(world, lambda message: message.read()) == [content]
     assert world.dead_lettered() == []
 
 
