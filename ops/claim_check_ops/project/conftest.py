@@ -6,6 +6,7 @@ from pathlib import Path
 import pytest
 
 os.environ["INVOICES_TABLE"] = "invoices"
+os.environ.setdefault("CDK_VALIDATION", "false")  # saves seconds; `cdk synth` still validates the template
 
 collect_ignore = ["cdk.out"]  # it has the tests of the handler's dependencies
 
