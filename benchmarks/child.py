@@ -19,7 +19,7 @@ from benchmarks.figure import BenchmarkError
 
 ROOT: Final = Path(__file__).resolve().parents[1]
 TIMEOUT_SECONDS: Final = 300.0
-_TAIL_CHARACTERS: Final = 3000
+TAIL_CHARACTERS: Final = 3000
 
 
 def run(task: str, *, environment: Mapping[str, str], timeout: float = TIMEOUT_SECONDS, **arguments: Any) -> Any:
@@ -76,7 +76,7 @@ def execute(
             )
         except subprocess.TimeoutExpired as error:
             raise BenchmarkError(f"{what} took longer than {timeout:.0f} s and was ended.") from error
-    tail = path.read_text(encoding="utf-8", errors="replace")[-_TAIL_CHARACTERS:]
+    tail = path.read_text(encoding="utf-8", errors="replace")[-TAIL_CHARACTERS:]
     if done.returncode != 0:
         raise BenchmarkError(f"{what} failed. Its output ends:\n{tail}")
     return tail

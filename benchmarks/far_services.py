@@ -14,7 +14,7 @@ import subprocess
 import sys
 import threading
 import time
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 from typing import Any, Final
@@ -29,6 +29,9 @@ CONNECTION_BYTES_PER_SECOND: Final = 90e6
 
 _BURST: Final = 2**20
 _BINARY: Final = "binary/octet-stream"
+_MULTIPART_RESULT: Final = b"<Result><UploadId>0</UploadId></Result>"
+"""The response both to starting a multipart upload and to completing it."""
+
 _QUEUE: Final = FarQueue()
 _TABLE: Final[dict[str, Any]] = {"BatchGetItem": {"Responses": {}}}
 _HOST: Final = "127.0.0.1"
@@ -42,6 +45,7 @@ class _Answers(socketserver.StreamRequestHandler):
     """Serves the HTTP requests on one connection."""
 
     content = b""
+    metadata_headers = ""
     s3_seconds = S3_SECONDS
     sqs_seconds = DYNAMODB_SECONDS
     other_seconds = DYNAMODB_SECONDS
@@ -53,15 +57,18 @@ class _Answers(socketserver.StreamRequestHandler):
             headers = dict(self._headers())
             if headers.get("expect") == "100-continue":
                 self.request.sendall(b"HTTP/1.1 100 Continue\r\n\r\n")
-            body = self.rfile.read(int(headers.get("content-length", "0")))
+            if request[0] == b"PUT":
+                self._answer_put(headers)
+                continue
+            body = b"".join(self._body(headers))
             service, _, action = headers.get("x-amz-target", "").partition(".")
             if request[0] == b"GET":
                 self._answer_get(headers.get("range"))
             elif request[0] == b"HEAD":
                 _wait(self.s3_seconds)
                 self.request.sendall(_head(_BINARY, len(self.content)))
-            elif request[0] == b"PUT":
-                self._answer(self.s3_seconds, "application/xml", b"")
+            elif b"?upload" in request[1]:
+                self._answer(self.s3_seconds, "application/xml", _MULTIPART_RESULT)
             elif service == "AmazonSQS":
                 _wait(self.sqs_seconds / 2)  # a call takes effect halfway, which matters to a long poll
                 self._answer_json(self.sqs_seconds / 2, _QUEUE.answer(action, json.loads(body)))
@@ -72,6 +79,26 @@ class _Answers(socketserver.StreamRequestHandler):
         while line := self.rfile.readline().decode("latin-1").strip():
             name, _, value = line.partition(":")
             yield name.lower(), value.strip()
+
+    def _body(self, headers: Mapping[str, str]) -> Iterator[bytes]:
+        if headers.get("transfer-encoding") != "chunked":
+            length = int(headers.get("content-length", "0"))
+            for start in range(0, length, _BURST):
+                yield self.rfile.read(min(_BURST, length - start))
+            return
+        while length := int(self.rfile.readline() or b"0", 16):  # over TLS, boto3 uploads in chunks
+            yield self.rfile.read(length)
+            self.rfile.readline()
+        self.rfile.readline()
+
+    def _answer_put(self, headers: Mapping[str, str]) -> None:
+        began = time.monotonic()
+        received = 0
+        for piece in self._body(headers):
+            received += len(piece)
+            if received > _BURST:
+                _wait_for_transfer(began, received)
+        self._answer(self.s3_seconds, "application/xml", b"")
 
     def _answer_get(self, byte_range: str | None) -> None:
         first, last = (byte_range or "bytes=0-").removeprefix("bytes=").split("-")
@@ -89,13 +116,18 @@ class _Answers(socketserver.StreamRequestHandler):
         self.request.sendall(_head(content_type, len(body), content_range) + body[:_BURST])
         began = time.monotonic()
         for start in range(_BURST, len(body), _BURST):
-            time.sleep(max(0.0, began + (start + _BURST) / CONNECTION_BYTES_PER_SECOND - time.monotonic()))
+            _wait_for_transfer(began, start + _BURST)
             self.request.sendall(body[start : start + _BURST])
 
 
 def _head(content_type: str, length: int, content_range: str | None = None) -> bytes:
     status = f"206 Partial Content\r\nContent-Range: {content_range}" if content_range else "200 OK"
-    return f"HTTP/1.1 {status}\r\nContent-Type: {content_type}\r\nContent-Length: {length}\r\n{_ETAG}\r\n\r\n".encode()
+    headers = f"Content-Type: {content_type}\r\nContent-Length: {length}\r\n{_ETAG}\r\n{_Answers.metadata_headers}"
+    return f"HTTP/1.1 {status}\r\n{headers}\r\n".encode()
+
+
+def _wait_for_transfer(began: float, size: int) -> None:
+    time.sleep(max(0.0, began + size / CONNECTION_BYTES_PER_SECOND - time.monotonic()))
 
 
 def _wait(seconds: float) -> None:
@@ -116,6 +148,7 @@ class _Server(socketserver.ThreadingTCPServer):
 def far_services(
     content: int | Path = 0,
     *,
+    metadata: Mapping[str, str] | None = None,
     s3_seconds: float = S3_SECONDS,
     other_seconds: float = DYNAMODB_SECONDS,
     sqs_seconds: float | None = None,
@@ -125,6 +158,7 @@ def far_services(
 
     Args:
         content: The S3 object to serve, as a number of zero bytes or the absolute path of a file.
+        metadata: The object's user-defined metadata.
         s3_seconds: The latency of S3.
         other_seconds: The latency of the other services.
         sqs_seconds: The latency of SQS. Defaults to ``other_seconds``.
@@ -134,8 +168,9 @@ def far_services(
         BenchmarkError: The server didn't start.
     """
     latencies = (s3_seconds, other_seconds, other_seconds if sqs_seconds is None else sqs_seconds)
+    headers = "".join(f"x-amz-meta-{name}: {value}\r\n" for name, value in (metadata or {}).items())
     process = subprocess.Popen(  # noqa: S603 - runs this project's code
-        [sys.executable, "-m", "benchmarks.far_services", str(content), *map(str, latencies), *(tls or ())],
+        [sys.executable, "-m", "benchmarks.far_services", str(content), headers, *map(str, latencies), *(tls or ())],
         stdin=subprocess.PIPE,
         stdout=subprocess.PIPE,
         cwd=_ROOT,
@@ -156,12 +191,13 @@ def far_services(
                 process.kill()
 
 
-def serve(content: bytes, latencies: Iterable[float], tls: Sequence[str]) -> None:
+def serve(content: bytes, metadata_headers: str, latencies: Iterable[float], tls: Sequence[str]) -> None:
     """Run a fake S3, SQS, and DynamoDB server until standard input closes.
 
     The server prints its port number at startup, so that the parent process can connect.
     """
     _Answers.content = content
+    _Answers.metadata_headers = metadata_headers
     _Answers.s3_seconds, _Answers.other_seconds, _Answers.sqs_seconds = latencies
     with _Server((_HOST, 0), _Answers) as server:
         if tls:
@@ -177,6 +213,7 @@ def serve(content: bytes, latencies: Iterable[float], tls: Sequence[str]) -> Non
 if __name__ == "__main__":
     serve(
         bytes(int(sys.argv[1])) if sys.argv[1].isdigit() else Path(sys.argv[1]).read_bytes(),
-        map(float, sys.argv[2:5]),
-        sys.argv[5:],
+        sys.argv[2],
+        map(float, sys.argv[3:6]),
+        sys.argv[6:],
     )

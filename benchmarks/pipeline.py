@@ -191,11 +191,20 @@ def handle(consumer: Consumer, records: Sequence[dict[str, Any]]) -> None:
         raise RuntimeError(f"{len(answer['batchItemFailures'])} of {len(records)} records failed; see the log above")
 
 
-def claim_record(bucket: str, name: str, size: int, sha256: str | None = None) -> dict[str, Any]:
+def claim_record(
+    bucket: str, name: str, size: int, sha256: str | None = None, *, is_gzip: bool = False
+) -> dict[str, Any]:
     """Build a Lambda record for a payload of ``size`` bytes in S3. Without ``sha256``, the payload is all zeros."""
     sha256 = sha256 or _sha256_of_zeros(size)
     key = object_key(tenant_id="bench", event_type="Measured", idempotency_key=name, sha256=sha256)
-    claim = Claim(bucket=bucket, key=key, content_type="binary/octet-stream", content_length=size, sha256=sha256)
+    claim = Claim(
+        bucket=bucket,
+        key=key,
+        content_type="binary/octet-stream",
+        content_length=size,
+        sha256=sha256,
+        compression="gzip" if is_gzip else None,
+    )
     return _record_of(claim, name)
 
 

@@ -11,6 +11,7 @@ import runpy
 from collections.abc import Callable, Iterable, Iterator
 from datetime import date, timedelta
 from decimal import Decimal
+from functools import cache
 from pathlib import Path
 from typing import Any, Final, TypeVar
 
@@ -35,6 +36,19 @@ def write_sales(path: Path, rows: int) -> None:
             day = date(2016, 1, 1) + timedelta(number * 37 % _DAYS)
             price = Decimal(number * 7919 % 1_000_000).scaleb(-2)
             file.write(f'S-{number:07},{day},{price},{number % 40 + 1},"tea, batch {number % 997}"\n')
+
+
+@cache
+def sales_file(folder: Path, size: int) -> Path:
+    """Write ``size`` bytes of CSV, for transfers. It repeats after 5 MB, which is too far apart for gzip to notice."""
+    path = folder / f"sales-{size}-bytes.csv"
+    write_sales(path, 100_000)
+    rows = path.read_bytes().partition(b"\n")[2]
+    with path.open("ab") as file:
+        while file.tell() < size:
+            file.write(rows)
+        file.truncate(size)
+    return path
 
 
 def write_json_lines(source: Path, target: Path) -> None:

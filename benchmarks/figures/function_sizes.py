@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import hashlib
 import itertools
-import statistics
 import time
 from collections.abc import Iterator
+from contextlib import contextmanager
 from dataclasses import asdict, dataclass, replace
 from functools import cache
 from typing import TYPE_CHECKING, Any, Final
@@ -15,12 +15,20 @@ from benchmarks import child, cpu_share
 from benchmarks.certificates import make_certificate
 from benchmarks.cpu_share import FULL_CORE_MIB, PERIOD_SECONDS
 from benchmarks.far_services import CONNECTION_BYTES_PER_SECOND, S3_SECONDS, SQS_SECONDS, far_services
-from benchmarks.figure import Figure
+from benchmarks.figure import BenchmarkError, Figure
 from benchmarks.figures import peers
 from benchmarks.orders import order_json
 from benchmarks.page_rows import Row, Section, Topic, Unit
 from benchmarks.pipeline import claim_record, json_record
+from benchmarks.sales import sales_file
+from benchmarks.sides import Round, Side, median_seconds
 from claim_check.limits import DEFAULT_MEMORY_MIB, KIB, SQS_MAX_BATCH_ENTRIES
+from claim_check.object_keys import METADATA_SHA256
+from claim_check.payloads.compression import compressed
+from claim_check.payloads.decompression import METADATA_COMPRESSION, METADATA_UNCOMPRESSED_LENGTH
+from claim_check.payloads.sections import CHUNK_BYTES
+from claim_check.payloads.source import opened
+from claim_check.runtime import Runtime
 from claim_check.settings import ConsumerSettings, memory_for_payloads
 
 if TYPE_CHECKING:
@@ -30,7 +38,7 @@ if TYPE_CHECKING:
 
 ROUNDS: Final = 11
 INVOCATIONS: Final = 4
-"""The invocations per round for one small message, which alone could fit into the quota that the other side left."""
+"""The invocations per round for one small message, which alone could fit into a single period's quota."""
 
 _MB: Final = 1_000_000
 _DEFAULT_SHARE: Final = DEFAULT_MEMORY_MIB / FULL_CORE_MIB
@@ -54,6 +62,8 @@ class Case:
     megabytes: int = 0
     """The size of each payload in S3, or 0 for inline payloads."""
     has_files: bool = False
+    is_gzip: bool = False
+    """Whether this library reads a compressed object. The other side never does."""
     rounds: int = ROUNDS
     fifo: bool = False
     goal: float | None = None
@@ -79,25 +89,43 @@ def _file(megabytes: int, memory_mib: int, *, goal: float, rounds: int = 3) -> C
     return Case(messages, memory_mib, one_message=True, megabytes=megabytes, has_files=True, rounds=rounds, goal=goal)
 
 
+def _gzip_file(megabytes: int, memory_mib: int) -> Case:
+    plain = _file(megabytes, memory_mib, goal=1.1, rounds=5)
+    return replace(plain, messages=f"{plain.messages} with gzip", is_gzip=True)
+
+
 _FIFO: Final = Case("one small message of a FIFO group", one_message=True, fifo=True)
 CASES: Final = (
     _json(2, DEFAULT_MEMORY_MIB, rounds=9),
     _json(2, FULL_CORE_MIB, rounds=9),
-    _json(20, DEFAULT_MEMORY_MIB, rounds=3),
+    _json(20, DEFAULT_MEMORY_MIB, rounds=9),
+    _json(20, FULL_CORE_MIB, rounds=5),
     _file(5, DEFAULT_MEMORY_MIB, goal=0.75, rounds=5),
     replace(_file(5, FULL_CORE_MIB, goal=0.75, rounds=5), on_page=False),
     _file(30, DEFAULT_MEMORY_MIB, goal=0.8),
     _file(30, FULL_CORE_MIB, goal=1.0, rounds=5),
     replace(_file(60, DEFAULT_MEMORY_MIB, goal=0.7), on_page=False),
     _file(60, FULL_CORE_MIB, goal=1.0),
-    _file(100, DEFAULT_MEMORY_MIB, goal=0.75),
-    _file(100, FULL_CORE_MIB, goal=0.85),
+    _file(100, DEFAULT_MEMORY_MIB, goal=0.75, rounds=5),
+    _file(100, FULL_CORE_MIB, goal=0.85, rounds=5),
+    _gzip_file(100, DEFAULT_MEMORY_MIB),
+    _gzip_file(100, FULL_CORE_MIB),
     Case("one small message", one_message=True, goal=1.1),
+    Case("one small message", FULL_CORE_MIB, one_message=True, goal=1.1),
     _FIFO,
     Case("ten small messages"),
     Case("ten small messages", FULL_CORE_MIB),
     Case("ten JSON payloads of 2 MB", megabytes=2, rounds=1, goal=1.0),
 )
+
+
+@dataclass(frozen=True, slots=True)
+class _Object:
+    """What S3 serves to one side: a file, or a number of zero bytes. ``sha256`` is the uncompressed file's."""
+
+    content: Path | int
+    sha256: str | None = None
+    metadata: dict[str, str] | None = None
 
 
 def measure(stand: Stand) -> Iterator[Figure]:
@@ -123,24 +151,57 @@ def measure(stand: Stand) -> Iterator[Figure]:
 def _rows(stand: Stand, environment: dict[str, str]) -> Iterator[tuple[Case, Row]]:
     tls = (stand.folder / "sizes-certificate.pem", stand.folder / "sizes-key.pem")
     make_certificate(*tls)
+
+    @contextmanager
+    def side(case: Case, stored: _Object, *, is_ours: bool) -> Iterator[Side]:
+        with far_services(stored.content, metadata=stored.metadata, sqs_seconds=SQS_SECONDS, tls=tls) as endpoint:
+            variables = environment | case.variables() | {"AWS_ENDPOINT_URL": endpoint, "AWS_CA_BUNDLE": str(tls[0])}
+            yield Side(f"{__name__}:consumer", variables, asdict(case) | {"is_ours": is_ours, "sha256": stored.sha256})
+
     for case in CASES:
         label = f"Time for {case.messages}, at {case.memory_mib:,} MiB"
         stand.say(label)
-        size = case.megabytes * _MB
-        content, sha256 = _order(stand.folder, size) if size and not case.has_files else (size, None)
-        with far_services(content, sqs_seconds=SQS_SECONDS, tls=tls) as endpoint:
-            variables = environment | case.variables() | {"AWS_ENDPOINT_URL": endpoint, "AWS_CA_BUNDLE": str(tls[0])}
-            ours, theirs = child.run(f"{__name__}:seconds", environment=variables, sha256=sha256, **asdict(case))
+        our_object, their_object = _objects(stand.folder, case)
+        with side(case, our_object, is_ours=True) as our_side, side(case, their_object, is_ours=False) as their_side:
+            ours, theirs = median_seconds([our_side, their_side], case.rounds)
         yield case, Row(label, Unit.MILLISECONDS, ours * 1000, theirs * 1000)
 
 
+def _objects(folder: Path, case: Case) -> tuple[_Object, _Object]:
+    """Return the object that this library reads, and the one that Powertools reads."""
+    size = case.megabytes * _MB
+    if case.is_gzip:
+        path = sales_file(folder, size)
+        stored = _compressed(path)
+        return stored, _Object(path, stored.sha256)
+    stored = _order(folder, size) if size and not case.has_files else _Object(size)
+    return stored, stored
+
+
 @cache
-def _order(folder: Path, size: int) -> tuple[Path, str]:
-    """Write an order of ``size`` bytes, and return its path and its SHA-256."""
+def _order(folder: Path, size: int) -> _Object:
     document = order_json(size, 0)
     path = folder / f"order-{size}.json"
     path.write_bytes(document)
-    return path, hashlib.sha256(document).hexdigest()
+    return _Object(path, hashlib.sha256(document).hexdigest())
+
+
+@cache
+def _compressed(path: Path) -> _Object:
+    """Compress a file as a producer does."""
+    size = path.stat().st_size
+    target = path.with_suffix(".gz")
+    with (
+        opened(path, max_bytes=size) as source,
+        compressed(source, part_size=lambda _: None, telemetry=Runtime().telemetry) as body,
+        target.open("wb") as file,
+    ):
+        if body is None:
+            raise BenchmarkError("The file wasn't compressed. Fix: free some space in the temporary folder.")
+        while file.tell() < body.content_length:
+            file.write(body.read_at(file.tell(), CHUNK_BYTES))
+    metadata = {METADATA_COMPRESSION: "gzip", METADATA_UNCOMPRESSED_LENGTH: str(size), METADATA_SHA256: source.sha256}
+    return _Object(target, source.sha256, metadata)
 
 
 def _one_message_method(busy_share: float, fifo: Row) -> str:
@@ -152,7 +213,9 @@ def _one_message_method(busy_share: float, fifo: Row) -> str:
         f"{S3_SECONDS * 1000:g} ms and transfers {CONNECTION_BYTES_PER_SECOND / 1e6:g} MB/s on each connection. For "
         "JSON, the handler parses an order and adds up its items. A file is saved to disk, with `message.download()` "
         "or with boto3's `download_fileobj`. Both sides connect over TLS, and check the SHA-256 of each payload in S3. "
-        f"Each result is the median of {ROUNDS} alternating rounds, or of as few as "
+        "Payloads are uncompressed, except in the rows with gzip, which new projects also turn on. There, this library "
+        "downloads and decompresses a CSV file, while the other side downloads the original. "
+        f"Each side runs in its own process. Each result is the median of {ROUNDS} alternating rounds, or of as few as "
         f"{min(case.rounds for case in CASES if case.one_message)} for payloads in S3. A round is one invocation, or "
         f"the mean of {INVOCATIONS} for a small message.\n\n"
         f"Lambda gives a function one core at {FULL_CORE_MIB:,} MiB, and {_DEFAULT_SHARE:.2f} of one at the "
@@ -165,8 +228,9 @@ def _one_message_method(busy_share: float, fifo: Row) -> str:
     )
 
 
-def seconds(sha256: str | None, **fields: Any) -> list[float]:
-    """Return the median time of an invocation for this library, and for Powertools. ``fields`` describe a `Case`."""
+@contextmanager
+def consumer(sha256: str | None, *, is_ours: bool, **fields: Any) -> Iterator[Round]:
+    """Provide a round of invocations of this library or of Powertools. ``fields`` describe a `Case`."""
     case = Case(**fields)
     records = (_record(case, number, sha256) for number in itertools.count())
     invocations = 1 if case.megabytes else INVOCATIONS
@@ -175,21 +239,19 @@ def seconds(sha256: str | None, **fields: Any) -> list[float]:
     def batches() -> list[peers.Records]:
         return [list(itertools.islice(records, size)) for size in batch_sizes]
 
-    entries = (
-        peers.ours(has_files=case.has_files),
-        peers.powertools(has_claims=case.megabytes > 0, has_files=case.has_files),
-    )
-    for entry in entries:  # creates the clients and their connections
-        _mean_seconds(entry, batches())
-    rounds = [[(entry, batches()) for entry in entries] for _ in range(case.rounds)]
+    if is_ours:
+        entry = peers.ours(has_files=case.has_files)
+    else:
+        entry = peers.powertools(has_claims=case.megabytes > 0, has_files=case.has_files)
+    _mean_seconds(entry, batches())  # creates the clients and their connections
+    rounds = [batches() for _ in range(case.rounds)]
     with cpu_share.limited_to(case.memory_mib / FULL_CORE_MIB):
-        times = [[_mean_seconds(*side) for side in sides] for sides in rounds]
-    return [statistics.median(side) for side in zip(*times, strict=True)]
+        yield lambda: _mean_seconds(entry, rounds.pop())
 
 
 def _record(case: Case, number: int, sha256: str | None) -> dict[str, Any]:
     if case.megabytes:
-        record = claim_record("bench", str(number), case.megabytes * _MB, sha256)
+        record = claim_record("bench", str(number), case.megabytes * _MB, sha256, is_gzip=case.is_gzip)
     else:
         record = json_record(str(number), order_json(KIB, number))
     if case.fifo:

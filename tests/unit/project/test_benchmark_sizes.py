@@ -5,6 +5,8 @@ import random
 
 import boto3
 import pytest
+import trustme
+from boto3.s3.transfer import TransferConfig
 
 from benchmarks.cpu_share import PERIOD_SECONDS, Quota
 from benchmarks.far_services import far_services
@@ -52,3 +54,23 @@ def test_boto3_downloads_from_the_stand_in_in_ranges(tmp_path):
         s3.download_fileobj("bucket", "key", file)
     assert file.getvalue() == content
     assert statuses == [200, 206, 206], "a HEAD request, and two ranges"
+
+
+@pytest.mark.integration
+def test_boto3_uploads_to_the_stand_in_in_parts_and_chunks(tmp_path):
+    authority = trustme.CA()
+    authority.cert_pem.write_to_path(tmp_path / "ca.pem")
+    server = tmp_path / "server.pem"
+    authority.issue_cert("127.0.0.1").private_key_and_cert_chain_pem.write_to_path(server)
+    session = boto3.Session(aws_access_key_id="test", aws_secret_access_key="test", region_name="eu-west-1")
+    encodings = []
+    with far_services(metadata={"compression": "gzip"}, s3_seconds=0, tls=(server, server)) as endpoint:
+        s3 = session.client("s3", endpoint_url=endpoint, verify=str(tmp_path / "ca.pem"))
+        s3.meta.events.register(
+            "before-send.s3", lambda request, **_: encodings.append("Transfer-Encoding" in request.headers)
+        )
+        s3.upload_fileobj(
+            io.BytesIO(bytes(9 * MIB)), "bucket", "key", Config=TransferConfig(preferred_transfer_client="classic")
+        )
+        assert encodings == [False, True, True, False], "the start, two parts, and the completion, without retries"
+        assert s3.head_object(Bucket="bucket", Key="key")["Metadata"] == {"compression": "gzip"}
