@@ -1,7 +1,7 @@
 """The measured figures in the README agree with the benchmarks, which come from one run of this version."""
 
 import re
-from decimal import Decimal
+from decimal import ROUND_HALF_UP, Decimal
 
 import pytest
 
@@ -10,21 +10,25 @@ from tests.support.pages import DOCS, ROOT
 
 RATIO = r"([\d.]+) ?[x×]"  # noqa: RUF001 - either sign
 
-HEADLINES = {
-    rf"\| 2 MB of JSON \| {RATIO}": ("for 2 MB of JSON, at 512 MiB", RATIO),
-    rf"\| 2 MB of JSON \|[^|]*\| {RATIO}": ("for 2 MB of JSON, at 1,769 MiB", RATIO),
-    rf"\| 20 MB of JSON \| {RATIO}": ("for 20 MB of JSON, at 512 MiB", RATIO),
-    rf"\| A file of 30 MB \| {RATIO}": ("a file of 30 MB, at 512 MiB", RATIO),
-    rf"\| A file of 30 MB \|[^|]*\| {RATIO}": ("a file of 30 MB, at 1,769 MiB", RATIO),
-    rf"\| A file of 100 MB \| {RATIO}": ("a file of 100 MB, at 512 MiB", RATIO),
-    rf"\| A file of 100 MB \|[^|]*\| {RATIO}": ("a file of 100 MB, at 1,769 MiB", RATIO),
-    rf"\| A small message \| {RATIO}": ("one small message, at 512 MiB", RATIO),
-    r"(\d+)% of Powertools' time at 512 MiB": ("ten small messages, at 512 MiB", RATIO),
-    r"(\d+)% at 1,769 MiB": ("ten small messages, at 1,769 MiB", RATIO),
-    r"peaks at (\d+) MiB": ("ten payloads of 100 MB", r"([\d.]+) MiB"),
-    r"([\d.]+) times as long on threads as a minimal one": ("ten messages, inline payloads", RATIO),
+TABLE = {
+    "Small message": "one small message",
+    "20 MB of plain JSON": "for 20 MB of JSON",
+    "100 MB plain file": "a file of 100 MB",
+    "100 MB file with gzip": "a file of 100 MB with gzip",
 }
-"""For each figure in the README: what identifies its row in the benchmarks, and the figure in that row."""
+
+HEADLINES = {
+    **{rf"\| {label} \| {RATIO}": (f"{row}, at 512 MiB", RATIO) for label, row in TABLE.items()},
+    **{rf"\| {label} \|[^|]*\| {RATIO}": (f"{row}, at 1,769 MiB", RATIO) for label, row in TABLE.items()},
+    rf"FIFO message takes {RATIO}": ("of a FIFO group, at 512 MiB", RATIO),
+    rf"with gzip takes {RATIO}": ("publish 10 MB of CSV, with `isal`", RATIO),
+    rf"{RATIO} for 100 MB": ("publish 100 MB of CSV, with `isal`", RATIO),
+    rf"{RATIO} without": ("publish 100 MB of CSV, without `isal`", RATIO),
+    rf"ten small messages take {RATIO}": ("ten small messages, at 512 MiB", RATIO),
+    r"need only (\d+) MiB": ("ten payloads of 100 MB", r"([\d.]+) MiB"),
+    r"([\d.]+) times as long as minimal": ("ten messages, inline payloads", RATIO),
+}
+"""For each figure in the README: what identifies its first row in the benchmarks, and the figure in that row."""
 
 
 def performance_section() -> str:
@@ -38,14 +42,23 @@ def test_each_readme_headline_matches_its_benchmark_to_its_last_digit(sentence: 
     benchmarks = (DOCS / "benchmarks.md").read_text(encoding="utf-8")
     row = re.search(rf"^\|[^|]*{name} \|.*$", benchmarks, re.MULTILINE)
     assert row, f"no row matches {name!r}"
-    measured = Decimal(re.findall(figure, row[0])[0]) * (100 if "%" in sentence else 1)
-    assert stated == measured.quantize(stated)
+    measured = Decimal(re.findall(figure, row[0])[0])
+    assert stated == measured.quantize(stated, ROUND_HALF_UP)
+
+
+def test_every_ratio_in_the_readme_is_checked_and_has_one_decimal() -> None:
+    section = performance_section()
+    checked = {match.span(1) for sentence in HEADLINES for match in re.finditer(sentence, section)}
+    for ratio in re.finditer(RATIO, section):
+        assert ratio.span(1) in checked
+        assert re.fullmatch(r"\d+\.\d", ratio[1])
 
 
 def test_the_readme_shows_the_worst_result_for_one_large_payload() -> None:
     benchmarks = (DOCS / "benchmarks.md").read_text(encoding="utf-8")
-    measured = re.findall(rf"^\| Time for (?:\d+ MB of JSON|a file of \d+ MB),.*\| {RATIO}", benchmarks, re.MULTILINE)
-    assert max(measured, key=float) in re.findall(RATIO, performance_section())
+    measured = re.findall(rf"^\| Time for (?:\d+ MB of JSON|a file of \d+ MB).*\| {RATIO}", benchmarks, re.MULTILINE)
+    worst = max(map(Decimal, measured)).quantize(Decimal("0.1"), ROUND_HALF_UP)
+    assert str(worst) in re.findall(rf"\| {RATIO}", performance_section())
 
 
 def test_the_benchmarks_come_from_one_run_of_this_version() -> None:
