@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import tempfile
+import threading
 from collections.abc import Callable
 from contextlib import ExitStack
 from functools import cached_property
@@ -27,6 +28,7 @@ class Stand:
         """Set up without starting any server. ``say`` is called with a description of each step, to show progress."""
         self.say = say
         self._stack = ExitStack()
+        self._starting = threading.Lock()
 
     def __enter__(self) -> Self:
         return self
@@ -54,9 +56,14 @@ class Stand:
         self.say("starting the S3 server")
         return self._stack.enter_context(S3Server())
 
-    @cached_property
+    @property
     def postgres(self) -> EmbeddedPostgres:
         """The PostgreSQL server, started on first use."""
+        with self._starting:  # workloads on several threads ask at once
+            return self._postgres
+
+    @cached_property
+    def _postgres(self) -> EmbeddedPostgres:
         self.say("starting PostgreSQL")
         try:
             return self._stack.enter_context(EmbeddedPostgres())
