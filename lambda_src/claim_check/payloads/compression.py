@@ -4,7 +4,8 @@ S3 needs a body's length and checksum before the upload starts, so the whole pay
 goes to a temporary file unless it's small, so memory use doesn't depend on the payload's size.
 
 The optional ``isal`` package compresses several times as fast as zlib. Both write standard gzip, but not the same
-bytes, so nothing that identifies an event may depend on the compressed form. Reading always uses zlib.
+bytes, and isal's occasionally differ between runs. Nothing that identifies an event may therefore depend on the
+compressed form. Reading always uses zlib.
 """
 
 from __future__ import annotations

@@ -220,6 +220,7 @@ def test_key_fingerprint_and_deduplication_id_do_not_depend_on_compression():
     assert ours.message.deduplication_id == plain.message.deduplication_id
 
 
+@pytest.mark.parametrize("compressor", ["zlib"], indirect=True)  # needs the same compressed bytes twice
 def test_republishing_raises_payload_conflict_if_the_object_is_truncated_and_has_no_checksum(monkeypatch):
     world = Fakes()
     claim = producer_of(world).publish(event()).payload
