@@ -42,7 +42,7 @@ def measure(stand: Stand) -> Iterator[Figure]:
         ("2 MB of JSON orders", orders, "generated orders with random UUIDs, times, addresses, and amounts"),
         ("2 MB of JSON documents", _documents(), "operations and shapes from the description of EC2's API in botocore"),
     ):
-        how = f"This is the object that `PayloadStore` writes with `isal`. The payload is compact JSON: {what}."
+        how = f"`PayloadStore` writes the object, and compresses it with `isal`. The payload is compact JSON: {what}."
         row = Row("Size in S3", Unit.MEGABYTES, _stored_bytes(content) / 1e6, len(content) / 1e6)
         figure = Figure.at_most(f"bytes in S3 with gzip : {name}", round(row.ratio, 3), LIMIT, unit="x", how=how)
         yield figure.on_page(_TOPIC, row) if content is orders else figure
