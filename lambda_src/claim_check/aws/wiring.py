@@ -220,7 +220,8 @@ def stack_settings(stack: str, pipeline: str | None = None, clients: Clients | N
     from claim_check.settings import ProducerSettings
 
     variables = select_pipeline(stack, pipeline_variables(clients or shared(), stack), pipeline)
-    own = {name: value for name, value in os.environ.items() if name == ProducerSettings.variable("direct_calls")}
+    tuning = map(ProducerSettings.variable, ("direct_calls", "multipart_threshold_bytes"))
+    own = {name: os.environ[name] for name in tuning if name in os.environ}
     return ProducerSettings.from_environment({**variables, **own})
 
 

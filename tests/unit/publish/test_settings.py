@@ -114,6 +114,14 @@ def test_a_stack_with_one_pipeline_needs_no_pipeline_name(monkeypatch: pytest.Mo
     assert aws.stack_settings("Invoices") == ProducerSettings.from_environment(LEAST)
 
 
+def test_the_shell_can_tune_a_stacks_producer_but_not_redirect_it(monkeypatch):
+    outputs_of(monkeypatch, ProducerEnvironment=json.dumps(LEAST))
+    monkeypatch.setenv("CLAIM_CHECK_MULTIPART_THRESHOLD_BYTES", "16000000")
+    monkeypatch.setenv("CLAIM_CHECK_BUCKET", "another")
+    settings = aws.stack_settings("Invoices")
+    assert (settings.multipart_threshold_bytes, settings.bucket) == (16_000_000, LEAST["CLAIM_CHECK_BUCKET"])
+
+
 def test_a_stack_without_a_pipeline_raises_invalid_setting(monkeypatch: pytest.MonkeyPatch) -> None:
     outputs_of(monkeypatch, TableName="t")
     with pytest.raises(InvalidSetting, match="has no pipeline"):
