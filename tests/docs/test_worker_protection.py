@@ -98,7 +98,7 @@ def test_requests_bypass_a_proxy(agent, protected_at_once, monkeypatch, caplog):
     "response, reason",
     [
         (OK + b'{"failure": {"Reason": "DEPLOYMENT_BLOCKED"}}', "DEPLOYMENT_BLOCKED"),
-        (OK + b'{"error": {"Code": "AccessDeniedException"}}', "AccessDeniedException"),
+        (b'HTTP/1.0 400 Bad Request\r\n\r\n{"error": {"Code": "AccessDeniedException"}}', "AccessDeniedException"),
         (b"HTTP/1.0 500 Internal Server Error\r\n\r\n", "500"),
         (OK + b"not JSON", "Expecting value"),
         (b"not HTTP", "not HTTP"),

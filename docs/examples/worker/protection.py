@@ -7,6 +7,7 @@ import threading
 import urllib.request
 from collections.abc import Iterator
 from contextlib import contextmanager
+from http import HTTPStatus
 from http.client import HTTPException
 
 DELAY_SECONDS = 90
@@ -46,11 +47,13 @@ def _set_state(agent: str, state: dict[str, int]) -> None:
         headers={"Content-Type": "application/json"},
         method="PUT",
     )
-    without_proxy = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+    opener = urllib.request.OpenerDirector()  # unlike urlopen, it uses no proxy, and returns an error's response
+    opener.add_handler(urllib.request.HTTPHandler())
     try:
-        with without_proxy.open(request, timeout=10) as response:
-            result = json.load(response)
-        problem = result.get("failure") or result.get("error")
+        with opener.open(request, timeout=10) as response:
+            body = response.read().decode()
+        is_changed = response.status == HTTPStatus.OK and "protection" in json.loads(body)
+        problem = None if is_changed else f"HTTP {response.status} {body}"
     except (OSError, HTTPException, ValueError) as error:
         problem = str(error)
     if problem is not None:
